@@ -22,7 +22,7 @@ from langgraph.store.base import (
 )
 
 from econode.node import Node
-from econode.notes import Note
+from econode.notes import Note, rank_note
 
 _TEXT_BYTES_MAX = 16 * 1024
 _HITS_MAX = 200
@@ -109,16 +109,21 @@ class EconodeStore(BaseStore):
         end = op.offset + op.limit
         if op.query and end:
             limit = _HITS_MAX if op.filter else min(end, _HITS_MAX)
-            notes = self._memory.recall(op.query, limit, key_prefix=prefix)
+            hits = self._memory.recall(op.query, limit, key_prefix=prefix)
+            notes = list(filter(self._is_preferred, hits))
         else:
-            notes = list(self._memory.notes(key_prefix=prefix))
-            notes.sort(key=lambda x: (not x.trusted, -x.written_ms))  # authors can date ahead
+            notes = sorted(self._memory.notes(key_prefix=prefix), key=rank_note)
         chosen: dict[str, Note] = {}
         for note in notes:
-            name = note.key or note.id
-            chosen[name] = min(note, chosen.get(name, note), key=lambda x: (not x.trusted, x.id))
+            chosen.setdefault(note.key or note.id, note)
         items: Iterator[SearchItem] = map(NoteItem, chosen.values())
         return [item for item in items if _fits(item.value, op.filter or {})][op.offset : end]
+
+    def _is_preferred(self, note: Note) -> bool:
+        """Whether `get` returns this note, and not a rival."""
+        if note.key is None or not note.conflicts:
+            return True
+        return [x.id for x in self._memory.get(note.key)[:1]] == [note.id]
 
     def _list_namespaces(self, op: ListNamespacesOp) -> list[tuple[str, ...]]:
         found = {NoteItem(note).namespace for note in self._memory.notes()} - {()}

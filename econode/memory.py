@@ -8,7 +8,16 @@ from typing import Any, Literal, Unpack
 from econode import responses
 from econode.caller import Caller
 from econode.errors import Error
-from econode.notes import Moment, Note, NoteFields, list_texts, make_draft, read_note, to_ms
+from econode.notes import (
+    Moment,
+    Note,
+    NoteFields,
+    list_texts,
+    make_draft,
+    rank_note,
+    read_note,
+    to_ms,
+)
 
 _BATCH_NOTES = 1_000
 _BATCH_BYTES = 2 * 1024 * 1024
@@ -113,10 +122,10 @@ class AsyncMemory:
             after: As for `recall`. Default: do not wait.
 
         Returns:
-            No note, one, or several in conflict: trusted ones first, then by id.
+            No note, one, or several in conflict: trusted ones first, then the newest.
         """
         found = [note async for note in self._list(key=key, after=after)]
-        return sorted(found, key=lambda note: (not note.trusted, note.id))
+        return sorted(found, key=rank_note)
 
     async def notes(
         self,

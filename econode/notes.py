@@ -109,6 +109,11 @@ def read_note(shown: Mapping[str, Any]) -> Note:
     return Note(**found)
 
 
+def rank_note(note: Note) -> tuple[bool, int, str, str]:
+    """A sort key: trusted notes first, since any author can date ahead, and then the newest."""
+    return not note.trusted, -note.written_ms, note.author, note.id
+
+
 def to_ms(moment: Moment | None) -> int | None:
     return round(moment.timestamp() * 1000) if isinstance(moment, datetime) else moment
 

@@ -15,6 +15,7 @@ def test_a_space_shows_its_notes_conflicts_and_quotas(network, open_page):
         bob.memory("lab").join(address)
         wait_until(lambda: bob.memory("lab").status()["role"] == "writer", "the roster")
         ann.memory("lab").remember("The limit is 40", key="limit", copies=1)
+        bob.memory("lab").regard(first.peer_id, "muted")  # or the key would be refused
         notes = [{"text": f"pump {text}", "source": text} for text in TEXTS]
         bob.memory("lab").remember_all([*notes, {"text": "It is 50", "key": "limit"}], copies=1)
         ann.document(TEXTS[6], "lab").count("runs")

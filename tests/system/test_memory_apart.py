@@ -1,7 +1,7 @@
 """Spaces on real nodes that cannot all meet: some are killed, or run an earlier release."""
 
 import random
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import pytest
 
@@ -25,13 +25,14 @@ def test_four_writers_that_are_apart_at_random_lose_nothing_and_end_equal(rounds
     network, draw = Network(tmp_path, 4), random.Random(rounds)
     texts, letters = [], []
 
-    def write(client):
+    def write(client, turn):
         lab, plan = client.memory("lab"), client.document("plan", "lab")
         texts.append(f"note {len(texts)}")
         letters.append(chr(0x4E00 + len(letters)))
         lab.remember(texts[-1], thread="hall")
         lab.forget(lab.remember("forgotten"))
-        lab.remember("keyed", key="state")
+        with suppress(econode.Refused):  # another writer's note has arrived under the key
+            lab.remember("keyed", key=f"state {turn}")
         plan.count("runs")
         plan.add("seen", texts[-1])
         plan.put("last", {"note": texts[-1]})
@@ -52,12 +53,12 @@ def test_four_writers_that_are_apart_at_random_lose_nothing_and_end_equal(rounds
         network.start()
         opened = {x: stack.enter_context(econode.connect(x.home.path)) for x in network.nodes}
         share(network, list(opened.values()), "lab", ["writer"] * 3)
-        for _ in range(rounds):
+        for turn in range(rounds):
             shuffled, cut = draw.sample(network.nodes, 4), draw.randint(1, 3)
             for side in (shuffled[:cut], shuffled[cut:]):
                 run_only(side)
                 for node in draw.sample(side * 3, 3 * len(side)):
-                    write(opened[node])
+                    write(opened[node], turn)
         run_only(network.nodes)
         first, *others = opened.values()
         wait_until(lambda: [*map(_look, others)] == [_look(first)] * 3, "all are equal", 90)

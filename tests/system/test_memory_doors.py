@@ -177,6 +177,36 @@ def test_a_folder_of_the_same_name_replaces_nothing_unasked(four, clients, tmp_p
     assert list_texts() == ["Three.", "Three."]
 
 
+def refuse_tool(node, name, **arguments):
+    async def use():
+        async with open_http(node, node.home.load_token()) as client:
+            return await client.call_tool(name, arguments)
+
+    result = asyncio.run(use())
+    assert result.is_error
+    return result.content[0].text
+
+
+def test_a_change_of_anothers_item_is_refused_and_conflicts_read_alike(four, clients):
+    share(four, clients, "keys")
+    node, keys = four.nodes[1], list("abcdefgh")
+    store, memory = EconodeStore(clients[1], "keys"), clients[1].memory("keys")
+    clients[0].memory("keys").remember_all(
+        ({"text": "old", "key": f"p/{x}"} for x in keys), copies=1
+    )
+    for attempt in (lambda: store.put(("p",), "a", {}), lambda: store.delete(("p",), "a")):
+        with pytest.raises(econode.Refused, match="--as editor"):
+            attempt()
+    assert "--as editor" in node.econode("memory", "add", "x", "--key=p/a", "--space=keys").err
+    assert "--as editor" in refuse_tool(node, "remember", text="x", key="p/a", space="keys")
+    memory.regard(four.nodes[0].peer_id, "muted")
+    memory.remember_all({"text": "new", "key": f"p/{x}"} for x in keys)
+    memory.regard(four.nodes[0].peer_id, "neutral")
+    items = [*(store.get(("p",), x) for x in keys), *store.search(("p",))]
+    assert [x.value["text"] for x in items] == ["new"] * 16
+    assert store.search(("p",), query="old") == []
+
+
 def test_a_document_by_commands_and_as_yjs(four, clients):
     node, document = four.nodes[3], clients[3].document("a/b ✓")
     for verb, *words in (

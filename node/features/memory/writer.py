@@ -49,7 +49,7 @@ def add(
             last = f"SELECT l.id FROM {fold.NOTES} WHERE n.space = ? AND n.id = ?"
             former = tables.one(last, space.number, ids[-1])
             return Written(ids, logs.find_log(tables, space, former) or log)
-        items, bodies = _prepare(tables, space, log, drafts)
+        items, bodies = _prepare(tables, space, log, drafts, now_ms)
         log = logs.write_items(tables, space, log, items)
         _check_room(tables, space)
         select = "SELECT row FROM notes WHERE space = ? AND id = ?"
@@ -67,7 +67,7 @@ def add(
 
 
 def _prepare(
-    tables: Tables, space: HeldSpace, log: logs.Log, drafts: Sequence[Draft]
+    tables: Tables, space: HeldSpace, log: logs.Log, drafts: Sequence[Draft], now_ms: int
 ) -> tuple[list[Item], dict[bytes, tuple[bytes, Body]]]:
     items: list[Item] = []
     bodies: dict[bytes, tuple[bytes, Body]] = {}
@@ -78,6 +78,7 @@ def _prepare(
             rows = [finder.find_row(tables, space, each) for each in named]
             _check_own(tables, space, rows, "replace")
             if body.key is not None and body.key not in keyed:
+                _check_key(tables, space, body.key, "replace", now_ms)
                 rows += _keep_own(tables, space, finder.list_live(tables, space, body.key))
             select = f"SELECT id, coalesce(origin, id) FROM notes WHERE row {IN_LIST} LIMIT ?"
             if rows:
@@ -102,6 +103,7 @@ def forget(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) ->
     rows = [finder.find_row(tables, space, each, "1") for each in choice.ids]
     _check_own(tables, space, rows, "forget")
     for key in choice.keys:
+        _check_key(tables, space, key, "forget", now_ms)
         own = _keep_own(tables, space, finder.list_held(tables, space, key))
         if not own:
             _check_own(tables, space, finder.list_live(tables, space, key), "forget")
@@ -202,6 +204,28 @@ def _check_own(tables: Tables, space: HeldSpace, rows: list[int], verb: str) -> 
             "not-an-editor",
             f"only an editor of {space.name} may {verb} what another account wrote",
             remedy="ask an editor, or mute the author: econode space mute",
+            status=409,
+        )
+
+
+def _check_key(tables: Tables, space: HeldSpace, key: str, verb: str, now_ms: int) -> None:
+    """Raise Problem if another account's note would still be read under the key afterwards."""
+    me = tables.key.public
+    if space.get_role(me) == "editor":
+        return
+    condition, values = finder.render_filter(space, finder.Filter(now_ms=now_ms))
+    other = tables.one(
+        f"SELECT author FROM {fold.NOTES} WHERE row {IN_LIST} AND author != ? AND {condition}",
+        *(json.dumps(finder.list_live(tables, space, key)), me, *values),
+    )
+    if other is not None:
+        instead = "use another key" if verb == "replace" else "forget your own notes by their ids"
+        raise Problem(
+            "not-an-editor",
+            f"the key {key!r} holds a note of {compute_peer_id(other)}, which only an editor of"
+            f" {space.name} may {verb}",
+            remedy=f"{instead}, or ask the keeper to run:"
+            f" econode space allow {space.title} {compute_peer_id(me)} --as editor",
             status=409,
         )
 

@@ -36,6 +36,8 @@ class Story:
         world, mark = self.world, chr(0x4E00 + len(self.typed))
         if action in ("note", "keyed"):
             key = f"key-{number % 2}" if action == "keyed" else None
+            if any(x.key == key and not _may(holder, x) for x in holder.list_notes() if key):
+                key = None
             id_ = holder.remember(f"pump {number}", key=key, thread="hall")
             self.kept.add(id_)
             self.plain |= set() if key else {id_}
