@@ -1,6 +1,7 @@
 """What the node remembers of a token, and of each sum that it has put aside for one."""
 
-from typing import Literal
+from collections.abc import Callable
+from typing import Literal, NamedTuple
 
 import msgspec
 
@@ -13,6 +14,12 @@ Kind = Literal[
 committee. answer: the same, but nothing if it is taken. sum: the same, but nothing if it is
 refused. cell: nothing, once that part of a cell's deposit is free again. All others: when
 what `subject` names has ended."""
+
+
+class SpaceLookup(NamedTuple):
+    """A service that turns a space's name into its entry in `Grant.spaces`, or raises Problem."""
+
+    identify: Callable[[str], str]
 
 
 class Grant(msgspec.Struct, kw_only=True):
@@ -35,7 +42,7 @@ class Grant(msgspec.Struct, kw_only=True):
     reserved: int = 0
     """What requests under way may cost; not stored, but the sum of the holds."""
     spaces: tuple[str, ...] = ()
-    """The spaces whose notes it may use; stored in a table of their own."""
+    """The addresses of the spaces that it opens, or `private`; stored in a table of their own."""
 
     def has_expired(self, now_ms: int) -> bool:
         return self.expires_ms is not None and now_ms >= self.expires_ms

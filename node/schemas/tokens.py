@@ -13,7 +13,9 @@ Period = Literal["hour", "day", "week"]
 PERIODS_MS: dict[Period, int] = {"hour": 3_600_000, "day": 86_400_000, "week": 604_800_000}
 RIGHTS: tuple[May, ...] = get_args(May)
 EXPIRES_MS_MAX = 3_650 * 86_400_000
-_Space = Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9][A-Za-z0-9._-]{0,47}$")]
+_Space = Annotated[
+    str, msgspec.Meta(pattern="^([1-9A-HJ-NP-Za-km-z]{40,64}/)?[A-Za-z0-9][A-Za-z0-9._-]{0,47}$")
+]
 
 
 class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True):
@@ -21,7 +23,8 @@ class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
     It expires after `duration_ms`, or never. It may spend `limit` credits per `period`, or in total
     if there is no period. Without `limit`, it may spend all of the node's credits. It opens
-    the notes and documents of the `spaces` that it names, and of no others.
+    the notes and documents of the `spaces` that it names, and of no others. The node must hold
+    them; the token keeps their addresses.
     """
 
     name: Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9._-]{1,64}$")]

@@ -207,6 +207,21 @@ def test_a_change_of_anothers_item_is_refused_and_conflicts_read_alike(four, cli
     assert store.search(("p",), query="old") == []
 
 
+def test_a_token_does_not_open_a_later_space_of_the_same_name(four, clients):
+    node, memory = four.nodes[1], clients[1].memory("desk")
+    share(four, clients, "desk")
+    token = run(node, "token", "new", "clerk", "--space", "desk")["secret"]
+    with econode.connect(url=node.client.info.api_url, token=token) as clerk:
+        address = clerk.memory("desk").status()["address"]
+        memory.leave()
+        memory.create()
+        with pytest.raises(econode.Refused, match="token new"):
+            clerk.memory("desk").recall("secret")
+        clients[1].memory("former").join(address)
+        assert [x["name"] for x in clerk.ask("GET", "/v1/spaces")["spaces"]] == ["former"]
+    assert "space list" in node.econode("token", "new", "early", "--space", "unmade").err
+
+
 def test_a_document_by_commands_and_as_yjs(four, clients):
     node, document = four.nodes[3], clients[3].document("a/b ✓")
     for verb, *words in (

@@ -4,12 +4,13 @@ from collections.abc import Callable
 from typing import Annotated
 
 from fastapi import Path, Request, Response
+from msgspec.structs import replace
 
 from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, Cursor, Limit
 from node.api.handlers.base import Handlers, handles
 from node.api.node_service import NodeService
-from node.grants.records import Grant
+from node.grants.records import Grant, SpaceLookup
 from node.machine.clock import read_clock_ms
 from node.pages import cut_page
 from node.problem import Problem
@@ -35,7 +36,8 @@ class TokenHandlers(Handlers):
         """
         order = parse(await request.body(), TokenOrder)
         _check(order)
-        secret, grant = await self._node.grants.make(order)
+        spaces = tuple(self._node.services[SpaceLookup].identify(x) for x in order.spaces)
+        secret, grant = await self._node.grants.make(replace(order, spaces=spaces))
         return answer(TokenMade(secret=secret, token=_describe(grant)))
 
     @handles(routes.TOKENS)

@@ -4,12 +4,12 @@ from node.feature import Feature, Metric
 from node.features.memory.episodes import Episodes
 from node.features.memory.handlers import MemoryHandlers
 from node.features.memory.keeper import Keeper
-from node.features.memory.service import Memory
+from node.features.memory.service import Memory, make_lookup
 from node.features.memory.tables import FILE
 
 FEATURE = Feature(
     handlers=MemoryHandlers,
-    per_node=(Memory, Keeper),
+    per_node=(Memory, make_lookup, Keeper),
     per_committee=(Episodes,),
     databases=(FILE,),
     metrics=(

@@ -15,6 +15,7 @@ from node.features.memory.sources import Sources
 from node.features.memory.store import Store
 from node.features.memory.tables import FILE, HeldSpace, Tables
 from node.grants.purse import ASKER
+from node.grants.records import SpaceLookup
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem, not_found
@@ -98,7 +99,7 @@ class Memory:
         """The spaces that the asker's token may see."""
         asker, tables = ASKER.get(), self.store.tables
         spaces = tables.spaces.values() if tables else ()
-        return [x for x in spaces if asker is None or x.name in asker.grant.spaces]
+        return [x for x in spaces if asker is None or _identify(x) in asker.grant.spaces]
 
     def find(self, name: str) -> HeldSpace:
         """The space with this name or address, if the asker's token names it."""
@@ -110,7 +111,7 @@ class Memory:
         if (asker := ASKER.get()) is not None and name not in asker.grant.spaces:
             raise Problem(
                 "not-allowed",
-                f"the API token {asker.grant.name!r} does not name the space {name!r}",
+                f"the API token {asker.grant.name!r} was not made for the space {name!r}",
                 remedy=f"ask the node's owner for one: econode token new NAME --space {name}",
                 status=403,
             )
@@ -299,6 +300,15 @@ def check_copies(space: HeldSpace, copies: int) -> None:
 
 def render_address(space: HeldSpace) -> str:
     return f"{compute_peer_id(space.keeper)}/{space.title}"
+
+
+def make_lookup(node: NodeContext) -> SpaceLookup:
+    return SpaceLookup(lambda name: _identify(node.services[Memory].find(name)))
+
+
+def _identify(space: HeldSpace) -> str:
+    """A token's word for a space. A local name would not do: it can pass to another space."""
+    return PRIVATE if space.is_private else render_address(space)
 
 
 def _find_log_of(tables: Tables, space: HeldSpace, id_: bytes) -> logs.Log | None:
