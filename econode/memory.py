@@ -99,7 +99,9 @@ class AsyncMemory:
             The notes, best first.
         """
         params = {"q": question, "limit": limit, "tag": list_texts(tags), "key_prefix": key_prefix}
-        return await self._read("search", **params, author=author, at_ms=to_ms(at), after=after)
+        return await self._read(
+            "search", **params, author=author, at_ms=to_ms("at", at), after=after
+        )
 
     async def show(self, note: str, *, after: str | None = None) -> Note:
         """Read one note, live or replaced.

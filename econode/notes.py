@@ -1,14 +1,17 @@
 """The notes of a shared memory, as programs write and read them."""
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, fields
-from datetime import datetime
+from datetime import UTC, date, datetime, timedelta
 from typing import Any, TypedDict
 
 from econode.outcomes import Result
 
-Moment = datetime | int
-"""A time: a `datetime`, or milliseconds since 1970."""
+Moment = datetime | date | timedelta | str | int
+"""A time: a `datetime`, a `date`, ISO 8601, a `timedelta` from now, or milliseconds since 1970."""
+_SECONDS_BELOW = 10**10
+"""A smaller number is surely meant as seconds: as milliseconds it is before May 1970."""
 
 
 class NoteFields(TypedDict, total=False):
@@ -22,7 +25,7 @@ class NoteFields(TypedDict, total=False):
         tags: Words to filter by.
         valid_from: When the statement became true, or was made.
         valid_until: When the statement stopped being true.
-        expires: When every member erases the note.
+        expires: When every member erases the note. It must be in the future.
         links: Ids of notes, keys or threads; or pairs of a link's kind and one of these.
         replaces: The ids of the notes that this one corrects.
         source: A task's `Result`, whose proof is attached; or free text, such as a URL.
@@ -114,8 +117,22 @@ def rank_note(note: Note) -> tuple[bool, int, str, str]:
     return not note.trusted, -note.written_ms, note.author, note.id
 
 
-def to_ms(moment: Moment | None) -> int | None:
-    return round(moment.timestamp() * 1000) if isinstance(moment, datetime) else moment
+def to_ms(name: str, moment: Moment | None) -> int | None:
+    """Convert the argument `name`. A time without a zone is local. Raises ValueError."""
+    if moment is None:
+        return None
+    with suppress(ValueError, OverflowError):
+        when = datetime.now(UTC) + moment if isinstance(moment, timedelta) else moment
+        if isinstance(when, date | str):
+            exact = when if isinstance(when, datetime) else datetime.fromisoformat(str(when))
+            if exact.timestamp() >= 0:
+                return round(exact.timestamp() * 1000)
+        elif isinstance(when, int | float) and (when == 0 or when >= _SECONDS_BELOW):
+            return round(when)
+    raise ValueError(
+        f"expected `{name}` as a time from 1970 on: a datetime, a date such as '2026-07-01', a"
+        f" timedelta from now, or milliseconds (not seconds); got {moment!r}"
+    )
 
 
 def list_texts(given: str | Iterable[str]) -> list[str]:
@@ -124,7 +141,7 @@ def list_texts(given: str | Iterable[str]) -> list[str]:
 
 
 def make_draft(note: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert `text` and `NoteFields` to a note of an API request. Raises TypeError."""
+    """Convert `text` and `NoteFields` to a note of a request. Raises TypeError or ValueError."""
     draft: dict[str, Any] = {}
     for name, given in note.items():
         if name != "text" and name not in NoteFields.__annotations__:
@@ -133,7 +150,7 @@ def make_draft(note: Mapping[str, Any]) -> dict[str, Any]:
         if given is None:
             continue
         if name in ("valid_from", "valid_until", "expires"):
-            draft[f"{name}_ms"] = to_ms(given)
+            draft[f"{name}_ms"] = to_ms(name, given)
         elif name in ("tags", "replaces"):
             draft[name] = list_texts(given)
         elif name == "links":

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from datetime import date, datetime, timedelta
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -220,6 +221,24 @@ def test_a_token_does_not_open_a_later_space_of_the_same_name(four, clients):
         clients[1].memory("former").join(address)
         assert [x["name"] for x in clerk.ask("GET", "/v1/spaces")["spaces"]] == ["former"]
     assert "space list" in node.econode("token", "new", "early", "--space", "unmade").err
+
+
+def test_a_mistaken_time_is_named_and_replaces_nothing(clients):
+    memory, day = clients[3].memory(), datetime(2020, 1, 1).astimezone()
+    kept = memory.remember("kept", key="e")
+    with pytest.raises(econode.Refused, match="expires_ms"):
+        memory.remember("x", key="e", expires=day)
+    for wrong in (1_800_000_000, 1.8e9, "soon", date(1960, 1, 1), float("inf"), []):
+        for name in ("expires", "valid_from", "valid_until"):
+            with pytest.raises(ValueError, match=name):
+                memory.remember("x", key="e", **{name: wrong})
+        with pytest.raises(ValueError, match="`at`"):
+            memory.recall("x", at=wrong)
+    assert [x.id for x in memory.get("e")] == [kept]
+    for start in (day, day.date(), "2020-01-01", int(day.timestamp()) * 1000):
+        note = memory.show(memory.remember("x", valid_from=start, expires=timedelta(hours=1)))
+        assert note.valid_from_ms == day.timestamp() * 1000
+        assert round((note.expires_ms - note.written_ms) / 60_000) == 60
 
 
 def test_a_document_by_commands_and_as_yjs(four, clients):

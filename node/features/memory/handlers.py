@@ -279,6 +279,13 @@ def _read_account(field: str, text: str) -> bytes:
 
 
 def _make_note(number: int, draft: schemas.NoteDraft, proof: TaskProof | None, now_ms: int) -> Note:
+    if draft.expires_ms is not None and draft.expires_ms <= now_ms:
+        raise Problem(
+            "invalid-request",
+            f"expected an expiry after the present time, {now_ms}, got {draft.expires_ms}",
+            where=f"$.notes[{number}].expires_ms",
+            remedy="give a future time, in milliseconds since 1970; nothing was written",
+        )
     try:
         if (depth := finder.measure_depth(draft.value)) > finder.VALUE_DEPTH_MAX:
             raise InvalidSchema(f"expected at most {finder.VALUE_DEPTH_MAX} levels, got {depth}")
