@@ -92,7 +92,6 @@ class EconodeStore(BaseStore):
 
     def _put(self, ops: list[PutOp]) -> None:
         last = {_join((*op.namespace, op.key)): op for op in ops}
-        self._memory.forget(keys=[key for key, op in last.items() if op.value is None])
         self._memory.remember_all(
             {
                 "key": key,
@@ -103,6 +102,7 @@ class EconodeStore(BaseStore):
             for key, op in last.items()
             if op.value is not None
         )
+        self._memory.forget(keys=[key for key, op in last.items() if op.value is None])
 
     def _search(self, op: SearchOp) -> list[SearchItem]:
         prefix = f"{_join(op.namespace_prefix)}/" if op.namespace_prefix else None

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from econode.errors import Error
+from econode.errors import Error, Refused
 from econode.node import BlockingMemory
 from econode.notes import Note
 from econode.plain_text import NotText, decode
@@ -106,8 +106,14 @@ def import_notes(
         if note.source != origin:
             raise _refuse_mixing(source, note, own)
     # A paragraph's number changes with its place, so a history could hide any former text.
-    memory.forget([note.id for note in touched if note.author == own])
-    memory.remember_all(each | {"source": origin} for each in new.values())
+    former = [note.id for note in touched if note.author == own]
+    try:
+        memory.remember_all(each | {"source": origin} for each in new.values())
+    except Refused:  # a large import takes several requests, and the first may have succeeded
+        live = {note.id for note in memory.notes(key_prefix=source.prefix)}
+        memory.forget([id_ for id_ in former if id_ not in live])
+        raise
+    memory.forget(former)
     return Imported(len(new), len(source.drafts) - len(new), len(gone))
 
 

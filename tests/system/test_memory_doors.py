@@ -13,11 +13,13 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from langgraph.store.base import PutOp
 from langgraph.store.memory import InMemoryStore
 from pycrdt import Doc, Map
 
 import econode
 from econode.langgraph import EconodeStore
+from econode.memory_files import import_notes, read_source
 from tests.client.test_memory_files import ENTITY, LINES, PAGE, RELATION, make_note
 from tests.system.network import ROOT, Network, make_environment, wait_until
 from tests.system.test_mcp import call, open_http
@@ -239,6 +241,20 @@ def test_a_mistaken_time_is_named_and_replaces_nothing(clients):
         note = memory.show(memory.remember("x", valid_from=start, expires=timedelta(hours=1)))
         assert note.valid_from_ms == day.timestamp() * 1000
         assert round((note.expires_ms - note.written_ms) / 60_000) == 60
+
+
+def test_a_refused_import_or_batch_forgets_nothing(four, clients, tmp_path):
+    node, page, memory = four.nodes[3], tmp_path / "a.md", clients[3].memory("small")
+    run(node, "space", "new", "small", "--notes", "2")
+    page.write_text("One.\n\nTwo.")
+    import_notes(memory, read_source(page, "p"), node.peer_id, False)
+    page.write_text("Three.\n\nFour.\n\nFive.")
+    with pytest.raises(econode.Refused, match="quota"):
+        import_notes(memory, read_source(page, "p"), node.peer_id, False)
+    moves = [PutOp(("p",), "a.md#1", None), PutOp(("p",), "b", {}), PutOp(("p",), "c", {})]
+    with pytest.raises(econode.Refused, match="quota"):
+        EconodeStore(clients[3], "small").batch(moves)
+    assert [x.text for x in memory.notes()] == ["One.", "Two."]
 
 
 def test_a_document_by_commands_and_as_yjs(four, clients):
