@@ -92,7 +92,8 @@ class AsyncMemory:
             tags: Only notes with all of these tags. Default: any.
             key_prefix: Only notes whose key begins so. Default: any.
             author: Only notes of this PeerId. Default: any.
-            at: Only notes that are valid at this time. Default: all that have not ended by now.
+            at: Find each note in its latest version that is valid at this time, even a replaced
+                one. Default: live notes that have not ended by now.
             after: First wait until the note with this id has arrived. Default: do not wait.
 
         Returns:

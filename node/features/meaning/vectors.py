@@ -76,7 +76,7 @@ def list_among(tables: Tables, space: HeldSpace, wanted: Filter) -> list[int] | 
     space would seldom be among the few with some tag or key."""
     if wanted.key_prefix is None and not wanted.tags:
         return None
-    condition, values = render_filter(space, wanted)
+    condition, values = render_filter(tables, space, wanted)
     return tables.column(
         f"SELECT v.id FROM {NOTES} CROSS JOIN search_vectors v ON v.row = n.row"
         f" WHERE n.space = ? AND {condition}",

@@ -37,7 +37,8 @@ _IN_CONFLICT = f"({' OR '.join(f'EXISTS (SELECT 1 FROM {each})' for each in _RIV
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Filter:
-    """Which live notes a read wants. Without `at_ms`, a search leaves out those that have ended."""
+    """Which notes a read wants. With `at_ms`, an earlier version stands in for a live note that is
+    not valid then. Without, a search leaves out those that have ended."""
 
     now_ms: int
     key: str | None = None
@@ -49,10 +50,13 @@ class Filter:
     conflicts: bool = False
 
 
-def render_filter(space: HeldSpace, wanted: Filter) -> tuple[str, list[object]]:
+def render_filter(tables: Tables, space: HeldSpace, wanted: Filter) -> tuple[str, list[object]]:
     """A condition on `NOTES`, and its parameters."""
-    parts = ["is_live", "coalesce(expires_ms > ?, 1)"]
+    parts = ["coalesce(expires_ms > ?, 1)", "is_live"]
     values: list[object] = [wanted.now_ms]
+    if wanted.at_ms is not None and not wanted.conflicts:
+        parts[-1] = f"(is_live OR n.row {IN_LIST})"
+        values.append(json.dumps(_list_former(tables, space, wanted.at_ms)))
     muted = [key for key, regard in space.regards.items() if regard == "muted"]
     prefix = wanted.key_prefix
     for condition, value in (
@@ -73,6 +77,22 @@ def render_filter(space: HeldSpace, wanted: Filter) -> tuple[str, list[object]]:
             parts.append(condition)
             values.append(value)
     return " AND ".join(parts + [_IN_CONFLICT] * wanted.conflicts), values
+
+
+def _list_former(tables: Tables, space: HeldSpace, at_ms: int) -> list[int]:
+    """For each live note that is not valid at a time, its latest earlier versions that are."""
+    misses = "coalesce(n.from_ms > ?2 OR n.until_ms <= ?2, 0)"
+    return tables.column(
+        f"WITH RECURSIVE s (row, id, misses) AS (SELECT row, id, 1 FROM notes n"
+        " INDEXED BY notes_live_by_origin WHERE space = ?1 AND is_live AND origin IS NOT NULL"
+        f" AND {misses} UNION SELECT n.row, n.id, {misses} FROM s CROSS JOIN successors m"
+        " INDEXED BY successors_by_id ON m.successor = s.id"
+        " CROSS JOIN notes n ON n.space = ?1 AND n.id = m.target"
+        " JOIN logs l ON l.number = n.log JOIN logs w ON w.number = m.log"
+        f" WHERE s.misses AND {fold.VALID_MARK} AND {_READABLE})"
+        " SELECT row FROM s WHERE NOT misses",
+        *(space.number, at_ms),
+    )
 
 
 def _list_by_prefix(tables: Tables, space: HeldSpace, prefix: str, condition: str) -> list[int]:
@@ -136,11 +156,12 @@ def show(tables: Tables, space: HeldSpace, prefix: str) -> schemas.NoteShown:
 def list_notes(
     tables: Tables, space: HeldSpace, wanted: Filter, after: int, limit: int
 ) -> schemas.Notes:
-    condition, values = render_filter(space, wanted)
+    condition, values = render_filter(tables, space, wanted)
     is_keyed = wanted.key is not None or wanted.key_prefix is not None
     index = "live_by_key" if is_keyed else "live" if wanted.thread is None else "by_thread"
+    indexed = f"INDEXED BY notes_{index}" if wanted.at_ms is None else ""
     rows = tables.column(
-        f"SELECT row FROM notes n INDEXED BY notes_{index} CROSS JOIN logs l ON l.number = n.log"
+        f"SELECT row FROM notes n {indexed} CROSS JOIN logs l ON l.number = n.log"
         f" WHERE n.space = ? AND row > ? AND {condition} ORDER BY row LIMIT ?",
         *(space.number, after, *values, limit + 1),
     )
@@ -158,7 +179,7 @@ def search(
     near: Sequence[tuple[int, float]] = (),
 ) -> schemas.Notes:
     """The best notes. `scores` are the members' reputations, which order the untrusted ones."""
-    condition, values = render_filter(space, wanted)
+    condition, values = render_filter(tables, space, wanted)
     if wanted.at_ms is None:
         condition, values = f"{condition} AND coalesce(until_ms > ?, 1)", [*values, wanted.now_ms]
 
@@ -186,7 +207,7 @@ def list_related(
     """The live notes that links lead to or come from. The notes of a name are 0 steps from it.
     Of too many at one distance, the trusted ones are kept."""
     trusted = json.dumps([key.hex().upper() for key in fold.list_trusted(tables, space)])
-    condition, values = render_filter(space, Filter(now_ms=now_ms))
+    condition, values = render_filter(tables, space, Filter(now_ms=now_ms))
 
     def select(chosen: str, *given: object) -> list[int]:
         sql = f"SELECT row FROM {NOTES} WHERE row IN ({chosen}) AND +n.space = ? AND {condition}"

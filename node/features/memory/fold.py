@@ -27,6 +27,13 @@ VALID_MARK = (
 MARKS = "marks m JOIN logs w ON w.number = m.log WHERE m.space = n.space AND m.target = n.id"
 USEFUL = f"{MARKS} AND m.kind = 'useful' AND m.position < min(w.writes, w.length)"
 NOTES = "notes n CROSS JOIN logs l ON l.number = n.log"
+_SEARCHABLE = (
+    "(is_live OR is_replaced AND is_counted AND is_held AND document IS NULL AND EXISTS"
+    " (SELECT 1 FROM successors m CROSS JOIN logs w ON w.number = m.log CROSS JOIN notes s"
+    " ON s.space = m.space AND s.id = m.successor WHERE m.space = n.space AND m.target = n.id"
+    f" AND {VALID_MARK} AND coalesce(s.from_ms, s.until_ms) IS NOT NULL))"
+)
+"""Whether a note is live, or replaced by one that is valid only for some time."""
 
 
 class Citation(msgspec.Struct, frozen=True):
@@ -76,6 +83,13 @@ def keep_bodies(tables: Tables, space: HeldSpace, arrived: Collection[Arrived]) 
         [(row, link.kind, link.to) for row, x in notes.items() for link in x.links],
     )
     settle(tables, space, [x.row for x in arrived], notes)
+    if dated := [row for row, x in notes.items() if _get_times(x)[:2] != (None, None)]:
+        earlier = tables.column(
+            "SELECT n.row FROM notes s CROSS JOIN successors m ON m.successor = s.id CROSS JOIN"
+            f" notes n ON n.space = m.space AND n.id = m.target WHERE s.row {IN_LIST}",
+            json.dumps(dated),
+        )
+        _index(tables, space, earlier, notes)
     space.touch([row for _, row in changes])
 
 
@@ -109,10 +123,12 @@ def _settle_some(tables: Tables, space: HeldSpace, rows: list[int], known: dict[
             forgotten.append(row)
         elif (is_counted, is_replaced, is_live) != (was_counted, was_replaced, was_live):
             changed.append((is_counted, is_replaced, is_live, row))
-            if is_live != was_live:
-                (shown if is_live else hidden).append(row)
+            if was_live or was_replaced:
+                hidden.append(row)
             if is_change:
                 space.touch([row])
+        if is_held and mark != 1 and (is_replaced or is_live > was_live):
+            shown.append(row)
     tables.db.executemany(
         "UPDATE notes SET is_counted = ?, is_replaced = ?, is_live = ? WHERE row = ?", changed
     )
@@ -124,16 +140,17 @@ def _settle_some(tables: Tables, space: HeldSpace, rows: list[int], known: dict[
 
 
 def _index(tables: Tables, space: HeldSpace, rows: list[int], known: dict[int, Note]) -> None:
+    """Index the searchable ones among these notes. A replaced note is nobody's neighbour."""
     indexed = []
-    for row, author in tables.all(
-        f"SELECT row, author FROM {NOTES} WHERE row {IN_LIST}", json.dumps(rows)
+    for row, author, is_live in tables.all(
+        f"SELECT row, author, is_live FROM {NOTES} WHERE row {IN_LIST} AND {_SEARCHABLE}",
+        json.dumps(rows),
     ):
         note = known.get(row) or load_body(tables.one("SELECT data FROM bodies WHERE row = ?", row))
         assert isinstance(note, Note)
         time_ms = note.written_ms if note.valid_from_ms is None else note.valid_from_ms
-        indexed.append(
-            Row(row, author, note.text, note.thread, note.written_ms, note.speaker, time_ms)
-        )
+        thread = note.thread if is_live else None
+        indexed.append(Row(row, author, note.text, thread, note.written_ms, note.speaker, time_ms))
     tables.index.add(space.id, indexed)
 
 

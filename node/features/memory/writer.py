@@ -213,7 +213,7 @@ def _check_key(tables: Tables, space: HeldSpace, key: str, verb: str, now_ms: in
     me = tables.key.public
     if space.get_role(me) == "editor":
         return
-    condition, values = finder.render_filter(space, finder.Filter(now_ms=now_ms))
+    condition, values = finder.render_filter(tables, space, finder.Filter(now_ms=now_ms))
     other = tables.one(
         f"SELECT author FROM {fold.NOTES} WHERE row {IN_LIST} AND author != ? AND {condition}",
         *(json.dumps(finder.list_live(tables, space, key)), me, *values),
