@@ -11,7 +11,7 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from functools import wraps
 from importlib import metadata
-from typing import Annotated, ParamSpec, TypeVar
+from typing import Annotated, Any, ParamSpec, TypeVar
 
 import anyio
 from mcp.server import MCPServer
@@ -232,9 +232,23 @@ class Tools:
             return Proof((await node.prove("result", task)).decode())
 
 
+class _StrictServer(MCPServer):
+    """Refuses unknown arguments. The SDK drops them, so a misspelt one would get its default."""
+
+    async def call_tool(self, name: str, arguments: dict[str, Any], context: Any = None) -> Any:
+        for tool in await self.list_tools():
+            known = tool.input_schema.get("properties", {})
+            if tool.name == name and (unknown := sorted(arguments.keys() - known)):
+                raise ToolError(
+                    f"{name} takes {', '.join(known) or 'no arguments'}, got"
+                    f" {', '.join(map(repr, unknown))}; nothing was done: correct the call"
+                )
+        return await super().call_tool(name, arguments, context)
+
+
 def make_server(connect: Callable[[], Connection]) -> MCPServer:
     """Make the MCP server, whose tools reach the node through `connect`."""
-    server = MCPServer(
+    server = _StrictServer(
         "econode", instructions=INSTRUCTIONS, version=_read_version(), log_level="ERROR"
     )
     tools = Tools(connect)

@@ -257,6 +257,11 @@ def test_a_refused_import_or_batch_forgets_nothing(four, clients, tmp_path):
     assert [x.text for x in memory.notes()] == ["One.", "Two."]
 
 
+def test_mcp_refuses_an_unknown_argument(four, clients):
+    assert "got 'spaces'" in refuse_tool(four.nodes[3], "remember", text="okapi", spaces="lab")
+    assert clients[3].memory().recall("okapi") == []
+
+
 def test_a_document_by_commands_and_as_yjs(four, clients):
     node, document = four.nodes[3], clients[3].document("a/b ✓")
     for verb, *words in (
