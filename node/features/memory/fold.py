@@ -11,6 +11,7 @@ from typing import NamedTuple
 import msgspec
 
 from identity import cbor, schema
+from node.features.memory import terms
 from node.features.memory.index import Row
 from node.features.memory.schemas import NoteTask
 from node.features.memory.tables import IN_LIST, HeldSpace, Tables
@@ -152,6 +153,18 @@ def _index(tables: Tables, space: HeldSpace, rows: list[int], known: dict[int, N
         thread = note.thread if is_live else None
         indexed.append(Row(row, author, note.text, thread, note.written_ms, note.speaker, time_ms))
     tables.index.add(space.id, indexed)
+
+
+def renew_index(tables: Tables) -> None:
+    """Bring an index up to date that another version of `terms` has made."""
+    if tables.get_setting("terms") == terms.VERSION:
+        return
+    with tables.change():
+        for space in tables.spaces.values():
+            rows = tables.column("SELECT row FROM notes WHERE space = ? AND is_held", space.number)
+            for start in range(0, len(rows), _SETTLED_AT_ONCE):
+                _index(tables, space, rows[start : start + _SETTLED_AT_ONCE], {})
+        tables.put_setting("terms", terms.VERSION)
 
 
 def erase(tables: Tables, space: HeldSpace, rows: list[int], *, is_urgent: bool = True) -> None:

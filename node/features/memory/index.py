@@ -91,12 +91,17 @@ class Index:
             connection.execute(statement)
 
     def add(self, space: bytes, rows: Iterable[Row]) -> None:
-        """Index notes. Rows that are indexed already are skipped."""
+        """Index notes. Rows that are indexed already are skipped, unless their terms differ."""
         new = {each.row: each for each in rows}
-        for (row,) in self._db.execute(
-            f"SELECT row FROM search_rows WHERE row {_IN_LIST}", (json.dumps(list(new)),)
-        ).fetchall():
-            del new[row]
+        select = f"SELECT {_INDEXED} FROM search_notes WHERE row {_IN_LIST}"
+        stale = []
+        for known in map(_Indexed._make, self._db.execute(select, (json.dumps(list(new)),))):
+            if known == _prepare(new[known.row]):
+                del new[known.row]
+            else:
+                stale.append(known.row)
+        if stale:
+            self.remove(space, stale)
         by_author = defaultdict[bytes, list[Row]](list)
         for each in new.values():
             by_author[each.author].append(each)

@@ -63,6 +63,7 @@ class Memory:
         with suppress(Problem):  # an alarm tells of it
             self._exchange = await self.store.run(Exchange, self.sources.cite)
             await self.store.run(_open_private, self._node.network)
+            await self.store.run(fold.renew_index)
 
     async def run(self) -> None:
         if self._exchange is None:

@@ -3,6 +3,8 @@
 import re
 import unicodedata
 
+VERSION = 1
+"""Raise it when `split` changes: stored notes are then indexed anew."""
 WORDS_MAX = 32
 """Words of a question that are searched for."""
 _PIECES_A_WORD = 4
@@ -19,14 +21,25 @@ _UNSPACED = (
 """Scripts without spaces, and the lengths of the pieces that stand for their words: Japanese,
 Chinese and Korean; Thai, Lao, Burmese and Khmer."""
 _ASCII_WORD = re.compile("[a-z0-9]+")
+_ACCENT = re.compile(
+    "[\u0300-\u036f\u05b0-\u05bd\u05c1\u05c2\u064b-\u0652\ufe00-\ufe0f\U0001f3fb-\U0001f3ff]"
+)
+"""Accents, Hebrew and Arabic vowel points, and the styles and skin tones of emoji."""
+_PLAIN = str.maketrans(dict(zip("łøđðħŧ\u0131æœþ", [*"loddhti", "ae", "oe", "th"], strict=True)))
+"""Letters that Unicode does not take apart."""
+_EMOJI = re.compile(
+    "[\U0001f1e6-\U0001f1ff]{2}|[\u2300-\u23ff\u2600-\u27bf\u2b00-\u2bff\U0001f000-\U0001faff]"
+)
 _NO_LETTER = re.compile(r"[\W_]")
 
 
 def split(text: str) -> list[str]:
-    """The words of a text, in lower case. Scripts without spaces become overlapping pieces."""
+    """The words of a text, without case or accents. Scripts without spaces become overlapping
+    pieces, and emoji their numbers, since FTS5 drops symbols."""
     if text.isascii():
         return _ASCII_WORD.findall(text.lower())
-    text = unicodedata.normalize("NFKC", text).lower()
+    text = _ACCENT.sub("", unicodedata.normalize("NFKD", text).casefold()).translate(_PLAIN)
+    text = _EMOJI.sub(_name_emoji, unicodedata.normalize("NFC", text))
     for pattern, sizes in _UNSPACED:
         text = _cut_runs(text, pattern, sizes)
     return _NO_LETTER.sub(_keep_mark, text).split()
@@ -45,8 +58,12 @@ def match_any(words: list[str]) -> str:
     return " OR ".join(f'"{word}"' for word in words)
 
 
+def _name_emoji(found: re.Match[str]) -> str:
+    return f" {''.join(f'0u{ord(each)}' for each in found[0])} "
+
+
 def _keep_mark(found: re.Match[str]) -> str:
-    """Vowel signs and accents are parts of words, though not for `re`."""
+    """Vowel signs are parts of words, though not for `re`."""
     return found[0] if unicodedata.category(found[0])[0] == "M" else " "
 
 

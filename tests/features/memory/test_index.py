@@ -38,6 +38,13 @@ def find(index, question, k=10, **more):
         ("ปั๊มน้ำเสียเมื่ออากาศร้อน", "อากาศร้อน"),
         ("पंप गरमी में बंद", "गरमी"),
         ("ＰＵＭＰ", "pump"),  # noqa: RUF001
+        ("Łódź", "lodz"),
+        ("København", "kobenhavn"),
+        ("Straße", "strasse"),
+        ("strasse", "Straße"),
+        ("Αθήνα", "αθηνα"),
+        ("likes🍕🍺", "🍕"),
+        ("👍🏽", "👍"),
         ("to be or not", "to be"),
     ],
 )

@@ -14,7 +14,7 @@ from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.documents import service as documents
 from node.features.documents.schemas import CounterEdit, DocumentEdit, MapEdit
-from node.features.memory import episodes, fold, service, writer
+from node.features.memory import episodes, fold, service, terms, writer
 from node.features.memory.commands.spaces import _render
 from node.features.memory.keeper import Keeper
 from node.features.memory.schemas import NoteChoice
@@ -182,3 +182,15 @@ async def test_episodes_that_could_not_be_read_are_sought_again(rig, monkeypatch
     with trio.move_on_after(10), pytest.raises(OSError, match="busy"):
         await noter.run()
     assert place.flush.call_count == 2
+
+
+async def test_an_index_of_other_terms_is_renewed_at_the_start(rig, monkeypatch):
+    space = rig.memory.find("private")
+    with monkeypatch.context() as patch:
+        patch.setattr(terms, "split", lambda text: text.lower().split())
+        drafts = [writer.Draft(Note(bytes(16), 0, x, thread="t")) for x in ("Łódź", "next")]
+        await rig.memory.write(space, drafts, 0, 0, b"")
+    rig.memory.store.tables.all("DELETE FROM settings WHERE name = 'terms'")
+    rig.stop()
+    await rig.start()
+    assert [x.row for x in rig.memory.store.tables.index.search(space.id, "lodz", 9)] == [1, 2]
