@@ -3,6 +3,7 @@
 import asyncio
 import operator
 import time
+import warnings
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from itertools import groupby
@@ -144,22 +145,32 @@ def _unescape(label: str) -> str:
 
 
 def _choose_text(op: PutOp) -> str:
-    """The searchable text of an item: the fields that `index` names, or else all of its values."""
+    """The searchable text of an item: the fields that `index` names, or else all, with names."""
     if op.index is False:
         return ""
     if op.index is None:
-        texts = list(_list_leaves(op.value))
+        texts = [_render(op.value)]
     else:
         texts = [text for path in op.index for text in get_text_at_path(op.value, path)]
-    return "\n".join(texts).encode()[:_TEXT_BYTES_MAX].decode(errors="ignore")
+    text = "\n".join(texts)
+    if len(text.encode()) > _TEXT_BYTES_MAX:
+        text = " ".join(dict.fromkeys(text.split()))
+    if (size := len(text.encode())) > _TEXT_BYTES_MAX:
+        warnings.warn(
+            f"the item {op.key!r} has {size} bytes of distinct words, but only the first"
+            f" {_TEXT_BYTES_MAX} are searched; split it, or choose fields with index=",
+            stacklevel=2,
+        )
+    return text.encode()[:_TEXT_BYTES_MAX].decode(errors="ignore")
 
 
-def _list_leaves(value: Any) -> Iterator[str]:
-    if isinstance(value, Mapping | list | tuple):
-        for inner in value.values() if isinstance(value, Mapping) else value:
-            yield from _list_leaves(inner)
-    elif value is not None and not isinstance(value, bool):
-        yield str(value)
+def _render(value: Any) -> str:
+    """A line for each field, with its name. The field `text` stands for a plain note's text."""
+    if isinstance(value, Mapping):
+        return "\n".join(("" if x == "text" else f"{x}: ") + _render(y) for x, y in value.items())
+    if isinstance(value, list | tuple):
+        return "\n".join(map(_render, value))
+    return "" if value is None else str(value)
 
 
 def _fits(value: Any, wanted: Any) -> bool:

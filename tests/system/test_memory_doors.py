@@ -262,6 +262,16 @@ def test_mcp_refuses_an_unknown_argument(four, clients):
     assert clients[3].memory().recall("okapi") == []
 
 
+def test_the_store_searches_the_names_of_fields_and_the_end_of_long_values(clients):
+    store = EconodeStore(clients[3])
+    store.put(("s",), "long", {"t": "word " * 5000 + "zebra"})
+    store.put(("s",), "named", {"food_preference": "pizza"})
+    found = [[x.key for x in store.search(("s",), query=q)] for q in ("zebra", "food preference")]
+    assert found == [["long"], ["named"]]
+    with pytest.warns(UserWarning, match="only the first 16384"):
+        store.put(("s",), "longer", {"t": list(range(5000))})
+
+
 def test_a_document_by_commands_and_as_yjs(four, clients):
     node, document = four.nodes[3], clients[3].document("a/b ✓")
     for verb, *words in (
