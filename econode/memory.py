@@ -70,6 +70,7 @@ class AsyncMemory:
         Returns:
             The notes' ids, in order.
         """
+        notes = [notes] if isinstance(notes, str | Mapping) else notes
         drafts = [make_draft({"text": x} if isinstance(x, str) else x) for x in notes]
         return await self._write("notes", "notes", drafts, copies)
 

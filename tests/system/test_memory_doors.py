@@ -272,6 +272,12 @@ def test_the_store_searches_the_names_of_fields_and_the_end_of_long_values(clien
         store.put(("s",), "longer", {"t": list(range(5000))})
 
 
+def test_one_text_or_mapping_is_one_note(clients):
+    memory = clients[3].memory()
+    for given in ("abc", {"text": "abc", "thread": "t"}):
+        assert [memory.show(x).text for x in memory.remember_all(given)] == ["abc"]
+
+
 def test_a_document_by_commands_and_as_yjs(four, clients):
     node, document = four.nodes[3], clients[3].document("a/b ✓")
     for verb, *words in (
