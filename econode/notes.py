@@ -27,7 +27,7 @@ class NoteFields(TypedDict, total=False):
         valid_until: When the statement stopped being true.
         expires: When every member erases the note. It must be in the future.
         links: Ids of notes, keys or threads; or pairs of a link's kind and one of these.
-        replaces: The ids of the notes that this one corrects.
+        replaces: The ids of the notes that this one corrects. Their key is the default `key`.
         source: A task's `Result`, whose proof is attached; or free text, such as a URL.
         task: The id of a task whose proof is attached.
     """

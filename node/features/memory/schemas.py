@@ -36,8 +36,8 @@ class NoteLink(Answer, frozen=True, forbid_unknown_fields=True):
 class NoteDraft(Answer, frozen=True, forbid_unknown_fields=True):
     """A note to write. It needs a `text`, which is searched, or a JSON `value`.
 
-    It replaces the notes in `replaces`, and the live notes under its `key` that this account may
-    replace. Notes of one `thread` are each other's context, in the order written. The statement
+    It replaces the notes in `replaces`, and the live notes under its `key`, by default theirs.
+    Notes of one `thread` are each other's context, in the order written. The statement
     holds from `valid_from_ms` until `valid_until_ms`; the note is erased at `expires_ms`. `task`
     names a task whose proof is attached; `source` is free text, such as a URL.
     """

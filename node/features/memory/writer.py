@@ -77,6 +77,8 @@ def _prepare(
         if isinstance(body, Note):
             rows = [finder.find_row(tables, space, each) for each in named]
             _check_own(tables, space, rows, "replace")
+            if rows and body.key is None:
+                body = replace(body, key=_inherit_key(tables, rows))
             if body.key is not None and body.key not in keyed:
                 _check_key(tables, space, body.key, "replace", now_ms)
                 rows += _keep_own(tables, space, finder.list_live(tables, space, body.key))
@@ -96,6 +98,16 @@ def _prepare(
         if isinstance(body, Note) and body.key is not None:
             keyed[body.key] = {id_: body.origin or id_}
     return items, bodies
+
+
+def _inherit_key(tables: Tables, rows: list[int]) -> str | None:
+    """The key of the notes that a correction replaces. Raises Problem if they have several."""
+    select = f"SELECT DISTINCT key FROM notes WHERE row {IN_LIST} AND key IS NOT NULL"
+    keys: list[str] = tables.column(select, json.dumps(rows))
+    if len(keys) > 1:
+        detail = f"expected the replaced notes to have one key, got {keys[0]!r} and {keys[1]!r}"
+        raise Problem("invalid-request", detail, where="replaces", remedy="give the new note a key")
+    return keys[0] if keys else None
 
 
 def forget(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) -> Written:

@@ -5,6 +5,7 @@ import pytest
 from node.features.memory import finder, fold, writer
 from node.features.memory.schemas import NoteChoice
 from node.problem import Problem
+from protocols.memory.notes import Note
 
 
 def test_a_writer_is_refused_a_key_that_would_keep_anothers_note(make):
@@ -47,3 +48,16 @@ def test_a_time_finds_the_latest_version_that_was_valid_then(make, is_stepwise):
     assert find(keeper, 21) == ["Bern"]
     keeper.forget(last)
     assert keeper.tables.all("SELECT * FROM search_notes") == []
+
+
+def test_a_correction_keeps_the_key(make):
+    def correct(*ids):
+        draft = writer.Draft(Note(bytes(16), 0, "right"), ids)
+        writer.add(keeper.tables, keeper.space, [draft], world.ms)
+
+    world, keeper = make()
+    correct(keeper.remember("wrong", key="k"))
+    (note,) = keeper.list_notes()
+    assert (note.text, note.key) == ("right", "k")
+    with pytest.raises(Problem, match="one key"):
+        correct(note.id, keeper.remember("other", key="l"))
