@@ -20,6 +20,8 @@ _PAGE = re.compile(r"(?<![\w/])docs(?=/[\w/-]+\.md)")
 _SHARED = ("--home", "--committee")
 _ELSEWHERE = " join"
 """Is typed on another machine."""
+_FOR_OTHERS = re.compile(r"(they then run|(ask|have) (the|its) keeper [a-z ]+): $")
+"""Introduces a command that another owner types."""
 _choose_branch: Callable[[Sequence[str]], typer.Typer] | None = None
 
 
@@ -49,7 +51,7 @@ def complete_commands(text: str) -> str:
     def complete(found: re.Match[str]) -> str:
         words = found[1].split()
         verb, command = _find_verb(typer.main.get_command(choose_branch(words)), words)
-        if command is None or verb == _ELSEWHERE:
+        if command is None or verb == _ELSEWHERE or _FOR_OTHERS.search(text, 0, found.start()):
             return found[0]
         rest = re.split(r"`|\beconode ", text[found.end() :])[0]
         takes = {name for parameter in command.params for name in parameter.opts}

@@ -278,6 +278,13 @@ def test_one_text_or_mapping_is_one_note(clients):
         assert [memory.show(x).text for x in memory.remember_all(given)] == ["abc"]
 
 
+def test_a_command_for_another_owner_lacks_this_home(four):
+    node = four.nodes[2]
+    own, theirs = node.econode("space", "new", "hints", "--home", node.home.path).err.splitlines()
+    assert "--home" in own
+    assert theirs == f"they then run: econode space join {node.peer_id}/hints"
+
+
 def test_a_document_by_commands_and_as_yjs(four, clients):
     node, document = four.nodes[3], clients[3].document("a/b ✓")
     for verb, *words in (
