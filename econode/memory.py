@@ -262,7 +262,7 @@ class AsyncMemory:
     async def allow(
         self, account: str, role: Literal["reader", "writer", "editor"] = "writer"
     ) -> None:
-        """Put an account on the roster, or change its role. Only the keeper and its deputies can.
+        """Put an account on the roster, or change its role. Only the keeper can.
 
         Args:
             account: A PeerId.

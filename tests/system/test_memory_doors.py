@@ -285,6 +285,13 @@ def test_a_command_for_another_owner_lacks_this_home(four):
     assert theirs == f"they then run: econode space join {node.peer_id}/hints"
 
 
+def test_the_right_to_write_cells_makes_no_keeper(four, clients):
+    share(four, clients, "roles")
+    run(four.nodes[0], "cell", "allow", four.nodes[1].peer_id)
+    with pytest.raises(econode.Refused, match="only the keeper of roles may"):
+        clients[1].memory("roles").allow(four.nodes[2].peer_id)
+
+
 def test_a_document_by_commands_and_as_yjs(four, clients):
     node, document = four.nodes[3], clients[3].document("a/b ✓")
     for verb, *words in (

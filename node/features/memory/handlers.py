@@ -253,7 +253,7 @@ class MemoryHandlers(Handlers):
 
     @handles(routes.SET_ROLE)
     async def _set_role(self, request: Request, space: SpaceQuery) -> Response:
-        """Change an account's role in a space. Only the keeper and its deputies can."""
+        """Change an account's role in a space. Only the keeper can."""
         held, wanted = self._memory.find(space), parse(await request.body(), schemas.RoleOrder)
         await self._keeper.set_role(held, _read_account("account", wanted.account), wanted.role)
         return await self._describe(held)

@@ -176,14 +176,14 @@ class Keeper:
     async def _record(self, space: HeldSpace, roster: Roster, revision: int) -> None:
         place = self._node.main
         require_rules(place, SINCE.cells, "spaces have rosters")
-        if (
-            space.keeper != self._me
-            and (space.keeper, self._me) not in place.chain.state.books.cells.writers
+        books = place.chain.state.books
+        if space.keeper != self._me and (
+            books.rules.reserved_cells or (space.keeper, self._me) not in books.cells.writers
         ):
             raise Problem(
                 "not-a-keeper",
-                f"only the keeper of {space.name} and its deputies may change the roster",
-                remedy=f"ask {compute_peer_id(space.keeper)}; `econode cell allow` names deputies",
+                f"only the keeper of {space.name} may change the roster",
+                remedy=f"ask {compute_peer_id(space.keeper)} to make the change",
                 status=409,
             )
         data = schema.encode(replace(roster, salt=secrets.token_bytes(16)))
