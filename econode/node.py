@@ -93,7 +93,8 @@ class BlockingMemory:
             tags: Only notes with all of these tags. Default: any.
             key_prefix: Only notes whose key begins so. Default: any.
             author: Only notes of this PeerId. Default: any.
-            at: Only notes that are valid at this time. Default: all that have not ended by now.
+            at: Find each note in its latest version that is valid at this time, even a replaced
+                one. Default: live notes that have not ended by now.
             after: First wait until the note with this id has arrived. Default: do not wait.
 
         Returns:
@@ -125,7 +126,7 @@ class BlockingMemory:
             after: As for `recall`. Default: do not wait.
 
         Returns:
-            No note, one, or several in conflict: trusted ones first, then by id.
+            No note, one, or several in conflict: trusted ones first, then the newest.
         """
         return finish(self._node.get(key, after=after))
 
@@ -255,7 +256,7 @@ class BlockingMemory:
         finish(self._node.leave())
 
     def allow(self, account: str, role: Literal["reader", "writer", "editor"] = "writer") -> None:
-        """Put an account on the roster, or change its role. Only the keeper and its deputies can.
+        """Put an account on the roster, or change its role. Only the keeper can.
 
         Args:
             account: A PeerId.
