@@ -151,7 +151,7 @@ async def test_rewriting_a_large_file_leaves_most_of_the_time_to_other_work(
 async def test_the_owner_is_warned_of_an_outsider_who_can_write_a_roster(rig):
     rig.node.services = {service.Memory: rig.memory}
     rig.node.main.chain.state.books.cells.writers = {(ME, EVE), (EVE, KEYS[2].public)}
-    keeper, rig.node.main.chain.state.books.semantics = Keeper(rig.node), 4
+    keeper, rig.node.main.chain.state.books.rules.reserved_cells = Keeper(rig.node), False
     assert list(keeper.list_warnings()) == []
     await rig.keep("lab", SPACE, [ME])
     (warning,) = keeper.list_warnings()
