@@ -3,6 +3,7 @@
 import asyncio
 import operator
 import time
+import warnings
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from itertools import groupby
@@ -22,7 +23,7 @@ from langgraph.store.base import (
 )
 
 from econode.node import Node
-from econode.notes import Note
+from econode.notes import Note, rank_note
 
 _TEXT_BYTES_MAX = 16 * 1024
 _HITS_MAX = 200
@@ -92,7 +93,6 @@ class EconodeStore(BaseStore):
 
     def _put(self, ops: list[PutOp]) -> None:
         last = {_join((*op.namespace, op.key)): op for op in ops}
-        self._memory.forget(keys=[key for key, op in last.items() if op.value is None])
         self._memory.remember_all(
             {
                 "key": key,
@@ -103,22 +103,28 @@ class EconodeStore(BaseStore):
             for key, op in last.items()
             if op.value is not None
         )
+        self._memory.forget(keys=[key for key, op in last.items() if op.value is None])
 
     def _search(self, op: SearchOp) -> list[SearchItem]:
         prefix = f"{_join(op.namespace_prefix)}/" if op.namespace_prefix else None
         end = op.offset + op.limit
         if op.query and end:
             limit = _HITS_MAX if op.filter else min(end, _HITS_MAX)
-            notes = self._memory.recall(op.query, limit, key_prefix=prefix)
+            hits = self._memory.recall(op.query, limit, key_prefix=prefix)
+            notes = list(filter(self._is_preferred, hits))
         else:
-            notes = list(self._memory.notes(key_prefix=prefix))
-            notes.sort(key=lambda x: (not x.trusted, -x.written_ms))  # authors can date ahead
+            notes = sorted(self._memory.notes(key_prefix=prefix), key=rank_note)
         chosen: dict[str, Note] = {}
         for note in notes:
-            name = note.key or note.id
-            chosen[name] = min(note, chosen.get(name, note), key=lambda x: (not x.trusted, x.id))
+            chosen.setdefault(note.key or note.id, note)
         items: Iterator[SearchItem] = map(NoteItem, chosen.values())
         return [item for item in items if _fits(item.value, op.filter or {})][op.offset : end]
+
+    def _is_preferred(self, note: Note) -> bool:
+        """Whether `get` returns this note, and not a rival."""
+        if note.key is None or not note.conflicts:
+            return True
+        return [x.id for x in self._memory.get(note.key)[:1]] == [note.id]
 
     def _list_namespaces(self, op: ListNamespacesOp) -> list[tuple[str, ...]]:
         found = {NoteItem(note).namespace for note in self._memory.notes()} - {()}
@@ -139,22 +145,32 @@ def _unescape(label: str) -> str:
 
 
 def _choose_text(op: PutOp) -> str:
-    """The searchable text of an item: the fields that `index` names, or else all of its values."""
+    """The searchable text of an item: the fields that `index` names, or else all, with names."""
     if op.index is False:
         return ""
     if op.index is None:
-        texts = list(_list_leaves(op.value))
+        texts = [_render(op.value)]
     else:
         texts = [text for path in op.index for text in get_text_at_path(op.value, path)]
-    return "\n".join(texts).encode()[:_TEXT_BYTES_MAX].decode(errors="ignore")
+    text = "\n".join(texts)
+    if len(text.encode()) > _TEXT_BYTES_MAX:
+        text = " ".join(dict.fromkeys(text.split()))
+    if (size := len(text.encode())) > _TEXT_BYTES_MAX:
+        warnings.warn(
+            f"the item {op.key!r} has {size} bytes of distinct words, but only the first"
+            f" {_TEXT_BYTES_MAX} are searched; split it, or choose fields with index=",
+            stacklevel=2,
+        )
+    return text.encode()[:_TEXT_BYTES_MAX].decode(errors="ignore")
 
 
-def _list_leaves(value: Any) -> Iterator[str]:
-    if isinstance(value, Mapping | list | tuple):
-        for inner in value.values() if isinstance(value, Mapping) else value:
-            yield from _list_leaves(inner)
-    elif value is not None and not isinstance(value, bool):
-        yield str(value)
+def _render(value: Any) -> str:
+    """A line for each field, with its name. The field `text` stands for a plain note's text."""
+    if isinstance(value, Mapping):
+        return "\n".join(("" if x == "text" else f"{x}: ") + _render(y) for x, y in value.items())
+    if isinstance(value, list | tuple):
+        return "\n".join(map(_render, value))
+    return "" if value is None else str(value)
 
 
 def _fits(value: Any, wanted: Any) -> bool:

@@ -8,7 +8,16 @@ from typing import Any, Literal, Unpack
 from econode import responses
 from econode.caller import Caller
 from econode.errors import Error
-from econode.notes import Moment, Note, NoteFields, list_texts, make_draft, read_note, to_ms
+from econode.notes import (
+    Moment,
+    Note,
+    NoteFields,
+    list_texts,
+    make_draft,
+    rank_note,
+    read_note,
+    to_ms,
+)
 
 _BATCH_NOTES = 1_000
 _BATCH_BYTES = 2 * 1024 * 1024
@@ -61,6 +70,7 @@ class AsyncMemory:
         Returns:
             The notes' ids, in order.
         """
+        notes = [notes] if isinstance(notes, str | Mapping) else notes
         drafts = [make_draft({"text": x} if isinstance(x, str) else x) for x in notes]
         return await self._write("notes", "notes", drafts, copies)
 
@@ -83,14 +93,17 @@ class AsyncMemory:
             tags: Only notes with all of these tags. Default: any.
             key_prefix: Only notes whose key begins so. Default: any.
             author: Only notes of this PeerId. Default: any.
-            at: Only notes that are valid at this time. Default: all that have not ended by now.
+            at: Find each note in its latest version that is valid at this time, even a replaced
+                one. Default: live notes that have not ended by now.
             after: First wait until the note with this id has arrived. Default: do not wait.
 
         Returns:
             The notes, best first.
         """
         params = {"q": question, "limit": limit, "tag": list_texts(tags), "key_prefix": key_prefix}
-        return await self._read("search", **params, author=author, at_ms=to_ms(at), after=after)
+        return await self._read(
+            "search", **params, author=author, at_ms=to_ms("at", at), after=after
+        )
 
     async def show(self, note: str, *, after: str | None = None) -> Note:
         """Read one note, live or replaced.
@@ -113,10 +126,10 @@ class AsyncMemory:
             after: As for `recall`. Default: do not wait.
 
         Returns:
-            No note, one, or several in conflict: trusted ones first, then by id.
+            No note, one, or several in conflict: trusted ones first, then the newest.
         """
         found = [note async for note in self._list(key=key, after=after)]
-        return sorted(found, key=lambda note: (not note.trusted, note.id))
+        return sorted(found, key=rank_note)
 
     async def notes(
         self,
@@ -249,7 +262,7 @@ class AsyncMemory:
     async def allow(
         self, account: str, role: Literal["reader", "writer", "editor"] = "writer"
     ) -> None:
-        """Put an account on the roster, or change its role. Only the keeper and its deputies can.
+        """Put an account on the roster, or change its role. Only the keeper can.
 
         Args:
             account: A PeerId.

@@ -8,15 +8,18 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from datetime import date, datetime, timedelta
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from langgraph.store.base import PutOp
 from langgraph.store.memory import InMemoryStore
 from pycrdt import Doc, Map
 
 import econode
 from econode.langgraph import EconodeStore
+from econode.memory_files import import_notes, read_source
 from tests.client.test_memory_files import ENTITY, LINES, PAGE, RELATION, make_note
 from tests.system.network import ROOT, Network, make_environment, wait_until
 from tests.system.test_mcp import call, open_http
@@ -175,6 +178,118 @@ def test_a_folder_of_the_same_name_replaces_nothing_unasked(four, clients, tmp_p
     assert list_texts() == ["One.", "Three.", "Two."]
     run(node, "memory", "import", second, "--as", "docs")
     assert list_texts() == ["Three.", "Three."]
+
+
+def refuse_tool(node, name, **arguments):
+    async def use():
+        async with open_http(node, node.home.load_token()) as client:
+            return await client.call_tool(name, arguments)
+
+    result = asyncio.run(use())
+    assert result.is_error
+    return result.content[0].text
+
+
+def test_a_change_of_anothers_item_is_refused_and_conflicts_read_alike(four, clients):
+    share(four, clients, "keys")
+    node, keys = four.nodes[1], list("abcdefgh")
+    store, memory = EconodeStore(clients[1], "keys"), clients[1].memory("keys")
+    clients[0].memory("keys").remember_all(
+        ({"text": "old", "key": f"p/{x}"} for x in keys), copies=1
+    )
+    for attempt in (lambda: store.put(("p",), "a", {}), lambda: store.delete(("p",), "a")):
+        with pytest.raises(econode.Refused, match="--as editor"):
+            attempt()
+    assert "--as editor" in node.econode("memory", "add", "x", "--key=p/a", "--space=keys").err
+    assert "--as editor" in refuse_tool(node, "remember", text="x", key="p/a", space="keys")
+    memory.regard(four.nodes[0].peer_id, "muted")
+    memory.remember_all({"text": "new", "key": f"p/{x}"} for x in keys)
+    memory.regard(four.nodes[0].peer_id, "neutral")
+    items = [*(store.get(("p",), x) for x in keys), *store.search(("p",))]
+    assert [x.value["text"] for x in items] == ["new"] * 16
+    assert store.search(("p",), query="old") == []
+
+
+def test_a_token_does_not_open_a_later_space_of_the_same_name(four, clients):
+    node, memory = four.nodes[1], clients[1].memory("desk")
+    share(four, clients, "desk")
+    token = run(node, "token", "new", "clerk", "--space", "desk")["secret"]
+    with econode.connect(url=node.client.info.api_url, token=token) as clerk:
+        address = clerk.memory("desk").status()["address"]
+        memory.leave()
+        memory.create()
+        with pytest.raises(econode.Refused, match="token new"):
+            clerk.memory("desk").recall("secret")
+        clients[1].memory("former").join(address)
+        assert [x["name"] for x in clerk.ask("GET", "/v1/spaces")["spaces"]] == ["former"]
+    assert "space list" in node.econode("token", "new", "early", "--space", "unmade").err
+
+
+def test_a_mistaken_time_is_named_and_replaces_nothing(clients):
+    memory, day = clients[3].memory(), datetime(2020, 1, 1).astimezone()
+    kept = memory.remember("kept", key="e")
+    with pytest.raises(econode.Refused, match="expires_ms"):
+        memory.remember("x", key="e", expires=day)
+    for wrong in (1_800_000_000, 1.8e9, "soon", date(1960, 1, 1), float("inf"), []):
+        for name in ("expires", "valid_from", "valid_until"):
+            with pytest.raises(ValueError, match=name):
+                memory.remember("x", key="e", **{name: wrong})
+        with pytest.raises(ValueError, match="`at`"):
+            memory.recall("x", at=wrong)
+    assert [x.id for x in memory.get("e")] == [kept]
+    for start in (day, day.date(), "2020-01-01", int(day.timestamp()) * 1000):
+        note = memory.show(memory.remember("x", valid_from=start, expires=timedelta(hours=1)))
+        assert note.valid_from_ms == day.timestamp() * 1000
+        assert round((note.expires_ms - note.written_ms) / 60_000) == 60
+
+
+def test_a_refused_import_or_batch_forgets_nothing(four, clients, tmp_path):
+    node, page, memory = four.nodes[3], tmp_path / "a.md", clients[3].memory("small")
+    run(node, "space", "new", "small", "--notes", "2")
+    page.write_text("One.\n\nTwo.")
+    import_notes(memory, read_source(page, "p"), node.peer_id, False)
+    page.write_text("Three.\n\nFour.\n\nFive.")
+    with pytest.raises(econode.Refused, match="quota"):
+        import_notes(memory, read_source(page, "p"), node.peer_id, False)
+    moves = [PutOp(("p",), "a.md#1", None), PutOp(("p",), "b", {}), PutOp(("p",), "c", {})]
+    with pytest.raises(econode.Refused, match="quota"):
+        EconodeStore(clients[3], "small").batch(moves)
+    assert [x.text for x in memory.notes()] == ["One.", "Two."]
+
+
+def test_mcp_refuses_an_unknown_argument(four, clients):
+    assert "got 'spaces'" in refuse_tool(four.nodes[3], "remember", text="okapi", spaces="lab")
+    assert clients[3].memory().recall("okapi") == []
+
+
+def test_the_store_searches_the_names_of_fields_and_the_end_of_long_values(clients):
+    store = EconodeStore(clients[3])
+    store.put(("s",), "long", {"t": "word " * 5000 + "zebra"})
+    store.put(("s",), "named", {"food_preference": "pizza"})
+    found = [[x.key for x in store.search(("s",), query=q)] for q in ("zebra", "food preference")]
+    assert found == [["long"], ["named"]]
+    with pytest.warns(UserWarning, match="only the first 16384"):
+        store.put(("s",), "longer", {"t": list(range(5000))})
+
+
+def test_one_text_or_mapping_is_one_note(clients):
+    memory = clients[3].memory()
+    for given in ("abc", {"text": "abc", "thread": "t"}):
+        assert [memory.show(x).text for x in memory.remember_all(given)] == ["abc"]
+
+
+def test_a_command_for_another_owner_lacks_this_home(four):
+    node = four.nodes[2]
+    own, theirs = node.econode("space", "new", "hints", "--home", node.home.path).err.splitlines()
+    assert "--home" in own
+    assert theirs == f"they then run: econode space join {node.peer_id}/hints"
+
+
+def test_the_right_to_write_cells_makes_no_keeper(four, clients):
+    share(four, clients, "roles")
+    run(four.nodes[0], "cell", "allow", four.nodes[1].peer_id)
+    with pytest.raises(econode.Refused, match="only the keeper of roles may"):
+        clients[1].memory("roles").allow(four.nodes[2].peer_id)
 
 
 def test_a_document_by_commands_and_as_yjs(four, clients):

@@ -14,7 +14,7 @@ from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.documents import service as documents
 from node.features.documents.schemas import CounterEdit, DocumentEdit, MapEdit
-from node.features.memory import episodes, fold, service, writer
+from node.features.memory import episodes, fold, service, terms, writer
 from node.features.memory.commands.spaces import _render
 from node.features.memory.keeper import Keeper
 from node.features.memory.schemas import NoteChoice
@@ -152,7 +152,7 @@ async def test_rewriting_a_large_file_leaves_most_of_the_time_to_other_work(
 async def test_the_owner_is_warned_of_an_outsider_who_can_write_a_roster(rig):
     rig.node.services = {service.Memory: rig.memory}
     rig.node.main.chain.state.books.cells.writers = {(ME, EVE), (EVE, KEYS[2].public)}
-    keeper, rig.node.main.chain.state.books.rules = Keeper(rig.node), get_rules(4)
+    keeper, rig.node.main.chain.state.books.rules.reserved_cells = Keeper(rig.node), False
     assert list(keeper.list_warnings()) == []
     await rig.keep("lab", SPACE, [ME])
     (warning,) = keeper.list_warnings()
@@ -183,3 +183,15 @@ async def test_episodes_that_could_not_be_read_are_sought_again(rig, monkeypatch
     with trio.move_on_after(10), pytest.raises(OSError, match="busy"):
         await noter.run()
     assert place.flush.call_count == 2
+
+
+async def test_an_index_of_other_terms_is_renewed_at_the_start(rig, monkeypatch):
+    space = rig.memory.find("private")
+    with monkeypatch.context() as patch:
+        patch.setattr(terms, "split", lambda text: text.lower().split())
+        drafts = [writer.Draft(Note(bytes(16), 0, x, thread="t")) for x in ("Łódź", "next")]
+        await rig.memory.write(space, drafts, 0, 0, b"")
+    rig.memory.store.tables.all("DELETE FROM settings WHERE name = 'terms'")
+    rig.stop()
+    await rig.start()
+    assert [x.row for x in rig.memory.store.tables.index.search(space.id, "lodz", 9)] == [1, 2]
