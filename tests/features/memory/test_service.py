@@ -24,7 +24,6 @@ from node.services.once import ASKED, Asked
 from protocols.memory import messages as m
 from protocols.memory import roster as rosters
 from protocols.memory.notes import Note
-from protocols.named_rules import get_rules
 from tests.features.memory.world import KEYS, SPACE
 
 ME, EVE = KEYS[0].public, KEYS[1].public
