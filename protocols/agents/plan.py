@@ -193,12 +193,7 @@ class Planner:
         )
         works += _drop_none(self._seal_score(duty, findings) for duty in open_)
         works += _drop_none(self._seal_sample(state, duty, findings) for duty in open_)
-        works += (
-            WorkCommitment(x.task, x.round, None, NO_FILE)
-            for x in open_
-            if x.kind == "deliver" and x.task in findings.undelivered
-            if ("work", x.task, x.round) not in said
-        )
+        works += _drop_none(_give_up_delivery(duty, said, findings) for duty in open_)
         scores = _drop_none(self._open_score(duty, findings) for duty in open_)
         votes = self._plan_votes(open_, findings)
         commits = [CommitWork(part) for part in _split(works)]
@@ -646,6 +641,13 @@ def _count_sealed(state: EconomyState, me: bytes) -> Counter[bytes]:
         for task in state.books.list_invitations(me)
         if me in task.bids and task.bids[me].commitment is not None
     )
+
+
+def _give_up_delivery(duty: Duty, said: set[Said], findings: Findings) -> WorkCommitment | None:
+    is_due = duty.kind == "deliver" and duty.task in findings.undelivered
+    if not is_due or ("work", duty.task, duty.round) in said:
+        return None
+    return WorkCommitment(duty.task, duty.round, None, NO_FILE)
 
 
 def _plan_beat(duty: Duty, done: set[Said], findings: Findings) -> Beat | None:

@@ -186,7 +186,6 @@ def serve(
     version: VersionOption = "1",
     specification: SpecificationOption = None,
     price: PriceOption = None,
-    per_second: PerSecondOption = None,
     verification: CheckedOption = None,
     answers: AnswersOption = "",
     judge: JudgeOption = None,
@@ -202,6 +201,7 @@ def serve(
     openai: OpenAiOption = None,
     model: ModelOption = None,
     token_price: TokenPriceOption = None,
+    per_second: PerSecondOption = None,
 ) -> None:
     """Offer a function of yours to the network.
 
