@@ -258,26 +258,27 @@ def dump(books: Books) -> bytes:
         answers=tuple(
             (task.id, _dump_answers(task)) for task in books.tasks.values() if task.answers
         ),
-        tabs=tuple(books.tabs),
         key_fees=tuple((x.id, x.key_fees) for x in books.tasks.values() if x.key_fees),
-        **_dump_decisions(books),
+        **_dump_version_6(books),
     )
     return _encode(_add_pacing(record, books))
 
 
-def _dump_decisions(books: Books) -> dict[str, Any]:
+def _dump_version_6(books: Books) -> dict[str, Any]:
     return {
         "polls": tuple(books.polls.values()),
         "delegates": tuple(sorted(books.delegates.items())),
         "rates": books.rates,
+        "tabs": tuple(books.tabs),
         "amending": tuple(books.amending),
         "allowances": tuple(books.allowances.values()),
     }
 
 
-def _load_decisions(record: StateRecord, books: Books) -> None:
+def _load_version_6(record: StateRecord, books: Books) -> None:
     books.polls, books.delegates = {each.id: each for each in record.polls}, dict(record.delegates)
     books.set_rates(record.rates)
+    books.tabs = HeldTabs(record.tabs)
     books.amending = list(record.amending)
     books.allowances = {(each.payer, each.terms.to): each for each in record.allowances}
 
@@ -383,8 +384,7 @@ def load(data: bytes, books: Books) -> None:
     books.votes = {(voter, member): successor for voter, member, successor in record.votes}
     books.closed = dict(record.closed)
     books.cells = Cells(record.cells, record.cell_revision, record.writers)
-    books.tabs = HeldTabs(record.tabs)
-    _load_decisions(record, books)
+    _load_version_6(record, books)
     books.pools = {pool.id: pool for pool in record.pools}
     books.tasks = {task.id: _load_task(task) for task in record.tasks}
     books.auctions = {each.id: load_auction(each) for each in record.auctions}

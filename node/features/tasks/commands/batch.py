@@ -30,7 +30,7 @@ KEPT_S_MAX = 30 * 24 * 3_600
 """After so long without a new task the same command is a new batch."""
 _LINE = re.compile(r"^([0-9a-f]{64}) (?:(\d{1,5})@)?([0-9a-f]{64})$", re.MULTILINE)
 """The number of an item comes before its pack's id, so that a torn line is never valid."""
-_CUT = re.compile(r"^cut (\d{1,9}) (\d{1,9}) (pack|each)$", re.MULTILINE)
+_CUT = re.compile(r"^cut (\d{1,9}) (\d{1,9}) (pack|each)(?: (\d{1,13})us)?$", re.MULTILINE)
 
 
 class Cut(NamedTuple):
@@ -38,6 +38,8 @@ class Cut(NamedTuple):
 
     end: int
     is_pack: bool
+    run_us: int = 0
+    """The run time that a pack states for each input."""
 
 
 class Batch:
@@ -80,9 +82,11 @@ class Batch:
 
         text = "" if self._note is None else self._note.read_text("ascii", "replace")
         noted = {mark: f"{id_}.{at}" if at else id_ for mark, at, id_ in _LINE.findall(text)}
-        for begin, end, kind in _CUT.findall(text):
+        for begin, end, kind, run_us in _CUT.findall(text):
             if int(begin) < int(end):
-                self.cuts[int(begin)] = Cut(min(int(end), len(self.files)), kind == "pack")
+                self.cuts[int(begin)] = Cut(
+                    min(int(end), len(self.files)), kind == "pack", int(run_us or 0)
+                )
         statuses = Statuses(client)
         for number, mark in enumerate(self._mark_all() if noted else ()):
             if mark not in noted:
@@ -125,7 +129,8 @@ class Batch:
     def note_cut(self, begin: int, cut: Cut) -> None:
         """Note which files the next request holds."""
         self.cuts[begin] = cut
-        self._write(f"\ncut {begin} {cut.end} {'pack' if cut.is_pack else 'each'}\n")
+        stated = f" {cut.run_us}us" if cut.run_us else ""
+        self._write(f"\ncut {begin} {cut.end} {'pack' if cut.is_pack else 'each'}{stated}\n")
 
     def _write(self, lines: str) -> None:
         if self._note is None or not lines or not self.is_kept:

@@ -36,7 +36,7 @@ class Cutter:
             )
         self._client, self._batch, self._is_pooled = client, batch, bool(terms.options.pool)
         self._is_noted = may_pack and len(batch.files) > AHEAD and not self._is_pooled
-        self._may_pack, self._has_waited = self._is_noted, False
+        self._may_pack, self._has_waited, self._run_us = self._is_noted, False, 0
 
     def cut(self, begin: int) -> Cut:
         """The part that begins with the file of this number."""
@@ -50,7 +50,7 @@ class Cutter:
             if not batch.ids:
                 cut = Cut(min(cut.end, begin + FIRST_TASKS), False)
             elif (end := self._fit(begin, self._ask_size(len(files) - begin))) > begin + 1:
-                cut = Cut(end, True)
+                cut = Cut(end, True, self._run_us)
         if self._is_noted:
             batch.note_cut(begin, cut)
         return cut
@@ -83,6 +83,7 @@ class Cutter:
                 self._may_pack = False  # a node of a release without packs
                 break
             if not size.measuring or time.monotonic() >= until_s:
+                self._run_us = size.run_us
                 return size.items
             time.sleep(LOOK_S)
         return 1
@@ -104,9 +105,11 @@ class Cutter:
 
 
 def store_part(
-    client: "NodeClient", terms: "Terms", inputs: Iterable[bytes], is_pack: bool
+    client: "NodeClient", terms: "Terms", inputs: Iterable[bytes], is_pack: bool, run_us: int = 0
 ) -> "list[TaskRequest]":
     """Upload the inputs of one request, and return its tasks."""
+    from msgspec import UNSET
+
     from econode.pack_format import encode_items
     from node.schemas.service import TaskRequest
 
@@ -115,4 +118,8 @@ def store_part(
         return [TaskRequest(capability=terms.capability, input=digest) for digest in digests]
     items = list(inputs)
     (digest,) = client.put_blobs([encode_items(items)], False)
-    return [TaskRequest(capability=terms.capability, input=digest, items=len(items))]
+    return [
+        TaskRequest(
+            capability=terms.capability, input=digest, items=len(items), run_us=run_us or UNSET
+        )
+    ]

@@ -356,11 +356,13 @@ def _submit(
             # Parts are cut from all files, so a request that had no answer is repeated as it was.
             begin, is_pack = end, False
             try:
-                end, is_pack = cutter.cut(begin)
+                end, is_pack, run_us = cutter.cut(begin)
                 part = [number for number in range(begin, end) if number not in batch.ids]
                 if not part:
                     continue
-                requests = store_part(client, terms, map(read, part), is_pack and len(part) > 1)
+                requests = store_part(
+                    client, terms, map(read, part), is_pack and len(part) > 1, run_us
+                )
                 _, budget, duration_ms, options, payer, _ = terms
                 if payer in (None, client.committee):
                     open_paced(client, requests, terms, sent, note, batch.is_anywhere)
