@@ -676,3 +676,4 @@ class TaskPlan(TypedDict):
     verifiers_max: int | None
     checks: str
     choices: list[ChecksChoice]
+    absent: list[str]
