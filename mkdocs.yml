@@ -73,6 +73,7 @@ nav:
           - light-nodes.md
           - growth.md
           - decisions.md
+          - forecasts.md
           - deploy.md
       - faq.md
       - repository/CONTRIBUTING.md

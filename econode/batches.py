@@ -3,8 +3,10 @@ available credits allow."""
 
 import time
 import uuid
+import warnings
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Generic, NamedTuple, TypeVar
@@ -16,7 +18,7 @@ from econode.file_calls import find_files
 from econode.file_list import FILES_MAX
 from econode.files import FileCalls
 from econode.pack_format import PACK_BYTES_MAX, encode_items
-from econode.packing import Room
+from econode.packing import FIRST_TASKS, Room
 
 INPUT_BYTES_MAX = 64 << 20
 """The size of the largest input that a committee accepts."""
@@ -47,6 +49,7 @@ _CHARGED = ("not-offered", "too-few-verifiers", "too-few-judges", "too-few-to-co
 """The committee gives these refusals, for a fee."""
 ABSENT = (*_CHARGED, "not-served", "needs-not-met", "too-few-fit")
 """Refusals for sellers that have withdrawn."""
+_PLAN, _PLANNED_MAX = "/v1/tasks/plan", 100_000
 T = TypeVar("T")
 
 
@@ -128,7 +131,11 @@ class Feeder(Generic[T]):
         key: str | None,
         anywhere: bool = False,
         params: Mapping[str, object] | None = None,
+        hurry: bool = False,
     ) -> None:
+        self._hurry = hurry
+        self.total: int | None = None
+        """The number of inputs, until the cost of so many has been looked at."""
         self._calls = FileCalls(caller, capability, params, sealed)
         self._caller, self._capability, self._read = caller, capability, read
         self._request, self._sealed, self._key = request, sealed, key
@@ -181,6 +188,7 @@ class Feeder(Generic[T]):
             faulty = await self._store(Room(min(room.tasks, TASKS_PER_REQUEST), room.items))
             if faulty or not self._stored:
                 return faulty
+        await self._warn_of_cost()
         count = len(self.undecided[1]["tasks"]) if self.undecided else room.tasks
         part, self.is_split = list(self._stored)[:count], False
         try:
@@ -195,7 +203,31 @@ class Feeder(Generic[T]):
         self.is_split = chosen is not None and len(done["tasks"]) < len(part)
         for parcel, task in zip(self._stored, done["tasks"], strict=False):
             parcel.task = task
+        if self._hurry:
+            await self._ask_to_hurry(done["tasks"])
         return [self._stored.popleft() for _ in done["tasks"]]
+
+    async def _warn_of_cost(self) -> None:
+        total, self.total = self.total or 0, None
+        if total > FIRST_TASKS:
+            size, count = self._stored[0].size_bytes, min(total, _PLANNED_MAX)
+            body = {**self._request, "capability": self._capability, "count": count}
+            with suppress(Refused):  # opening the tasks says it, in its own words
+                plan = await self._caller.ask_json("POST", _PLAN, body=body | {"input_bytes": size})
+                if shortfall := plan.get("forecast", {}).get("shortfall"):
+                    warnings.warn(shortfall, stacklevel=1)
+
+    async def _ask_to_hurry(self, tasks: list[str]) -> None:
+        """The tasks are open, so a failure here must not lose them."""
+        try:
+            notes = (await self._caller.ask_json("POST", "/v1/hurry", body={"tasks": tasks}))[
+                "notes"
+            ]
+        except Error as error:
+            notes = [f"slow tasks get no second copy: {error}"]
+        for note in notes:
+            with suppress(Warning):
+                warnings.warn(note, stacklevel=1)
 
     def _note_refusal(self, refused: Refused, part: list[Parcel[T]]) -> list[Parcel[T]] | None:
         self.charged += refused.type in _CHARGED

@@ -641,6 +641,26 @@ class ChecksChoice(TypedDict):
     obstacle: str
 
 
+class JobForecast(TypedDict):
+    """What earlier tasks say about a planned job. A field is None while too few are known.
+
+    From its award, half of the tasks end within `half_ms`, and nine in ten within `most_ms`; that
+    held for `held` of the last `judged`. `failed` of the last `ended` failed. The whole job takes
+    about `job_ms` on idle sellers, and costs at least `credits`. `shortfall` says so if the account
+    has fewer. `why` names the tasks and the forecaster."""
+
+    half_ms: int | None
+    most_ms: int | None
+    held: int
+    judged: int
+    failed: int
+    ended: int
+    job_ms: int | None
+    credits: int | None
+    shortfall: str
+    why: str
+
+
 class TaskPlan(TypedDict):
     """An estimate of what some tasks would cost and how they would be auctioned, made before they
     are submitted.
@@ -679,4 +699,5 @@ class TaskPlan(TypedDict):
     verifiers_max: int | None
     checks: str
     choices: list[ChecksChoice]
+    forecast: JobForecast
     absent: list[str]

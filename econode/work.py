@@ -90,6 +90,8 @@ class Terms(TypedDict, total=False):
         tolerance: By how much numbers in two results may differ, relative to their size, such as
             `1e-9`; 0 means equal. With a tolerance nobody is fined, and a result without a majority
             raises `NotReproducible`. Default: the capability's, if it declares one.
+        hurry: Whether a run that is slower than nine in ten gets a second copy at another agent.
+            Its side effects may then happen twice, and inputs are not packed. Default: False.
     """
 
     budget: int | None
@@ -118,6 +120,7 @@ class Terms(TypedDict, total=False):
     needs: Mapping[str, int | str | Sequence[str]]
     avoid: Sequence[str]
     tolerance: float | None
+    hurry: bool
 
 
 def name_limits(budget: int | None, seconds: float | None) -> dict[str, int]:
@@ -169,10 +172,11 @@ async def work_off(
     the number of inputs, if known. If an Error prevents opening more tasks, it is raised after the
     open ones have ended.
     """
-    is_free = key is None and not terms.get("pool")
+    is_free = key is None and not terms.get("pool") and not terms.get("hurry")
     anywhere = is_free and caller.is_anywhere
     feeder = make_feeder(caller, capability, inputs, terms, key, anywhere)
     packer = Packer(caller, total, ahead, may_pack=is_free, anywhere=anywhere)
+    feeder.total = total
     under_way: dict[str, OpenTask] = {}
     stopped: Error | None = None
     async with AsyncExitStack() as stack:
@@ -234,6 +238,7 @@ def make_feeder(
 ) -> Feeder[Input]:
     options: dict[str, Any] = {**terms}
     sealed, params = options.pop("sealed", False), options.pop("params", None)
+    hurry = options.pop("hurry", False)
     limits = name_limits(options.pop("budget", None), options.pop("seconds", None))
     request = {**limits, "options": options}
     read = read_questions if terms.get("questions", 1) > 1 else read_input
@@ -247,6 +252,7 @@ def make_feeder(
         key=key,
         anywhere=anywhere,
         params=params,
+        hurry=hurry,
     )
 
 
@@ -304,14 +310,25 @@ async def _follow(
     begun = time.monotonic()
     while True:
         for opened in list(under_way.values()):
-            found = await caller.ask_json("GET", f"/v1/tasks/{opened.task}")
-            opened.update(found)
-            if found["state"] in FINAL_STATES:
-                del under_way[opened.task]
+            if await _has_ended(caller, under_way, opened, accept):
                 yield opened
-            elif found["state"] == "delivered" and not opened.is_answered:
-                await opened.answer(caller, accept)
         await caller.sleep(min(WAIT_S + (time.monotonic() - begun) / 20, POLL_S_MAX))
+
+
+async def _has_ended(
+    caller: Caller, under_way: dict[str, OpenTask], opened: OpenTask, accept: Accept | None
+) -> bool:
+    """Ask for a task's state. A second copy that has won takes its place."""
+    found = await caller.ask_json("GET", f"/v1/tasks/{opened.task}")
+    del under_way[opened.task]
+    opened.task = found["id"]
+    opened.update(found)
+    if found["state"] in FINAL_STATES:
+        return True
+    under_way[opened.task] = opened
+    if found["state"] == "delivered" and not opened.is_answered:
+        await opened.answer(caller, accept)
+    return False
 
 
 async def _read_events(caller: Caller, starts: Mapping[str, int]) -> AsyncGenerator[Any, None]:
@@ -367,6 +384,9 @@ async def _listen(
                     opened.checks = "votes"
                 case "output_held" if fact["deadline_ms"] is not None:
                     await opened.answer(caller, accept)
+                case "task_ended" if fact["outcome"] == "cancelled":
+                    if await _has_ended(caller, under_way, opened, accept):
+                        yield opened
                 case "task_ended":
                     del under_way[opened.task]
                     opened.state = fact["outcome"]

@@ -7,7 +7,7 @@ for it. What was won before is still worked on: until then the loan stays known.
 
 import logging
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import msgspec
 import trio
@@ -24,6 +24,7 @@ from node.scripts.forms import FUELLED
 from node.text.tolerances import encode_tolerance
 from node.work.admission import Admission, read_resources
 from node.work.executor import Executor, Limits
+from protocols.agents.learned import Learner
 from protocols.agents.samples import Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.economy.model import Task
@@ -77,6 +78,8 @@ class Offers:
         """The entries of the capabilities that others run again, by id."""
         self.holds_back: Callable[[bytes], bool] = lambda _: False
         """Whether a capability's trial keeps it from being offered."""
+        self.learners: dict[bytes, Learner] = {}
+        """Of the capabilities with a price by time."""
         self.is_closed = False
         self.resources = read_resources(settings)
         self.buyers: dict[bytes, frozenset[bytes]] = {}
@@ -103,6 +106,11 @@ class Offers:
     def judges(self) -> Mapping[bytes, bytes | None]:
         """Ids of what judges results of each capability."""
         return self._judges
+
+    def post_price(self, capability: bytes, second_price: int) -> None:
+        """Ask another price by time than the owner's rate."""
+        self._costs[capability] = replace(self._costs[capability], second_price=second_price)
+        self.note_change()
 
     def get_name(self, capability: bytes) -> str | None:
         spec = self._specs.get(capability)
@@ -247,6 +255,7 @@ class Offers:
         for known in (self._specs, self._costs, self._strategies, self._judges, self.exact):
             known.pop(loan.spec.id, None)
         self.buyers.pop(loan.spec.id, None)
+        self.learners.pop(loan.spec.id, None)
 
     def _restrict(self, item: config.Capability, spec: CapabilitySpec) -> None:
         if (named := read_buyers(item.buyers)) is not None:
@@ -254,6 +263,8 @@ class Offers:
 
     def _learn(self, item: config.Capability, spec: CapabilitySpec) -> None:
         self._specs[spec.id], self._costs[spec.id] = spec, make_cost(self._agent, item)
+        if rate := self._costs[spec.id].second_price:
+            self.learners[spec.id] = Learner(self._me, rate)
         if spec.verification == "exact":
             self.exact[spec.id] = item
         if item.strategy is not None:

@@ -10,6 +10,7 @@ from types import ModuleType
 
 FEATURES = (
     "files",
+    "forecasts",
     "tasks",
     "offers",
     "auctions",

@@ -41,6 +41,7 @@ HostName = Annotated[
 ]
 PortNumber = Annotated[int, Meta(ge=0, le=65_535)]
 NEW_HOME = {
+    ("agent", "price_per_run_second"): 0.1,
     ("ledger", "retention_hours"): 7 * 24,
     ("storage", "blob_retention_hours"): 30 * 24,
     ("storage", "file_retention_hours"): 3 * 24,
@@ -230,7 +231,7 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         ),
     ] = "cost_plus"
     price_base: Annotated[
-        Credits, Meta(description="This node's base cost per task, in credits.")
+        Credits, Meta(description="The cost of a task that is not priced by time, in credits.")
     ] = 10
     price_per_run_second: Annotated[
         float,

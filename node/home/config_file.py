@@ -47,7 +47,12 @@ def render_config(overrides: Mapping[tuple[str, str], Any] | None = None) -> str
 
     `overrides` holds other values by (section, key).
     """
-    overrides = {**NEW_HOME, **(overrides or {})}
+    flat = (
+        {("agent", "price_per_run_second"): 0.0}
+        if ("agent", "price_base") in (overrides or {})
+        else {}
+    )
+    overrides = {**NEW_HOME, **flat, **(overrides or {})}
     lines = [
         "# Econode's configuration. Each key is listed with its description.",
         "# A flag (--set SECTION.KEY=VALUE) wins over the environment (ECONODE_SECTION_KEY),",

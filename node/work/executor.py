@@ -269,6 +269,10 @@ class Executor:
         load = self._pace.get_load(capability_id, pool, bytes_max)
         return replace(load, whole=self.admission.resources.amounts, left=self.admission.get_left())
 
+    def keep_workers(self, count: int) -> None:
+        """Do not end so many idle workers: work for them is expected."""
+        self._idle.kept = max(1, count)
+
     def get_limits(self, capability_id: bytes) -> Limits:
         """The limits that hold for a run of this capability."""
         return self._lent_limits.get(capability_id, self._limits)

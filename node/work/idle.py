@@ -7,7 +7,7 @@ from node.machine.gpus import GIVEN_GPUS
 from node.work.worker_process import WorkerProcess
 
 IDLE_SECONDS_MAX = 60.0
-"""A worker that waits longer is ended, unless it is the last of its kind."""
+"""A worker that waits longer is ended, unless it is among the last `kept` of its kind."""
 
 
 class IdleWorkers:
@@ -16,6 +16,7 @@ class IdleWorkers:
 
     def __init__(self) -> None:
         self._waiting: dict[bool, list[tuple[float, WorkerProcess]]] = {False: [], True: []}
+        self.kept = 1
 
     def put(self, process: WorkerProcess, is_sandbox: bool) -> None:
         self._waiting[is_sandbox].append((trio.current_time(), process))
@@ -31,7 +32,10 @@ class IdleWorkers:
         while True:
             await await_beat(IDLE_SECONDS_MAX / 4)
             for waiting in self._waiting.values():
-                while len(waiting) > 1 and trio.current_time() - waiting[0][0] > IDLE_SECONDS_MAX:
+                while (
+                    len(waiting) > self.kept
+                    and trio.current_time() - waiting[0][0] > IDLE_SECONDS_MAX
+                ):
                     await waiting.pop(0)[1].close()
 
     async def close(self) -> None:

@@ -241,8 +241,16 @@ class Planner:
             return None
         strategy = self.strategies.get(duty.capability, self.strategy)
         rng = SeededChance(self.derive_salt(duty.task, duty.round, "rng"))
-        price = get_price(strategy.decide(view_duty(duty, cost), rng))
-        return None if price is None else min(price * count_lots(duty, cost), U63_MAX)
+        seen = replace(duty, budget=self._stretch(duty, duty.budget)) if duty.run_us else duty
+        price = get_price(strategy.decide(view_duty(seen, cost), rng))
+        most = U63_MAX if seen is duty else duty.budget
+        return None if price is None else min(price * count_lots(duty, cost), most)
+
+    def _stretch(self, duty: Duty, amount: int) -> int:
+        """The highest ask at which the agent takes this amount. A price by time may have risen
+        since the task was opened."""
+        cost = self.costs.get(duty.capability)
+        return -(-amount * 4 // 3) if duty.run_us and cost and cost.second_price else amount
 
     def is_check_paid(self, duty: Duty) -> bool:
         """Whether the task's check fee covers what this agent asks for a run. The agent refuses to
@@ -250,7 +258,7 @@ class Planner:
         if duty.check_fee is None:
             return True
         ask = self._decide(replace(duty, budget=U63_MAX))
-        return ask is None or ask <= duty.check_fee
+        return ask is None or ask <= self._stretch(duty, duty.check_fee)
 
     def is_willing(self, state: EconomyState, duty: Duty) -> bool:
         """Whether the agent serves the task's buyer and meets its needs. The committee may know an

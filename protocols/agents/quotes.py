@@ -213,6 +213,8 @@ def choose_budget(supply: Supply, input_bytes: int, terms: TaskTerms) -> int:
         return min(seats * _cover(supply, asks, seats, input_bytes, terms), U63_MAX)
     if not asks:
         return _guess(supply, asks, input_bytes, terms)
+    if terms.run_us:  # such prices rise while the task waits; a lone seller gets only its bid
+        return min(asks[:2][-1] * 3 // 2 + 1, U63_MAX)
     if len(supply.sellers) == 1:
         return asks[0]
     return min(asks[:2][-1] * 3 // 2, U63_MAX)

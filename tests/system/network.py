@@ -319,7 +319,8 @@ class Network:
         capabilities: Sequence[Capability] = (),
     ) -> None:
         """Write the node's config.toml; it listens where the genesis says."""
-        values = {("network", "listen"): self.list_listen(node), **values}
+        flat = {("agent", "price_per_run_second"): 0.0}  # so that sums do not depend on the machine
+        values = {("network", "listen"): self.list_listen(node), **flat, **values}
         tables = [render_table("capability", each) for each in capabilities]
         text = "".join([render_config(values), *tables])
         write_atomic(node.home.config_path, text.encode())

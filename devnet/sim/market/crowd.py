@@ -5,6 +5,8 @@ import time
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Sequence
 
+from msgspec import UNSET
+
 from crdt.facts import BiddingOpened, Fact, OfferedQuote, TaskTerms, VerifiersDrawn, encode_fact
 from crdt.log import compute_root
 from devnet.sim.market.parties.party import CAPABILITIES, check_receipt
@@ -61,6 +63,9 @@ class Crowd:
         )
         self.state = EconomyState(self.genesis, self.genesis.make_committee(), check_receipt)
         self.prices = dict.fromkeys(self.members, BUDGET)
+        self.runs_us: dict[bytes, int] = {}
+        """The run times that agents report."""
+        self.input_bytes = 100
         self.seconds, self.facts = 0.0, 0
         self.on_facts: Callable[[Sequence[Fact]], object] = lambda _: None
         self._asked: dict[bytes, None] = {}
@@ -116,7 +121,7 @@ class Crowd:
         self, count: int, budget: int = BUDGET, terms: TaskTerms = _TERMS
     ) -> list[tuple[bytes, AnyBody]]:
         receipts = tuple(cbor.encode([key, [_BLOB]]) for key in self.members[:2])
-        spec = TaskSpec(CAPABILITY.id, _BLOB, 100, budget, 3_600_000, terms)
+        spec = TaskSpec(CAPABILITY.id, _BLOB, self.input_bytes, budget, 3_600_000, terms)
         sizes = [min(ITEMS_MAX, count - at) for at in range(0, count, ITEMS_MAX)]
         return [(self.buyer, OpenTasks((spec,) * size, receipts)) for size in sizes]
 
@@ -133,6 +138,10 @@ class Crowd:
         while self.answer(silent):
             pass
 
+    def has_run(self, key: bytes, task: bytes) -> bool:
+        """Runs take no time here; a subclass may give them some."""
+        return True
+
     def _plan(self, key: bytes) -> list[AnyBody]:
         committee, price = self.state.committee, self.prices[key]
         who = (committee.network, committee.id)
@@ -144,9 +153,9 @@ class Crowd:
                 bids.append(BidCommitment(*at, seal, _SLOTS))
             elif duty.kind == "reveal_bid":
                 opens.append(BidOpening(*at, price, _SALT))
-            elif duty.kind == "work":
+            elif duty.kind == "work" and self.has_run(key, duty.task):
                 seal = compute_work_commitment(*who, *at, key, _BLOB, 10, _SALT)
-                works.append(WorkCommitment(*at, seal, None))
+                works.append(WorkCommitment(*at, seal, None, self.runs_us.get(key, UNSET)))
             elif duty.kind == "reveal_work":
                 shows.append(WorkOpening(*at, _BLOB, 10, _SALT))
         return [

@@ -18,6 +18,7 @@ from crdt.facts.auctions import (
 )
 from crdt.facts.tasks import Verification
 from identity.schema import Amount, Name, Positive, Text
+from node.features.forecasts.schemas import JobForecast
 from node.schemas.answer import Answer
 from node.schemas.task_options import TaskOptions
 from protocols.genesis import PPM
@@ -297,6 +298,8 @@ class TaskPlan(Answer, frozen=True):
     """The `checks` of the choice that was planned."""
     choices: tuple[ChecksChoice, ...] = ()
     """The ways to check such tasks, if results are verified as exact."""
+    forecast: JobForecast = JobForecast()
+    """What earlier tasks say about the time, the cost and the risk."""
     absent: tuple[str, ...] = ()
     """With `presence`: those of the first 16 bidders that are connected neither to this node nor
     to a member."""

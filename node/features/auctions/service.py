@@ -23,6 +23,8 @@ from node.features.auctions.bidder import Bidder
 from node.features.auctions.certificates import make_result_file
 from node.features.auctions.collector import fetch_delivery, read_deliveries
 from node.features.auctions.descriptions import Known, describe, describe_summary, parse_bundles
+from node.features.forecasts.jobs import forecast_job
+from node.features.forecasts.service import Forecasts
 from node.features.tasks.run_reports import RunReports
 from node.features.tasks.specs import choose_for, read_terms
 from node.ledger.ledger import FactRow
@@ -250,6 +252,7 @@ class AuctionService:
         supply = await gather_supply(place, chosen.id, chosen.verification, terms)
         if terms.needs or terms.avoid or not supply.sellers:
             check_fit(place, chosen.id, terms)
+        terms = place.services[Forecasts].add_run_time(terms, supply, chosen.id, wanted.input_bytes)
         named = (wanted.budget, wanted.duration_ms, wanted.options.mechanism)
         quote = quote_task(place, supply, Wanted(wanted.input_bytes, terms, *named))
         demand = make_demand(chosen.id, wanted.count, quote)
@@ -265,6 +268,7 @@ class AuctionService:
                 "budget": quote.budget,
                 "duration_ms": quote.duration_ms,
                 "asks": quote.asks,
+                "forecast": forecast_job(place, supply, demand, plan, wanted.input_bytes),
                 "recent": tuple(supply.recent),
                 "choices": tuple(
                     schemas.ChecksChoice(**dataclasses.asdict(each)) for each in plan.choices

@@ -7,10 +7,13 @@ import msgspec
 from fastapi import Query, Request, Response
 
 from crdt.facts.market import VariableTerms
+from node.agents.learning import Learning
+from node.agents.offers import Offers
 from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, CommitteeName, Cursor, Limit, Name, Proof, invalid
 from node.api.handlers.base import Handlers, handles
 from node.features.market import routes, schemas
+from node.features.market.earnings import describe_earnings
 from node.pages import cut_page
 from protocols.genesis import MAIN_COMMITTEE
 
@@ -36,6 +39,12 @@ class MarketHandlers(Handlers):
         found = await self._node.at(committee).market.prices()
         page, following = cut_page(found.prices, lambda each: each.capability, limit, cursor)
         return answer(msgspec.structs.replace(found, prices=page, next=following))
+
+    @handles(routes.EARNINGS)
+    async def _earnings(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """Show what this node's offers have made since it started, and why it bids as it does."""
+        services = self._node.at(committee).services
+        return answer(describe_earnings(services[Offers], services[Learning]))
 
     @handles(routes.HISTORY)
     async def _history(

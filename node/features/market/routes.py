@@ -9,6 +9,7 @@ from node.routes.route import Route
 PRICES = Route(
     "GET", "/v1/market/prices", schemas.MarketPrices, right="read", problems=(409,), light="market"
 )
+EARNINGS = Route("GET", "/v1/market/earnings", schemas.Earnings, right="read", light="own")
 HISTORY = Route("GET", "/v1/market/prices/history", schemas.PriceHistory, right="read")
 HALTS = Route("GET", "/v1/market/halts", schemas.MarketHalts, right="read")
 SCREENS = Route("GET", "/v1/market/screens", schemas.Screened, right="read", problems=(409,))

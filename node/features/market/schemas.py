@@ -226,3 +226,23 @@ def name_evidence(found: ScreenEvidence) -> str:
     """What a cursor calls it."""
     whole = "\n".join((found.screen, found.about or "", *found.parties))
     return hashlib.sha256(whole.encode()).hexdigest()[:32]
+
+
+class OfferEarnings(Answer, frozen=True):
+    """What one capability has made by tasks. `run_seconds` leaves out sampled checks, and `why`
+    explains its bids."""
+
+    capability: str
+    name: str
+    bids: int
+    won: int
+    checks: int
+    run_seconds: float
+    credits: int
+    why: tuple[str, ...]
+
+
+class Earnings(Answer, frozen=True):
+    """What this node's offers have made since it started."""
+
+    offers: tuple[OfferEarnings, ...]

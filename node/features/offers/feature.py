@@ -7,6 +7,7 @@ from functools import partial
 from node.agents.agent import Agent
 from node.agents.card_writer import CardWriter
 from node.agents.departure import depart
+from node.agents.learning import Learning
 from node.agents.offers import Offers
 from node.agents.onward import go_onward
 from node.agents.samples import Samples
@@ -35,6 +36,7 @@ def _add_agent(place: Place) -> None:
     services = place.services
     offers = services[Offers]
     services.add(Agent(place, offers, services[RunTracer].tell_run))
+    services.add(Learning(place, offers))
     services.add(Penalties(place, offers.get_name))
     services.runs.append(partial(go_onward, place))
 

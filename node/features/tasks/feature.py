@@ -5,6 +5,7 @@ results and explain failures."""
 from node.feature import Feature
 from node.features.tasks.failures import Failures
 from node.features.tasks.handlers import TaskHandlers
+from node.features.tasks.hurrier import Hurrier
 from node.features.tasks.key_giver import KeyGiver
 from node.features.tasks.run_reports import RunReports
 from node.features.tasks.run_times import RunTimes
@@ -19,6 +20,7 @@ FEATURE = Feature(
         KeyGiver,
         Teller,
         RunTimes,
+        Hurrier,
         lambda place: Failures(place, place.services[RunReports]),
     ),
     messages={WantTaskLog: TaskLogs, GiveTaskLog: TaskLogs},

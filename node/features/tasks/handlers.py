@@ -12,7 +12,9 @@ from node.api.checks import Amount, CommitteeName, HexCursor, PeerId, Prefix, Pr
 from node.api.committee_service import CommitteeService
 from node.api.handlers.base import Handlers, handles
 from node.features.tasks import routes
+from node.features.tasks.hurrier import Hurrier
 from node.features.tasks.items import split_id
+from node.features.tasks.schemas import HurryOrder
 from node.schemas import service
 from node.schemas.task_options import TaskState
 from protocols.genesis import MAIN_COMMITTEE
@@ -133,6 +135,16 @@ class TaskHandlers(Handlers):
         the price afterwards."""
         node = await self._locate(committee, prefix)
         return answer(await node.cancel_task(prefix.lower()))
+
+    @handles(routes.HURRY)
+    async def _hurry(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """Give slow runs of these tasks a second copy at another agent, until the node restarts.
+
+        If a copy wins, its task is cancelled, and that task's id then names the copy.
+        """
+        wanted = parse(await request.body(), HurryOrder)
+        hurrier = self._node.at(committee).services[Hurrier]
+        return answer(hurrier.watch(map(bytes.fromhex, wanted.tasks)))
 
     @handles(routes.REJECTIONS)
     async def _rejections(

@@ -31,3 +31,12 @@ DISPUTED_RESULT = Route(
 )
 ITEMS = Route("GET", "/v1/tasks/{prefix}/items", TaskPage, right="read", problems=(409,))
 PACK_SIZE = Route("GET", "/v1/packs/size", schemas.PackSize, right="read", light="market")
+HURRY = Route(
+    "POST",
+    "/v1/hurry",
+    schemas.Hurried,
+    right="trade",
+    repeat="harmless",
+    body=schemas.HurryOrder,
+    light="market",
+)

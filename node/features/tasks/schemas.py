@@ -1,6 +1,11 @@
 """The local API's responses about a task's run, and about packs."""
 
+from typing import Annotated
+
+import msgspec
+
 from node.schemas.answer import Answer
+from node.schemas.service import HexDigest
 from node.schemas.task_options import TaskState
 
 
@@ -65,3 +70,19 @@ class Dispute(Answer, frozen=True):
     item: int
     difference: str
     outvoted: tuple[str, ...]
+
+
+HURRIED_MAX = 1_024
+
+
+class HurryOrder(Answer, frozen=True, forbid_unknown_fields=True):
+    """The whole ids of this node's tasks whose slow runs may get a second copy."""
+
+    tasks: Annotated[tuple[HexDigest, ...], msgspec.Meta(max_length=HURRIED_MAX)]
+
+
+class Hurried(Answer, frozen=True):
+    """How many of the tasks the node watches, and why some cannot be copied now."""
+
+    watched: int
+    notes: tuple[str, ...]

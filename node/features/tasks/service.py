@@ -13,6 +13,7 @@ from node.features.files.service import spread_files
 from node.features.tasks.descriptions import describe_task, explain_no_result
 from node.features.tasks.disputes import Doubt, add_tolerance, read_doubt
 from node.features.tasks.failures import Failures
+from node.features.tasks.hurrier import Hurrier
 from node.features.tasks.items import Items, check_number, split_id
 from node.features.tasks.logs import read_task_log
 from node.features.tasks.pacing import (
@@ -321,4 +322,8 @@ class TaskService:
                 f"the ids of several tasks begin with {prefix}",
                 remedy="give more digits",
             )
+        if rows[0].state == "cancelled" and (
+            copy := self._place.services[Hurrier].won.get(rows[0].task)
+        ):
+            return await self._find_task(copy.hex())
         return rows[0]

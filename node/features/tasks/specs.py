@@ -14,6 +14,7 @@ from node.agents.fit import check_fit
 from node.agents.supply import gather_supply, quote_task
 from node.features.crossings.schemas import FundingRequest
 from node.features.files.service import cut_by_files, name_files
+from node.features.forecasts.service import Forecasts
 from node.features.tasks.capability_names import Chosen, choose_capability
 from node.place import Place
 from node.problem import Problem, not_found
@@ -74,8 +75,9 @@ async def _make_spec(
             raise explain_reason("terms_not_for_spot_checks")
         terms = msgspec.structs.replace(terms, sealed=True)
     item_bytes = compute_item_bytes(size, task.items or 1)
-    if task.run_us and supply.has_time_prices() and not terms.votes:
-        terms = msgspec.structs.replace(terms, run_us=task.run_us)
+    terms = place.services[Forecasts].add_run_time(
+        terms, supply, chosen.id, item_bytes, task.run_us or 0
+    )
     named = Wanted(item_bytes, terms, wanted.budget, wanted.duration_ms, wanted.options.mechanism)
     quote = quote_task(place, supply, named, is_own=isinstance(wanted, TaskBatch))
     if task.items:

@@ -1,8 +1,5 @@
 """`econode market` shows task prices, halts of trading after abnormal prices, and signs of
-collusion among bidders.
-
-Its subcommands are `prices`, `halts` and `screens`.
-"""
+collusion among bidders."""
 
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated
@@ -30,7 +27,7 @@ LIMIT_MAX = 1_000
 POSITIONS_MAX = 20_000
 PEER_CHARS = 16
 
-app = make_app("""Show prices, halts and signs of collusion.
+app = make_app("""Show prices, earnings, halts and signs of collusion.
 
 These describe the market in which nodes bid to run tasks. A halt is a pause in the sale of one
 kind of task.
@@ -39,6 +36,32 @@ kind of task.
 LimitOption = Annotated[
     int, typer.Option(min=1, max=LIMIT_MAX, help="Maximum number of rows to show.")
 ]
+
+
+@app.command("earnings")
+def _earnings(
+    committee: CommitteeOption = MAIN, home: HomeOption = None, json: JsonOption = False
+) -> None:
+    """Show what your offers have made since the node started, and why it bid so.
+
+    \b
+    Example:
+      econode market earnings
+    """
+    from node.features.market import routes
+
+    with open_client(home, committee) as client:
+        found = client.call(routes.EARNINGS)
+    head = ("capability", "bids", "won", "checks", "seconds", "credits")
+    rows = [
+        (x.name, x.bids, x.won, x.checks, f"{x.run_seconds:.1f}", x.credits) for x in found.offers
+    ]
+    lines = [
+        *render_table(head, rows),
+        "",
+        *(f"{x.name}: {why}" for x in found.offers for why in x.why),
+    ]
+    show(found, json, lambda: lines if rows else ["this node offers nothing: see `econode serve`"])
 
 
 @app.command("prices")

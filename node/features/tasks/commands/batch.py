@@ -62,7 +62,7 @@ class Batch:
         """By the number of the first file."""
         self.call: bytes | None = None
         """For a command with files, the body of each input."""
-        self.is_anywhere = False
+        self.is_hurried = self.is_anywhere = False
         """Whether the node may choose the committees of the tasks."""
         self.elsewhere: dict[str, str] = {}
         """The committee of each task that is in another one than the command's."""

@@ -36,6 +36,7 @@ from node.text.amounts import tell_range
 
 if TYPE_CHECKING:
     from node.features.auctions.schemas import ChecksChoice, TaskPlan
+    from node.features.forecasts.schemas import JobForecast
 
 BUDGET_DEFAULT, BUDGET_MAX = 100, (1 << 63) - 1
 """For programs that import them. The node chooses the budget now."""
@@ -112,6 +113,7 @@ def _render(plan: "TaskPlan") -> list[str]:
         ("expected price", expected),
         ("check fee", "none" if plan.check_fee is None else f"{plan.check_fee} for each check"),
         ("expected total", _tell_total(plan)),
+        *_tell_forecast(plan.forecast, plan.count),
         ("escrow", f"{plan.escrow} credits, {plan.fees} more as fees; the rest comes back"),
         ("bids lock", f"{plan.deposit} credits each"),
         ("operations", f"{operations}, by all together"),
@@ -124,6 +126,21 @@ def _render(plan: "TaskPlan") -> list[str]:
         ("deadline", f"{plan.duration_ms // 1000} s; {plan.shortest_ms / 1000:g} s at least"),
     ]
     return render_pairs([*pairs, *_list_obstacles(plan)])
+
+
+def _tell_forecast(found: "JobForecast", count: int) -> list[tuple[str, str]]:
+    lines = ["no times yet: they need 20 ended tasks"]
+    if found.half_ms and found.most_ms:
+        half, most, job = (
+            f"{(x or 0) / 1000:,.1f} s" for x in (found.half_ms, found.most_ms, found.job_ms)
+        )
+        lines = [f"half end within {half} of their award, nine in ten within {most}", found.why]
+        lines += [f"that held for {found.held} of the last {found.judged}"] * (found.judged > 0)
+        lines += [f"the job takes about {job} on idle sellers"] * (count > 1)
+    lines += [f"{found.failed} of the last {found.ended} failed"] * (found.ended > 0)
+    if found.credits and count > 1:
+        lines.append(found.shortfall or f"the job costs at least {found.credits} credits")
+    return [("" if number else "forecast", line) for number, line in enumerate(lines)]
 
 
 def _tell_choice(plan: "TaskPlan", choice: "ChecksChoice") -> tuple[str, str]:

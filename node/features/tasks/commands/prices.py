@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def check_before_paying(
-    client: "NodeClient", terms: "Terms", count: int, as_json: bool = False
+    client: "NodeClient", terms: "Terms", count: int, as_json: bool = False, size: int = 0
 ) -> None:
     """Say how results will be checked, if nobody runs the work again. Raise Problem for what would
     be refused after a fee."""
@@ -25,9 +25,11 @@ def check_before_paying(
 
     try:
         asked = (terms.capability, count, terms.budget, terms.duration_ms, terms.options)
-        plan = client.auctions.plan_tasks(*asked)
+        plan = client.auctions.plan_tasks(*asked, size)
     except Problem:
         return  # the submission says it, in its own words
+    if count > 1 and plan.forecast.shortfall:
+        hint(f"warning: {plan.forecast.shortfall}", False)
     how = terms.options.get_verification() or plan.verification
     if how != "exact":
         hint(f"results are {tell_how_checked(how, plan.checks.endswith('tolerance'))}", as_json)

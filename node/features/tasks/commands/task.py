@@ -35,7 +35,13 @@ from node.commands.progress import show_transfer
 from node.features.graphs.commands import submit_graph
 from node.features.tasks.commands import plan as task_plan
 from node.features.tasks.commands.batch import Batch, open_batch
-from node.features.tasks.commands.files import ParamOption, Uploads, find_returned, plan_call
+from node.features.tasks.commands.files import (
+    ParamOption,
+    Uploads,
+    find_returned,
+    measure,
+    plan_call,
+)
 from node.features.tasks.commands.funding import describe, find, follow, has_ended
 from node.features.tasks.commands.inputs import (
     AGAIN,
@@ -148,6 +154,10 @@ def submit(
     avoid: AvoidOption = None,
     tolerance: ToleranceOption = None,
     param: ParamOption = None,
+    hurry: Annotated[
+        bool,
+        typer.Option("--hurry", help="Give a slow run a second copy at another agent. No packs."),
+    ] = False,
 ) -> None:
     """Submit one task per input file, or a graph: a job of dependent tasks.
 
@@ -162,6 +172,8 @@ def submit(
       econode task submit --graph job.toml --wait
       econode task submit --capability mood --input letter.txt --votes 5 --wait
     """
+    if hurry and (graph or funded_by or votes or voters):
+        raise typer.BadParameter("--hurry does not go with graphs, votes or --funded-by")
     if graph is not None:
         submit_graph(context, graph, wait, out, force, committee, home, json)
         return
@@ -175,7 +187,7 @@ def submit(
         times, **how, **parties, **pay, checks=checks, tolerance=tolerance, **read_fit(needs, avoid)
     )
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
-    place = _Files(inputs or [], folder, skip, out, force, param or [])
+    place = _Files(inputs or [], folder, skip, out, force, param or [], hurry)
     _run(terms, place, wait, committee if _is_named(context) else None, home, json)
 
 
@@ -193,6 +205,7 @@ class _Files(NamedTuple):
     out: Path | None
     force: bool
     params: list[str]
+    hurry: bool = False
 
 
 def _run(
@@ -200,7 +213,7 @@ def _run(
 ) -> None:
     """Submit the files, and perhaps wait for their results: exits with 1 if a task failed. Without
     a `committee` the node may spread several files over committees."""
-    inputs, folder, skip, out, force, params = place
+    inputs, folder, skip, out, force, params, hurry = place
     call = plan_call(home, MAIN if committee is None else committee, terms.capability, params)
     files = find_files(inputs, folder, skip, json, call is not None)
     with (
@@ -212,8 +225,8 @@ def _run(
             named = [path and path.resolve() for path in (folder, *inputs)]
             command = (client.committee, terms, named, skip, *params)
             batch = stack.enter_context(open_batch(open_home(home).path, command, files))
-        batch.call = call
-        batch.is_anywhere = committee is None and len(files) > 1
+        batch.call, batch.is_hurried = call, hurry
+        batch.is_anywhere = committee is None and len(files) > 1 and not hurry
         start = client.status().position + 1
         batch.recall(client)
         saved = plan_saving(out, force, files, folder, batch.ids)
@@ -251,13 +264,29 @@ def _order(
             False,
         )
     if files and terms.funded_by is None:
-        check_before_paying(client, terms, len(files), json)
-    sent = _submit(client, batch, terms, saved, Cutter(client, batch, terms, may_pack))
+        size = measure(files[0]) if batch.call is None else 0
+        check_before_paying(client, terms, len(files), json, size)
+    sent = _submit(
+        client, batch, terms, saved, Cutter(client, batch, terms, may_pack and not batch.is_hurried)
+    )
     if sent.stopped is not None:
         tell_part(sent, files, skip, json, batch.is_kept)
     sent.ids = [task for _, task in sorted(batch.ids.items())]
     batch.elsewhere |= sent.elsewhere
+    if batch.is_hurried:
+        _hurry(client, sent.ids, json)
     return sent
+
+
+def _hurry(client: "NodeClient", ids: list[str], json: bool) -> None:
+    from node.features.tasks import routes, schemas
+
+    step, notes = schemas.HURRIED_MAX, set[str]()
+    for start in range(0, len(ids), step):
+        wanted = schemas.HurryOrder(tuple(each[:64] for each in ids[start : start + step]))
+        notes.update(client.call(routes.HURRY, wanted).notes)
+    for note in notes:
+        hint(note, json)
 
 
 def _list_tasks(fundings: "list[Funding]") -> list[str]:

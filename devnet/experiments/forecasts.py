@@ -1,0 +1,70 @@
+"""Scores the node's forecasters on public traces.
+
+    python -m devnet.experiments.forecasts FOLDER
+
+The folder holds llm_code.csv and llm_conv.csv of the Azure LLM inference trace 2023 (Patel et al.,
+"Splitwise", CC BY 4.0), and three series of the Numenta Anomaly Benchmark (MIT).
+"""
+
+import csv
+import sys
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+from pathlib import Path
+
+from protocols.forecast.demand import AHEAD, Demand
+from protocols.forecast.durations import ALL, Durations, compute_loss
+
+TRACES = ("llm_code", "llm_conv")
+SERIES = {"nyc_taxi": 1_800, "elb_request_count_8c0756": 300, "Twitter_volume_AMZN": 300}
+"""With the seconds of their intervals."""
+TRACE_INTERVAL_S = 30
+"""A trace lasts an hour."""
+CONTEXT_MS, GENERATED_MS = 0.18, 45
+"""The run time of a token: the traces have only their numbers."""
+
+
+def score_durations(tasks: Iterable[tuple[int, float]]) -> tuple[float, float]:
+    """How often the 90th percentile held, and its loss over that of the plain quantile."""
+    durations, held, loss, plain = Durations(0.9), [], 0.0, 0.0
+    for size, ms in tasks:
+        if forecast := durations.forecast(size):
+            held.append(ms <= forecast)
+            loss += compute_loss(0.9, forecast, ms)
+            plain += compute_loss(0.9, durations.list_forecasts(size)[ALL], ms)
+        durations.note(size, ms)
+    return sum(held) / len(held), loss / plain
+
+
+def score_demand(values: Sequence[float], interval_s: int) -> tuple[float, str]:
+    """The absolute error over that of repeating the last value, and the most used forecaster."""
+    demand, error, plain, used = Demand(1_000 * interval_s), 0.0, 0.0, Counter[str]()
+    for value, later in zip(values, values[AHEAD:], strict=False):
+        demand.note(value)
+        error, plain = error + abs(demand.forecast - later), plain + abs(value - later)
+        used[demand.contest.best] += 1
+    return error / plain, used.most_common(1)[0][0]
+
+
+def main(folder: Path) -> int:
+    misses = 0
+    for name in (*TRACES, *SERIES):
+        rows = list(csv.reader((folder / f"{name}.csv").read_text().splitlines()))[1:]
+        values = [float(row[1]) for row in rows]
+        if name in TRACES:
+            tasks = ((4 * int(a), CONTEXT_MS * int(a) + GENERATED_MS * int(b)) for _, a, b in rows)
+            held, loss = score_durations(tasks)
+            print(f"{name}: the 90th percentile held {held:.1%}; loss {loss:.2f} of the plain one")
+            misses += not 0.88 <= held <= 0.92
+            times = (datetime.fromisoformat(row[0]).timestamp() for row in rows)
+            counts = Counter(int(each // TRACE_INTERVAL_S) for each in times)
+            values = [counts[n] for n in range(min(counts) + 1, max(counts))]
+        error, best = score_demand(values, SERIES.get(name, TRACE_INTERVAL_S))
+        print(f"{name}: demand errs {error:.2f} of repeating the last value; mostly by {best}")
+        misses += error >= 0.95
+    return min(misses, 1)
+
+
+if __name__ == "__main__":
+    sys.exit(main(Path(sys.argv[1])))

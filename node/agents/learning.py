@@ -1,0 +1,106 @@
+"""Feeds a seller's learners from the log, posts their prices, and counts what each offer earns."""
+
+from dataclasses import dataclass
+
+from crdt.facts import (
+    AgreementCancelled,
+    AnswersCounted,
+    Awarded,
+    KeyWithheld,
+    Settled,
+    SpotChecked,
+    TaskEnded,
+    VerifiersDrawn,
+    WorkCommitted,
+)
+from node.agents.offers import Offers
+from node.consensus.listeners import Woken
+from node.place import Place
+from protocols.bounded import put_newest
+from protocols.economy.model import Task
+from protocols.step import Executed
+
+REVISE_MS = 10_000
+BLIND_RAISE_MS = 3_600_000
+"""Between two raises of a light node, which does not see the queue."""
+TASKS_MAX, CAPABILITIES_MAX = 16_384, 256
+_PAYING = (Settled, SpotChecked, TaskEnded, AgreementCancelled, AnswersCounted, KeyWithheld)
+
+
+@dataclass(slots=True)
+class Earned:
+    """By one capability. `last` tells the latest auction in which this node bid."""
+
+    name: str
+    bids: int = 0
+    won: int = 0
+    checks: int = 0
+    run_us: int = 0
+    credits: int = 0
+    last: str = ""
+
+
+class Learning(Woken):
+    """`earned` is counted since the node started, in one committee."""
+
+    def __init__(self, place: Place, offers: Offers) -> None:
+        super().__init__()
+        self._place, self._offers, self._me = place, offers, place.node.key.public
+        self.earned: dict[bytes, Earned] = {}
+        self._paying: dict[bytes, Earned] = {}
+        """By the tasks that this node has worked for."""
+        self._revised_ms = 0
+
+    def on_executed(self, executed: Executed) -> None:
+        if not (self._offers.costs or self._paying):
+            return
+        tasks = self._place.chain.state.books.tasks
+        for fact in executed.find(Awarded, VerifiersDrawn, WorkCommitted):
+            task = tasks.get(fact.task)
+            if task and (name := self._offers.get_name(task.capability)):
+                earned = self.earned.get(task.capability) or Earned(name)
+                put_newest(self.earned, task.capability, earned, CAPABILITIES_MAX)
+                self._note(fact, task, earned)
+        for paid in executed.find(*_PAYING) if self._paying else ():
+            if found := self._paying.get(paid.task):
+                mine = (
+                    x for x in paid.moves if x.target == self._me and x.source_bucket == "escrow"
+                )
+                found.credits += sum(move.amount for move in mine)
+            if isinstance(paid, TaskEnded):
+                self._paying.pop(paid.task, None)
+        if executed.time_ms >= self._revised_ms + REVISE_MS:
+            self._revised_ms = executed.time_ms
+            self._revise(executed.time_ms)
+
+    def _note(self, fact: object, task: Task, earned: Earned) -> None:
+        me, learner = self._me, self._offers.learners.get(task.capability)
+        if me == task.executor or me in task.verifiers:
+            put_newest(self._paying, task.id, earned, TASKS_MAX)
+        match fact:
+            case Awarded():
+                if learner:
+                    learner.note_award(task.terms, fact)
+                for own in (bid for bid in fact.bids if bid.bidder == me):
+                    earned.bids, earned.won = earned.bids + 1, earned.won + (fact.winner == me)
+                    seconds = task.items * (task.terms.run_us or 0) / 1e6 if learner else 0
+                    what = f"for {seconds:.3g} stated seconds" if seconds else "as its flat price"
+                    end = f"won at {fact.price}" if fact.winner == me else f"lost to {fact.bid}"
+                    earned.last = f"it last bid {own.price} {what}, and {end}"
+            case VerifiersDrawn():
+                earned.checks += me in fact.verifiers
+            case WorkCommitted() if fact.party == me:
+                earned.run_us += fact.run_us or 0
+                if learner:
+                    learner.note_run(task.terms, fact.run_us or 0)
+
+    def _revise(self, now_ms: int) -> None:
+        place, oldest = self._place, dict[bytes, int]()
+        for each in place.node.places.values() if self._offers.learners else ():
+            for task in each.chain.state.books.tasks.values():
+                oldest[task.capability] = min(task.opened_ms, oldest.get(task.capability, now_ms))
+        fee = place.chain.state.parameters.operation_fee
+        for id_, learner in self._offers.learners.items():
+            oldest_ms = now_ms - BLIND_RAISE_MS if place.light else oldest.get(id_, now_ms)
+            if learner.revise(fee, now_ms, oldest_ms):
+                self._offers.post_price(id_, learner.posted)

@@ -1,0 +1,1 @@
+"""Forecasts of time, cost, risk and demand, from the log."""

@@ -1,0 +1,25 @@
+"""Declares the feature `forecasts` to the node."""
+
+from node.feature import Feature, Metric
+from node.features.forecasts.service import Forecasts
+
+_LABELS = ("committee", "capability")
+FEATURE = Feature(
+    per_committee=(Forecasts,),
+    metrics=(
+        Metric(
+            "econode_work_waiting_seconds",
+            "gauge",
+            _LABELS,
+            "The expected run time of the tasks that no agent has won yet.",
+        ),
+        Metric(
+            "econode_demand_forecast",
+            "gauge",
+            _LABELS,
+            "The workers that new tasks are expected to keep busy in the next five-minute interval,"
+            " at all sellers together and without checks.",
+        ),
+    ),
+    works_light=True,
+)

@@ -1,0 +1,65 @@
+"""Forecasts the time, the cost and the risk of a planned job."""
+
+from msgspec.structs import replace
+
+from crdt.facts import TaskTerms
+from econode.packing import AHEAD
+from node.features.forecasts.schemas import JobForecast
+from node.features.forecasts.service import Forecasts
+from node.place import Place
+from protocols.agents.quotes import Supply
+from protocols.agents.task_plan import Demand, TaskPlan, expect_award
+from protocols.agents.workload import PREFETCH_MS
+from protocols.economy.sampling import ONE_IN
+from protocols.economy.tasks.packs import is_packable
+
+
+def forecast_job(
+    place: Place, supply: Supply, demand: Demand, plan: TaskPlan, size: int
+) -> JobForecast:
+    books, me = place.chain.state.books, place.node.key.public
+    checks = (plan.verifiers_min or 0) / (ONE_IN if plan.checks.startswith("spot") else 1)
+    found = JobForecast(credits=_count_credits(supply, demand, plan, size, checks))
+    owned = books.stake.get(me, "free") + books.stake.get(me, "escrow")
+    if found.credits and found.credits > owned:
+        shortfall = (
+            f"this job costs at least {found.credits} credits, and the account has {owned}: it"
+            f" stops after about {demand.count * owned // found.credits} of {demand.count} inputs,"
+            " unless credits come in"
+        )
+        found = replace(found, shortfall=shortfall)
+    if (known := place.services[Forecasts].find(demand.capability)) is None:
+        return found
+    track = known.choose_track()
+    found = replace(found, failed=sum(track.failed), ended=len(track.failed))
+    half_ms, most_ms = track.half.forecast(size), track.most.forecast(size)
+    if half_ms is None or most_ms is None:
+        return found
+    run_ms = max(1, (track.find_run_us(size) or track.find_run_us()) / 1_000 or half_ms)
+    agents = (books.agents[x.key] for x in supply.sellers if x.key in books.agents)
+    slots = (agent.slots.get(demand.capability, 1) for agent in agents)
+    workers = sum(max(1, each // (1 + PREFETCH_MS // run_ms)) for each in slots) or 1
+    whose = "your own" if track is known.own else "all buyers'"
+    return replace(
+        found,
+        half_ms=round(half_ms),
+        most_ms=round(max(half_ms, most_ms)),
+        held=sum(track.most.held),
+        judged=len(track.most.held),
+        job_ms=round(half_ms + (demand.count - 1) * run_ms * (1 + checks) / workers),
+        why=f"by {whose} tasks; what erred least lately: {track.most.contest.best}",
+    )
+
+
+def _count_credits(
+    supply: Supply, demand: Demand, plan: TaskPlan, size: int, checks: float
+) -> int | None:
+    """None where the price depends on a run time that is not known yet."""
+    terms = demand.terms or TaskTerms()
+    is_packed = supply.has_time_prices() and demand.count > AHEAD and is_packable(terms)
+    if plan.price is None or (is_packed and not terms.run_us):
+        return None
+    if not is_packed:
+        return int(demand.count * (plan.price + checks * (plan.check_fee or 0))) + plan.fees
+    asks = supply.fix(size, replace(terms, items=demand.count)).list_asks(0)
+    return int(expect_award(asks, terms, demand.count * demand.budget) * (1 + checks))

@@ -1,0 +1,116 @@
+"""Keeps the history of one committee's tasks, and tells what it means for new ones."""
+
+from collections import Counter
+from collections.abc import Iterator
+from math import ceil
+
+import trio
+from msgspec.structs import replace
+
+from crdt.facts import TaskTerms, load_own_fact
+from econode.fuel import RATES
+from econode.function_call import ACCEPTED_CAPABILITY, CAPABILITY
+from econode.pack_format import compute_item_bytes
+from node.consensus.listeners import Woken
+from node.machine.beat import await_beat
+from node.place import Place
+from node.service_set import Sample
+from protocols.agents.quotes import Supply
+from protocols.forecast.history import INTERVAL_MS, KINDS, History, Known
+from protocols.step import Executed
+
+RECALLED_MAX = 1_000
+"""Facts of each kind that are read again at a start."""
+UNKNOWN_RUN_US = 1_000_000
+_LOOK_SECONDS = 30.0
+_RUN_ANY_CODE = (*RATES, CAPABILITY, ACCEPTED_CAPABILITY)
+
+
+class Forecasts(Woken):
+    """A light node knows only its own tasks."""
+
+    def __init__(self, place: Place) -> None:
+        super().__init__()
+        self._place, self._me = place, place.node.key.public
+        self._history = History(self._me)
+
+    async def load(self) -> None:
+        ledger, history, rows = self._place.node.ledger, History(self._me), []
+        for kind in KINDS:
+            tag = str(kind.__struct_config__.tag)
+            rows += await ledger.read_facts(
+                self._place.id, count_max=RECALLED_MAX, kind=tag, newest_first=True
+            )
+
+        def recall() -> None:
+            for row in sorted(rows, key=lambda each: (each.position, each.item)):
+                history.apply([load_own_fact(row.data)], row.time_ms)
+
+        await trio.to_thread.run_sync(recall)
+        self._history = history
+
+    async def run(self) -> None:
+        """Keep workers for this node's share of the demand."""
+        place = self._place
+        while place.id == place.node.main_id:
+            await await_beat(_LOOK_SECONDS)
+            self._history.pass_time(place.estimate_agreed_ms())
+            books, busy = place.chain.state.books, 0.0
+            for each in place.chain.state.get_offer(self._me) or ():
+                if known := self._history.known.get(each.id):
+                    busy += _count_busy(known) / max(
+                        1, len(books.list_eligible(each.id, b"", None))
+                    )
+            place.node.executor.keep_workers(ceil(busy))
+
+    def on_executed(self, executed: Executed) -> None:
+        self._history.apply(executed.find(*KINDS), executed.time_ms)
+
+    def find(self, capability: bytes) -> Known | None:
+        return self._history.known.get(capability)
+
+    def add_run_time(
+        self, terms: TaskTerms, supply: Supply, capability: bytes, size: int, named_us: int = 0
+    ) -> TaskTerms:
+        """The terms with the run time of an input, if sellers price by time and it is known. Where
+        buyers send the code, one job's times say nothing about the next."""
+        if terms.votes or not supply.has_time_prices():
+            return terms
+        run_us, agents = named_us, self._place.chain.state.books.agents
+        if not run_us and (known := self.find(capability)):
+            agent = agents.get(supply.sellers[0].key)
+            names = {x.name for x in agent.capabilities if x.id == capability} if agent else set()
+            run_us = known.own.find_run_us(size) if names.isdisjoint(_RUN_ANY_CODE) else 0
+        return replace(terms, run_us=run_us) if run_us else terms
+
+    def list_samples(self) -> Iterator[Sample]:
+        """For the capabilities that this node offers, or that had tasks lately."""
+        place, known = self._place, self._history.known
+        if place.light:
+            return
+        state, inputs = place.chain.state, Counter[tuple[bytes, int, int]]()
+        self._history.pass_time(place.estimate_agreed_ms())
+        names = {x.id: x.name for agent in state.books.agents.values() for x in agent.capabilities}
+        shown = {*known, *(x.id for x in state.get_offer(self._me) or ())} & names.keys()
+        waiting, busy = ({names[each]: 0.0 for each in shown} for _ in range(2))
+        for task in state.books.tasks.values():
+            if task.executor is None and not task.verifiers and task.capability in shown:
+                size = compute_item_bytes(task.input_bytes, task.items)
+                inputs[task.capability, size.bit_length(), task.terms.run_us or 0] += task.items
+        for (capability, bits, run_us), count in inputs.items():
+            each_us = run_us or _guess_run_us(known.get(capability), (1 << bits) - 1)
+            waiting[names[capability]] += count * each_us / 1e6
+        for capability in shown & known.keys():
+            busy[names[capability]] += _count_busy(known[capability])
+        for name, seconds in waiting.items():
+            yield "econode_work_waiting_seconds", (place.name, name), seconds
+            yield "econode_demand_forecast", (place.name, name), busy[name]
+
+
+def _guess_run_us(known: Known | None, size: int | None = None) -> int:
+    found = known and (known.public.find_run_us(size) or known.public.find_run_us())
+    return found or UNKNOWN_RUN_US
+
+
+def _count_busy(known: Known) -> float:
+    return known.demand.forecast * _guess_run_us(known) / (1_000 * INTERVAL_MS)

@@ -1,0 +1,137 @@
+"""Opens a second copy of a task whose run is slow, and cancels whichever of the two loses."""
+
+import logging
+from collections.abc import Iterable
+from contextlib import suppress
+
+import trio
+
+from crdt.facts import Awarded, TaskEnded
+from identity.errors import EconodeError
+from node.consensus.listeners import Woken
+from node.features.forecasts.service import Forecasts
+from node.features.tasks.schemas import Hurried
+from node.grants.purse import ASKER, Asker
+from node.logger.lines import about
+from node.place import Place
+from node.services.orders import order, require_rules
+from protocols.agents import copies
+from protocols.bounded import put_newest
+from protocols.economy.model import Task, compute_task_id
+from protocols.economy.operations.operation import OpenTasks, TaskSpec
+from protocols.economy.operations.tasks import CancelTask
+from protocols.named_rules import SINCE
+from protocols.step import Executed
+
+logger = logging.getLogger("econode.agent")
+
+KEPT_MAX = 65_536
+_LOOK_SECONDS = 0.05
+
+
+class Hurrier(Woken):
+    """`won` has the copy of each task that was cancelled for it. A copy counts against the limit of
+    the token that asked."""
+
+    def __init__(self, place: Place) -> None:
+        super().__init__()
+        self._place, self._allowance = place, copies.Allowance()
+        self._watched: dict[bytes, Asker | None] = {}
+        self._running: set[bytes] = set()
+        self._settled: dict[bytes, None] = {}
+        self._races = 0
+        self.won: dict[bytes, bytes] = {}
+
+    def watch(self, ids: Iterable[bytes]) -> Hurried:
+        """Raises Problem."""
+        require_rules(self._place, SINCE.needs, "a slow task can get a second copy")
+        books, me = self._place.chain.state.books, self._place.node.key.public
+        tasks = [x for id_ in ids if (x := books.tasks.get(id_)) and x.requester == me]
+        for task in (each for each in tasks if each.id not in self._watched):
+            put_newest(self._watched, task.id, ASKER.get(), KEPT_MAX)
+            if task.stage == "lease":
+                self._note_awarded(task.id)
+        notes = {copies.find_obstacle(books, task) for task in tasks[:1]}
+        if tasks and self._forecast_ms(tasks[0]) is None:
+            notes.add("second copies begin once 20 tasks of this kind have ended")
+        return Hurried(len(tasks), tuple(sorted(filter(None, notes))))
+
+    def on_executed(self, executed: Executed) -> None:
+        for fact in executed.find(Awarded, TaskEnded) if self._watched or self._races else ():
+            if isinstance(fact, TaskEnded):
+                self._watched.pop(fact.task, None)
+                if self._races and fact.outcome == "settled":
+                    put_newest(self._settled, fact.task, None, KEPT_MAX)
+            elif isinstance(fact, Awarded) and fact.task in self._watched:
+                self._note_awarded(fact.task)
+
+    def _note_awarded(self, task: bytes) -> None:
+        self._allowance.note_awarded()
+        self._running.add(task)
+        self._news.set()
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            while True:
+                await self._news.wait()
+                self._news = trio.Event()
+                while self._running:
+                    await trio.sleep(_LOOK_SECONDS)
+                    for id_ in list(self._running):
+                        self._look(id_, nursery)
+
+    def _forecast_ms(self, task: Task) -> float | None:
+        known = self._place.services[Forecasts].find(task.capability)
+        return known.choose_track().run.forecast(task.input_bytes) if known else None
+
+    def _look(self, id_: bytes, nursery: trio.Nursery) -> None:
+        books, now_ms = self._place.chain.state.books, self._place.estimate_agreed_ms()
+        if (
+            (task := books.tasks.get(id_)) is None
+            or task.stage != "lease"
+            or id_ not in self._watched
+        ):
+            self._running.remove(id_)
+            return
+        spec = copies.plan_copy(task, usual_ms := self._forecast_ms(task), now_ms)
+        if spec and not copies.find_obstacle(books, task) and self._allowance.take():
+            logger.info(
+                "task %s gets a second copy: it has run for %d ms, and nine in ten take %d at most",
+                *(id_.hex()[:8], now_ms - task.awarded_ms, usual_ms),
+                extra=about("task_copied", task=id_),
+            )
+            nursery.start_soon(self._race, id_, spec, self._watched.pop(id_))
+
+    async def _race(self, first: bytes, spec: TaskSpec, asker: Asker | None) -> None:
+        place, self._races = self._place, self._races + 1
+        others = [key for key in place.committee.members if key != place.node.key.public]
+        try:
+            ASKER.set(asker)
+            receipts = await place.receipts.gather({spec.input: spec.input_bytes}, others)
+            ordered = await order(place, OpenTasks((spec,), tuple(receipts)))
+            ASKER.set(None)  # a token at its limit must not keep the loser running
+            nonce = ordered.request.operation.nonce
+            copy = compute_task_id(place.node.network, place.id, place.node.key.public, nonce, 0)
+            await self._cancel_loser(first, copy)
+        except EconodeError as error:
+            extra = about("task_not_copied", task=first)
+            logger.warning("task %s has no second copy: %s", first.hex()[:8], error, extra=extra)
+        finally:
+            self._races -= 1
+
+    async def _cancel_loser(self, first: bytes, copy: bytes) -> None:
+        tried = set[tuple[bytes, int]]()
+        while True:
+            one, two = map(self._place.chain.state.books.tasks.get, (first, copy))
+            is_delivered = two and two.verification == "accepted" and two.stage == "acceptance"
+            has_won = copy in self._settled or bool(is_delivered)
+            if (one is None and (two is None or has_won)) or not (two or has_won):
+                return
+            loser = copies.choose_needless(one, two, has_copy_won=has_won)
+            if loser and (loser.id, loser.round) not in tried:
+                tried.add((loser.id, loser.round))
+                if loser is one:
+                    put_newest(self.won, first, copy, KEPT_MAX)
+                with suppress(EconodeError):  # it has just sealed its result, so both are paid
+                    await order(self._place, CancelTask(loser.id))
+            await trio.sleep(_LOOK_SECONDS)

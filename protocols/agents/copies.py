@@ -1,0 +1,63 @@
+"""When a task of a buyer in a hurry gets a second copy, and which of the two is cancelled."""
+
+import dataclasses
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from crdt.facts.resources import AVOIDED_MAX
+from protocols.economy.books import Books
+from protocols.economy.model import Task
+from protocols.economy.operations.operation import TaskSpec
+from protocols.economy.tasks.room import can_be_checked
+
+ONE_IN, SAVED_MAX = 10, 5
+"""One task in so many may be copied, and so many unused copies are saved up."""
+_UNSEALED = ("queued", "bid_commit", "bid_reveal", "lease")
+
+
+@dataclass(slots=True)
+class Allowance:
+    """Keeps the copies at a tenth of the tasks. The first is free."""
+
+    tenths: int = ONE_IN
+
+    def note_awarded(self) -> None:
+        self.tenths = min(self.tenths + 1, ONE_IN * SAVED_MAX)
+
+    def take(self) -> bool:
+        if has_enough := self.tenths >= ONE_IN:
+            self.tenths -= ONE_IN
+        return has_enough
+
+
+def find_obstacle(books: Books, task: Task) -> str:
+    """Why a task cannot have a copy; empty if it can. It needs one seller more than itself."""
+    if task.items > 1 or task.terms.votes:
+        return "packs and votes get no second copy"
+    able = books.list_eligible(task.capability, task.requester, task.terms.verification)
+    able = books.select_able(able, task.capability, task.terms)
+    avoided = (*(task.terms.avoid or ()), task.executor or min(able, default=b""))
+    copy = dataclasses.replace(task, terms=replace(task.terms, avoid=avoided))
+    if len(able) < 2 or not can_be_checked(books, copy):
+        return "a second copy needs one more seller than there are"
+    return ""
+
+
+def plan_copy(task: Task, usual_ms: float | None, now_ms: int) -> TaskSpec | None:
+    """The copy of a task whose run has taken longer than nine in ten do.
+    It avoids the executor, which would else win again."""
+    if task.stage != "lease" or usual_ms is None or now_ms - task.awarded_ms <= usual_ms:
+        return None
+    avoided = tuple(sorted({*(task.terms.avoid or ()), task.executor or b""}))
+    if len(avoided) > AVOIDED_MAX or now_ms >= task.deadline_ms:
+        return None
+    given = (task.capability, task.input, task.input_bytes, task.budget)
+    return TaskSpec(*given, task.deadline_ms - now_ms, replace(task.terms, avoid=avoided))
+
+
+def choose_needless(first: Task | None, copy: Task | None, *, has_copy_won: bool) -> Task | None:
+    """The task to cancel now; None stands for one that has ended. A sealed result cannot be."""
+    has_first_sealed = first is None or first.stage not in _UNSEALED
+    loser = copy if has_first_sealed else first if has_copy_won else None
+    return loser if loser and loser.stage in _UNSEALED and not loser.overdue else None

@@ -1,0 +1,99 @@
+"""How a seller with a price by time learns its standing quote. It always bids that quote.
+
+    quote for a stated second = the owner's rate x speed x markup
+
+Speed is the machine's own time for a second that buyers state, who take it from the log. Losers set
+the second price and learn nothing by losing, so a speed fades back with each award to another.
+The markup is the one that would have earned most against the rivals in the latest awards. Where
+the second price is paid, that is none.
+"""
+
+from collections import deque
+from dataclasses import dataclass
+
+from crdt.facts import Awarded, TaskTerms
+
+SPEED_MAX = 4.0
+"""The speed lies between its inverse and this, whatever buyers state."""
+FADING, LOG_RUNS, OWN_RUNS = 0.01, 2, 20
+"""At first the log counts as two own runs, and later the speed is a mean of about twenty."""
+AWARDS = 64
+MARKUPS = tuple(1 + n / 20 for n in range(11))
+CHANGE_MIN, RAISE_MAX = 1.05, 1.15
+"""Budgets and check fees of open tasks bear one such raise, and one more that is on its way."""
+TURNOVER_FEES = 100
+"""A new offer costs a fee, so awards of so many fees lie between two changes."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Contested:
+    """An award: its stated seconds, the best rival's bid, and whether winners get their own bid."""
+
+    seconds: float
+    rival: int
+    at_bid: bool
+
+
+class Learner:
+    """For one capability. `rate` and `posted` are millionths of a credit for a second."""
+
+    def __init__(self, me: bytes, rate: int) -> None:
+        self._me, self.rate, self.posted = me, rate, rate
+        self.speed, self._runs = 1.0, LOG_RUNS
+        self._awards: deque[_Contested] = deque(maxlen=AWARDS)
+        self._turnover = self._raised_ms = 0
+
+    def note_run(self, terms: TaskTerms, run_us: int) -> None:
+        """An own run of a whole task, as its executor or its verifier."""
+        if terms.run_us and run_us:
+            ratio = run_us / (terms.run_us * (terms.items or 1))
+            self._runs = min(self._runs + 1, OWN_RUNS)
+            self.speed += (min(max(ratio, 1 / SPEED_MAX), SPEED_MAX) - self.speed) / self._runs
+
+    def note_award(self, terms: TaskTerms, award: Awarded) -> None:
+        if not terms.run_us:
+            return
+        self._turnover += award.price
+        if award.winner != self._me:
+            self.speed += FADING * (1 - self.speed)
+        # Without a rival it would learn the buyer's budget.
+        if rivals := [bid.price for bid in award.bids if bid.bidder != self._me]:
+            seconds = terms.run_us * (terms.items or 1) / 1e6
+            self._awards.append(_Contested(seconds, min(rivals), terms.mechanism == "first_price"))
+        elif self._awards:
+            self._awards.popleft()
+
+    def choose_markup(self) -> float:
+        rate = self.rate * self.speed / 1e6
+
+        def count_gain(markup: float) -> float:
+            won = (x for x in self._awards if markup * rate * x.seconds <= x.rival - 1)
+            return sum(
+                (markup * rate * x.seconds if x.at_bid else x.rival) - rate * x.seconds for x in won
+            )
+
+        return max(MARKUPS, key=count_gain)
+
+    def revise(self, fee: int, now_ms: int, oldest_ms: int) -> bool:
+        """Change `posted` if that is due. The oldest open task was opened at `oldest_ms`."""
+        if self._turnover < TURNOVER_FEES * max(1, fee):
+            return False
+        wanted = max(self.rate * self.speed * self.choose_markup(), self.posted / RAISE_MAX)
+        wanted = min(wanted, self.posted * (RAISE_MAX if oldest_ms > self._raised_ms else 1))
+        wanted = max(1, int(float(f"{wanted:.2g}")))  # equal prices share a shelf of the index
+        if 1 / CHANGE_MIN < wanted / self.posted < CHANGE_MIN:
+            return False
+        if wanted > self.posted:
+            self._raised_ms = now_ms
+        self.posted, self._turnover = int(wanted), 0
+        return True
+
+    def explain(self) -> str:
+        markup = self.choose_markup()
+        told = (
+            f"it asks {self.posted / 1e6:g} for a stated second: your rate is {self.rate / 1e6:g},"
+            f" and this machine takes {self.speed:.2f} times the stated time"
+        )
+        return told + f"; {markup - 1:.0%} more would have earned most against rivals" * (
+            markup > 1
+        )

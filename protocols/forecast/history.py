@@ -1,0 +1,132 @@
+"""Folds the facts of tasks into what is known about each capability.
+
+Anybody can write history by paying itself. So a node pays only by its own tasks, prefers those in
+all forecasts, and takes only a share of the others from any one requester.
+"""
+
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from crdt.facts import Awarded, Fact, TaskEnded, TaskOpened, WorkCommitted
+from econode.pack_format import compute_item_bytes
+from protocols.bounded import put_newest
+from protocols.forecast.demand import Demand
+from protocols.forecast.durations import JUDGED, KEPT, Durations
+
+CAPABILITIES_MAX, OPEN_MAX = 128, 65_536
+INTERVAL_MS = 300_000
+GAP_MAX = 48
+"""After so many intervals without a look at the clock, a demand's cycles are out of step."""
+SHARE, SHARE_MS = 25, 3_600_000
+"""Of the latest KEPT tasks within this time, at most so many are of one other requester."""
+RUNS_MIN = 3
+_LATER = (Awarded, WorkCommitted, TaskEnded)
+KINDS = (TaskOpened, *_LATER)
+
+
+@dataclass(slots=True)
+class _Open:
+    opened: TaskOpened
+    first_ms: int = 0
+    awarded_ms: int = 0
+    sealed_ms: int = 0
+    executor: bytes = b""
+    run_us: int = 0
+
+
+class Track:
+    """Ended tasks of one capability. Times run from the first award to the end, so a lost round
+    counts as a long time. Packs count only towards run times and failures."""
+
+    def __init__(self) -> None:
+        self.half, self.most = Durations(0.5), Durations(0.9)
+        self.run = Durations(0.9)
+        """Only until the executor has sealed its result."""
+        self.failed: deque[bool] = deque(maxlen=JUDGED)
+        self._runs: dict[int | None, deque[tuple[int, int]]] = {}
+
+    def note(self, task: _Open, outcome: str, now_ms: int) -> None:
+        items = task.opened.terms.items or 1
+        size = compute_item_bytes(task.opened.input_bytes, items)
+        took_ms = now_ms - task.first_ms
+        if outcome != "cancelled":
+            self.failed.append(outcome == "failed")
+        # A task that ends early without a result does not show that the work is quick.
+        is_telling = outcome == "settled" or took_ms > (self.most.forecast(size) or took_ms)
+        if task.first_ms and items == 1 and is_telling:
+            self.half.note(size, took_ms)
+            self.most.note(size, took_ms)
+            self.run.note(size, (task.sealed_ms or now_ms) - task.first_ms)
+        if outcome == "settled" and task.run_us:
+            for group in (None, size.bit_length()):
+                self._runs.setdefault(group, deque(maxlen=KEPT)).append((task.run_us, items))
+
+    def find_run_us(self, size: int | None = None) -> int:
+        """The mean run time of an input of about this size, or of any; 0 if too few are known."""
+        runs = self._runs.get(None if size is None else size.bit_length(), ())
+        if len(runs) < RUNS_MIN:
+            return 0
+        return max(1, sum(run_us for run_us, _ in runs) // sum(items for _, items in runs))
+
+
+@dataclass(slots=True)
+class Known:
+    """One capability. `demand` is in inputs for each interval; `count` are those of the present."""
+
+    own: Track = field(default_factory=Track)
+    public: Track = field(default_factory=Track)
+    requesters: deque[tuple[bytes, int]] = field(default_factory=lambda: deque(maxlen=KEPT))
+    demand: Demand = field(default_factory=lambda: Demand(INTERVAL_MS))
+    count: int = 0
+
+    def choose_track(self) -> Track:
+        has_own = self.own.most.forecast(0) or len(self.own.failed) >= len(self.public.failed)
+        return self.own if has_own else self.public
+
+
+class History:
+    def __init__(self, me: bytes) -> None:
+        self._me, self._interval = me, 0
+        self._open: dict[bytes, _Open] = {}
+        self.known: dict[bytes, Known] = {}
+
+    def pass_time(self, now_ms: int) -> None:
+        if (passed := now_ms // INTERVAL_MS - self._interval) > 0:
+            self._interval += passed
+            for known in self.known.values():
+                if passed > GAP_MAX:
+                    known.demand, known.count = Demand(INTERVAL_MS), 0
+                for _ in range(passed if passed <= GAP_MAX else 0):
+                    known.demand.note(known.count)
+                    known.count = 0
+
+    def apply(self, facts: Iterable[Fact], now_ms: int) -> None:
+        """Take the facts of one batch; only KINDS matter."""
+        self.pass_time(now_ms)
+        for fact in facts:
+            if isinstance(fact, TaskOpened):
+                known = self.known.get(fact.capability) or Known()
+                known.count += fact.terms.items or 1
+                put_newest(self.known, fact.capability, known, CAPABILITIES_MAX)
+                put_newest(self._open, fact.task, _Open(fact), OPEN_MAX)
+            elif not isinstance(fact, _LATER) or (task := self._open.get(fact.task)) is None:
+                continue
+            elif isinstance(fact, Awarded):
+                task.first_ms, task.awarded_ms = task.first_ms or now_ms, now_ms
+                task.executor, task.run_us = fact.winner, 0
+            elif isinstance(fact, TaskEnded):
+                self._end(self._open.pop(fact.task), fact.outcome, now_ms)
+            elif fact.party == task.executor:  # it cannot claim more time than has passed
+                task.sealed_ms = now_ms
+                task.run_us = min(fact.run_us or 0, 1_000 * (now_ms - task.awarded_ms + 1))
+
+    def _end(self, task: _Open, outcome: str, now_ms: int) -> None:
+        requester, known = task.opened.requester, self.known.get(task.opened.capability)
+        if known is None:
+            return
+        if requester == self._me:
+            known.own.note(task, outcome, now_ms)
+        if sum(x == requester and at > now_ms - SHARE_MS for x, at in known.requesters) < SHARE:
+            known.requesters.append((requester, now_ms))
+            known.public.note(task, outcome, now_ms)

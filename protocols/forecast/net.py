@@ -1,0 +1,37 @@
+"""A tiny neural net that learns one quantile, an example at a time."""
+
+from collections.abc import Sequence
+from math import sin, sqrt, tanh
+from operator import mul
+
+HIDDEN = 8
+_RATE, _RATE_MIN = 0.05, 0.002
+
+
+class Net:
+    """One hidden layer beside a direct connection. Inputs and target should lie near 0."""
+
+    def __init__(self, inputs: int, quantile: float) -> None:
+        self._quantile, self._steps = quantile, 0
+        # Any weights that differ will do, and fixed ones make it repeatable.
+        self._hidden = [
+            [sin(7 * (i + 1) * (j + 2)) for j in range(inputs + 1)] for i in range(HIDDEN)
+        ]
+        self._out = [0.0] * (HIDDEN + inputs + 1)
+
+    def predict(self, inputs: Sequence[float]) -> float:
+        return float(sum(map(mul, self._out, self._activate(inputs))))
+
+    def learn(self, inputs: Sequence[float], target: float) -> None:
+        """One step down the pinball loss. An outlier moves it no further than any other example."""
+        active, self._steps = self._activate(inputs), self._steps + 1
+        is_above = sum(map(mul, self._out, active)) > target
+        step = (self._quantile - is_above) * max(_RATE_MIN, _RATE / sqrt(1 + self._steps / 20))
+        for weights, out, value in zip(self._hidden, self._out, active, strict=False):
+            inner = step * out * (1 - value * value)
+            weights[:] = [w + inner * x for w, x in zip(weights, active[HIDDEN:], strict=True)]
+        self._out = [w + step * x for w, x in zip(self._out, active, strict=True)]
+
+    def _activate(self, inputs: Sequence[float]) -> list[float]:
+        given = [*inputs, 1.0]
+        return [*(tanh(sum(map(mul, weights, given))) for weights in self._hidden), *given]
