@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from econode.errors import NotReproducible
 from econode.file_list import NamedFile
 from econode.pool.shared_copies import SharedCopy
+from econode.pool.termination import masking
 
 OWN = "own"
 """Stands for the checks of a result that this machine computed."""
@@ -74,6 +75,10 @@ class CallFuture(Future[Any]):
 
     checks = ""
     before_result: Callable[[], None] | None = None
+
+    def add_done_callback(self, fn: Callable[[Future[Any]], object]) -> None:
+        """The callback may start processes, which must not inherit blocked signals."""
+        super().add_done_callback(masking(is_blocked=False)(fn))
 
     def set_result(self, result: Any) -> None:
         if self.before_result is not None:

@@ -157,8 +157,9 @@ class Executor(concurrent.futures.Executor):
         self._buying = threading.Thread(target=self._buy, name="econode-buyer", daemon=True)
         self._has_closed = threading.Event()  # an interrupted `join` takes its thread for ended
         termination.register(self._stop)
-        self._buying.start()
-        threading.Thread(target=self._run, name="econode-pool", daemon=True).start()
+        with termination.masking(is_blocked=True):
+            self._buying.start()
+            threading.Thread(target=self._run, name="econode-pool", daemon=True).start()
         atexit.register(self.shutdown)
 
     @property

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from econode.function_call import Function, Shortage
-from econode.pool import modules
+from econode.pool import modules, termination
 from econode.runtime.replies import list_left
 from econode.runtime.surroundings import Home
 
@@ -67,4 +67,5 @@ def main() -> None:
     with open(int(sys.argv[1]), "rb") as requests, open(int(sys.argv[2]), "wb") as replies:
         for pipe in (requests, replies):
             os.set_inheritable(pipe.fileno(), False)
-        _serve(requests, replies)
+        with termination.masking(is_blocked=False):
+            _serve(requests, replies)

@@ -65,7 +65,7 @@ class Progress:
     def follow(self, future: CallFuture) -> None:
         """Count a call. The bar ends its line before the program can print the last result."""
         future.before_result = self._count
-        future.add_done_callback(self._note_ended)
+        Future.add_done_callback(future, self._note_ended)  # it starts no process
         with self._changed:
             if self._ended == self._submitted:
                 self._began_s, self._ended_before = time.monotonic(), self._ended

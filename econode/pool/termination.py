@@ -7,14 +7,26 @@ import os
 import signal
 import threading
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 
-_SIGNALS = [each for each in signal.Signals if each.name in ("SIGTERM", "SIGHUP")]
+_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
+_MASKED = (*_SIGNALS, signal.SIGINT)
 _STOP_SECONDS, _CLOSE_SECONDS, _AGAIN_SECONDS, _ATTEMPTS = 0.5, 5.0, 0.005, 8
 
 _open: set[Callable[[], None]] = set()
 _stopping: list[threading.Thread] = []
+
+
+@contextmanager
+def masking(*, is_blocked: bool) -> Iterator[None]:
+    """Block or admit the signals that end a program, also for the threads and processes that start
+    meanwhile. A signal that another thread takes does not wake the main one, which handles it."""
+    before = signal.pthread_sigmask(signal.SIG_BLOCK if is_blocked else signal.SIG_UNBLOCK, _MASKED)
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
 def register(stop: Callable[[], None]) -> None:
@@ -49,7 +61,9 @@ def _handle(number: int, _: object) -> None:
         thread.start()
         thread.join(_STOP_SECONDS)
         if thread.is_alive() and len(_stopping) < _ATTEMPTS:  # the interrupted code holds a lock
-            threading.Timer(_AGAIN_SECONDS, os.kill, (os.getpid(), number)).start()
+            threading.Timer(
+                _AGAIN_SECONDS, signal.pthread_kill, (threading.get_ident(), number)
+            ).start()
             return
         until_s = time.monotonic() + _CLOSE_SECONDS
         while _open and time.monotonic() < until_s:
@@ -64,5 +78,4 @@ def _forget_in_child() -> None:
     _replace(_handle, signal.SIG_DFL)
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_forget_in_child)
+os.register_at_fork(after_in_child=_forget_in_child)

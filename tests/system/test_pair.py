@@ -192,14 +192,28 @@ def test_sigterm_leaves_no_task_and_no_folder(lab, node, tmp_path, handler, code
     with subprocess.Popen([sys.executable, "-c", program], env=env) as process:
         try:
             wait_state(node, "working")
-        finally:
             process.terminate()
+            process.wait(30)
+        finally:
+            process.kill()
     assert (process.returncode, list(tmp_path.glob("econode-pool-*"))) == (code, [])
     wait_until(
         lambda: not node.ask("GET", "/v1/tasks", params={"state": "working"})["tasks"],
         "the cancellation",
         30,
     )
+
+
+def test_only_the_executors_threads_block_signals(open_pool):
+    def read_mask():
+        return [*map(int, signal.pthread_sigmask(signal.SIG_BLOCK, ()))]
+
+    with open_pool(local=1) as pool:
+        future, masks = pool.submit(read_mask), [read_mask()]
+        future.add_done_callback(lambda _: masks.append(read_mask()))
+        status = Path(f"/proc/self/task/{pool._buying.native_id}/status").read_text()
+    assert int(status.partition("SigBlk:")[2].split()[0], 16) >> (signal.SIGTERM - 1) & 1
+    assert [future.result(), *masks] == [[]] * 3
 
 
 def test_ctrl_c_costs_what_spent_says(node, open_pool):
