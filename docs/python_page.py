@@ -95,7 +95,7 @@ class Entry:
             if self.module in NOT_IMPORTED:
                 return next(found) if self.title == NOT_IMPORTED[self.module] else None
             kind = getattr(importlib.import_module(self.module), self.definition.name)
-            is_made = issubclass(kind, Exception) or "Args" in split_docstring(self.docstring)[1]
+            is_made = issubclass(kind, Exception) or self.title == "Executor"
             return next(found, None) if is_made else None
         return None
 
