@@ -10,7 +10,7 @@ from econode.pool.market import Market
 
 PLATFORM = CAPABILITY_VERSION.rpartition("-")[0]
 TOLD = r"older Econode .*\(bob\): their owners must upgrade"
-ENOUGH = {"obstacles": [], "asks": [1, 2], "fees": 1}
+ENOUGH = {"obstacles": [], "bidders": ["ann", "cy"], "asks": [1, 2], "fees": 1}
 
 
 async def count_sellers(caller):
