@@ -167,7 +167,7 @@ def test_a_map_whose_arguments_fail_cancels_the_calls_that_are_out(node, open_po
 def test_the_bar_shows_a_file_on_its_way(open_pool, capsys):
     Path("data").write_bytes(os.urandom(5_000_000))
     with pytest.raises(KeyboardInterrupt), open_pool(progress=True) as pool:  # noqa: PT012
-        pool.submit(lambda _: time.sleep(3_600), pool.share("data"))
+        pool.submit(lambda _: threading.Event().wait(), pool.share("data"))
         wait_until(lambda: " MB sent" in capsys.readouterr().err, "the bytes", 30)
         raise KeyboardInterrupt
 
