@@ -155,7 +155,11 @@ def _race(crowd: _Timed, allowance: copies.Allowance) -> int:
         elif (
             one
             and not copy
-            and (spec := copies.plan_copy(one, usual_ms, books.time_ms))
+            and (
+                spec := copies.plan_copy(
+                    one, books.time_ms - one.awarded_ms, usual_ms, books.time_ms
+                )
+            )
             and allowance.take()
         ):
             crowd.open(1, spec.budget, spec.terms)

@@ -44,10 +44,10 @@ def find_obstacle(books: Books, task: Task) -> str:
     return ""
 
 
-def plan_copy(task: Task, usual_ms: float | None, now_ms: int) -> TaskSpec | None:
+def plan_copy(task: Task, run_ms: int, usual_ms: float | None, now_ms: int) -> TaskSpec | None:
     """The copy of a task whose run has taken longer than nine in ten do.
     It avoids the executor, which would else win again."""
-    if task.stage != "lease" or usual_ms is None or now_ms - task.awarded_ms <= usual_ms:
+    if task.stage != "lease" or usual_ms is None or run_ms <= usual_ms:
         return None
     avoided = tuple(sorted({*(task.terms.avoid or ()), task.executor or b""}))
     if len(avoided) > AVOIDED_MAX or now_ms >= task.deadline_ms:

@@ -13,6 +13,7 @@ from econode.pack_format import compute_item_bytes
 from protocols.bounded import put_newest
 from protocols.forecast.demand import Demand
 from protocols.forecast.durations import JUDGED, KEPT, Durations
+from protocols.pbft.clock import STALE_MS_MAX
 
 CAPABILITIES_MAX, OPEN_MAX = 128, 65_536
 INTERVAL_MS = 300_000
@@ -23,6 +24,11 @@ SHARE, SHARE_MS = 25, 3_600_000
 RUNS_MIN = 3
 _LATER = (Awarded, WorkCommitted, TaskEnded)
 KINDS = (TaskOpened, *_LATER)
+
+
+def believe_run_us(sealed: WorkCommitted, passed_ms: int) -> int:
+    """An executor cannot claim much more time than has passed. A batch's time lags a little."""
+    return min(sealed.run_us or 0, 1_000 * (passed_ms + 2 * STALE_MS_MAX))
 
 
 @dataclass(slots=True)
@@ -49,7 +55,7 @@ class Track:
     def note(self, task: _Open, outcome: str, now_ms: int) -> None:
         items = task.opened.terms.items or 1
         size = compute_item_bytes(task.opened.input_bytes, items)
-        took_ms = now_ms - task.first_ms
+        took_ms = max(now_ms, task.sealed_ms) - task.first_ms
         if outcome != "cancelled":
             self.failed.append(outcome == "failed")
         # A task that ends early without a result does not show that the work is quick.
@@ -117,9 +123,9 @@ class History:
                 task.executor, task.run_us = fact.winner, 0
             elif isinstance(fact, TaskEnded):
                 self._end(self._open.pop(fact.task), fact.outcome, now_ms)
-            elif fact.party == task.executor:  # it cannot claim more time than has passed
-                task.sealed_ms = now_ms
-                task.run_us = min(fact.run_us or 0, 1_000 * (now_ms - task.awarded_ms + 1))
+            elif fact.party == task.executor:
+                task.run_us = believe_run_us(fact, now_ms - task.awarded_ms)
+                task.sealed_ms = max(now_ms, task.awarded_ms + task.run_us // 1_000)
 
     def _end(self, task: _Open, outcome: str, now_ms: int) -> None:
         requester, known = task.opened.requester, self.known.get(task.opened.capability)

@@ -52,7 +52,7 @@ def test_a_stranger_writes_only_its_share_and_nothing_that_is_paid_by():
     assert (len(known.choose_track().failed), known.own.find_run_us(10)) == (SHARE, 0)
     for _ in range(20):
         run(history, ME, 50, claimed_us=10**9)
-    assert (known.choose_track().most.forecast(10), known.own.find_run_us(10)) == (50, 51_000)
+    assert (known.choose_track().most.forecast(10), known.own.find_run_us(10)) == (2_050, 2_050_000)
     assert known.own.find_run_us(10_000) == 0
 
 

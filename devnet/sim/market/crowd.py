@@ -50,8 +50,14 @@ _TERMS = TaskTerms()
 class Crowd:
     """Four members and their workers, all honest. `seconds` and `facts` count execution."""
 
-    def __init__(self, rules: Parameters | None = None, seed: int = 0) -> None:
-        self.members = [make_key(f"m{i}") for i in range(MEMBERS)]
+    def __init__(
+        self,
+        rules: Parameters | None = None,
+        seed: int = 0,
+        members: int = MEMBERS,
+        semantics: int = SUPPORTED,
+    ) -> None:
+        self.members = [make_key(f"m{i}") for i in range(members)]
         self.buyer, self._seed = make_key("r0"), seed
         self.genesis = Genesis(
             name="crowd",
@@ -59,7 +65,7 @@ class Crowd:
             members=tuple(Member(compute_peer_id(k), "", 10_000, 10**9) for k in self.members),
             accounts=(Allotment(compute_peer_id(self.buyer), 10**15),),
             parameters=rules or Parameters(),
-            semantics=SUPPORTED,
+            semantics=semantics,
         )
         self.state = EconomyState(self.genesis, self.genesis.make_committee(), check_receipt)
         self.prices = dict.fromkeys(self.members, BUDGET)
@@ -120,7 +126,9 @@ class Crowd:
     def make_openings(
         self, count: int, budget: int = BUDGET, terms: TaskTerms = _TERMS
     ) -> list[tuple[bytes, AnyBody]]:
-        receipts = tuple(cbor.encode([key, [_BLOB]]) for key in self.members[:2])
+        receipts = tuple(
+            cbor.encode([key, [_BLOB]]) for key in self.members[: self.state.committee.f + 1]
+        )
         spec = TaskSpec(CAPABILITY.id, _BLOB, self.input_bytes, budget, 3_600_000, terms)
         sizes = [min(ITEMS_MAX, count - at) for at in range(0, count, ITEMS_MAX)]
         return [(self.buyer, OpenTasks((spec,) * size, receipts)) for size in sizes]

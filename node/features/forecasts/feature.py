@@ -1,11 +1,14 @@
 """Declares the feature `forecasts` to the node."""
 
 from node.feature import Feature, Metric
+from node.features.forecasts import outvoted
 from node.features.forecasts.service import Forecasts
 
 _LABELS = ("committee", "capability")
 FEATURE = Feature(
-    per_committee=(Forecasts,),
+    per_node=(outvoted.Outvoted,),
+    per_committee=(Forecasts, outvoted.OutvotedListener),
+    files={outvoted.NAME: outvoted.FILE_BYTES_MAX},
     metrics=(
         Metric(
             "econode_work_waiting_seconds",

@@ -17,6 +17,7 @@ from node.place import Place
 from node.service_set import Sample
 from protocols.agents.quotes import Supply
 from protocols.forecast.history import INTERVAL_MS, KINDS, History, Known
+from protocols.pbft.clock import STALE_MS_MAX
 from protocols.step import Executed
 
 RECALLED_MAX = 1_000
@@ -64,7 +65,9 @@ class Forecasts(Woken):
             place.node.executor.keep_workers(ceil(busy))
 
     def on_executed(self, executed: Executed) -> None:
-        self._history.apply(executed.find(*KINDS), executed.time_ms)
+        if facts := executed.find(*KINDS):  # a batch's own time is too coarse for short tasks
+            now_ms = min(self._place.estimate_agreed_ms(), executed.time_ms + 2 * STALE_MS_MAX)
+            self._history.apply(facts, now_ms)
 
     def find(self, capability: bytes) -> Known | None:
         return self._history.known.get(capability)

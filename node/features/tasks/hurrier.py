@@ -37,7 +37,8 @@ class Hurrier(Woken):
         super().__init__()
         self._place, self._allowance = place, copies.Allowance()
         self._watched: dict[bytes, Asker | None] = {}
-        self._running: set[bytes] = set()
+        self._running: dict[bytes, int] = {}
+        """When this node learnt of each award."""
         self._settled: dict[bytes, None] = {}
         self._races = 0
         self.won: dict[bytes, bytes] = {}
@@ -67,7 +68,7 @@ class Hurrier(Woken):
 
     def _note_awarded(self, task: bytes) -> None:
         self._allowance.note_awarded()
-        self._running.add(task)
+        self._running[task] = self._place.estimate_agreed_ms()
         self._news.set()
 
     async def run(self) -> None:
@@ -91,13 +92,14 @@ class Hurrier(Woken):
             or task.stage != "lease"
             or id_ not in self._watched
         ):
-            self._running.remove(id_)
+            del self._running[id_]
             return
-        spec = copies.plan_copy(task, usual_ms := self._forecast_ms(task), now_ms)
+        run_ms, usual_ms = now_ms - self._running[id_], self._forecast_ms(task)
+        spec = copies.plan_copy(task, run_ms, usual_ms, now_ms)
         if spec and not copies.find_obstacle(books, task) and self._allowance.take():
             logger.info(
                 "task %s gets a second copy: it has run for %d ms, and nine in ten take %d at most",
-                *(id_.hex()[:8], now_ms - task.awarded_ms, usual_ms),
+                *(id_.hex()[:8], run_ms, usual_ms),
                 extra=about("task_copied", task=id_),
             )
             nursery.start_soon(self._race, id_, spec, self._watched.pop(id_))

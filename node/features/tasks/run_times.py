@@ -10,6 +10,7 @@ from node.place import Place
 from protocols.agents import pack_sizes
 from protocols.agents.pack_sizes import Measured
 from protocols.bounded import put_newest
+from protocols.forecast.history import believe_run_us
 from protocols.step import Executed
 
 KEPT_MAX = 4_096
@@ -35,9 +36,10 @@ class RunTimes(Woken):
                     measured.executor, measured.awarded_ms = fact.winner, executed.time_ms
                 case WorkCommitted() if fact.task in self._tasks:
                     measured = self._tasks[fact.task]
-                    if measured.executor == fact.party:  # it cannot claim more time than passed
-                        passed_us = 1_000 * (executed.time_ms - measured.awarded_ms + 1)
-                        measured.run_us = min(fact.run_us or 0, passed_us)
+                    if measured.executor == fact.party:
+                        measured.run_us = believe_run_us(
+                            fact, executed.time_ms - measured.awarded_ms
+                        )
                 case Accepted() if fact.task in self._tasks:
                     self._tasks[fact.task].output_bytes = fact.output_bytes
 

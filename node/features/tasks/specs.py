@@ -14,6 +14,7 @@ from node.agents.fit import check_fit
 from node.agents.supply import gather_supply, quote_task
 from node.features.crossings.schemas import FundingRequest
 from node.features.files.service import cut_by_files, name_files
+from node.features.forecasts.outvoted import Outvoted
 from node.features.forecasts.service import Forecasts
 from node.features.tasks.capability_names import Chosen, choose_capability
 from node.place import Place
@@ -38,6 +39,7 @@ async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[T
     for name in dict.fromkeys(task.capability for task in wanted.tasks):
         chosen = choose_for(place, name, wanted.options.get_verification())
         terms = _add_tolerance(wanted.options, chosen).make_terms(chosen.verification)
+        terms = place.services[Outvoted].narrow(place, chosen.id, terms)
         supply = await gather_supply(
             place, chosen.id, chosen.verification, terms, only_to_quote=True
         )
@@ -117,7 +119,8 @@ def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
         require_rules(place, SINCE.spot_checks, "a task may ask for spot checks")
         if chosen.verification != "exact" or options.or_judged or options.audit_ppm < PPM:
             raise explain_reason("terms_not_for_spot_checks")
-    return options.make_terms(chosen.verification, make_votes(place, chosen, options))
+    terms = options.make_terms(chosen.verification, make_votes(place, chosen, options))
+    return place.services[Outvoted].narrow(place, chosen.id, terms)
 
 
 def _add_tolerance(options: TaskOptions, chosen: Chosen) -> TaskOptions:

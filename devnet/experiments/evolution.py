@@ -1,0 +1,241 @@
+"""Evolution as a test of the rules: after each 30 tasks the agent that earned least copies the one
+that earned most, and sometimes errs in that.
+
+    python -m devnet.experiments.evolution [FIGURE.svg]
+
+Seven members run the real planner under the real rules. Each generation has a new ledger, so fines
+count but strikes and bans do not last; that favours cheats. Cheats do not collude.
+"""
+
+import hashlib
+import random
+import sys
+from collections import Counter
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Literal
+
+from msgspec import UNSET
+
+from crdt.facts import Fact, Settled, SpotChecked, TaskEnded, TaskTerms
+from devnet.sim.market.crowd import CAPABILITY, Crowd
+from econode.pack_format import OUTPUT
+from identity import cbor
+from protocols.agents import spot
+from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner
+from protocols.agents.shunning import add_avoided
+from protocols.agents.strategies import Cost, cost_plus
+from protocols.economy.model import Duty, Task
+from protocols.economy.operations.operation import AnyBody
+from protocols.economy.operations.receipts import name_with_files
+from protocols.economy.semantics import SUPPORTED
+from protocols.economy.tasks.tolerance import list_dissents
+from protocols.named_rules import get_rules
+
+STRATEGIES = ("honest", "refuses checks", "makes up checks", "makes up results")
+HONEST, REFUSER, LAZY, LIAR = STRATEGIES
+MEMBERS, TASKS, MUTATION = 7, 30, 0.1
+COSTS, BUDGET, CHECK_FEE = (90, 110), 200, 110
+PROBATION, PROBED = 8, 0.25
+"""A seller is a newcomer until so many of its results were checked, each with this chance."""
+_RIGHT = hashlib.sha256(b"right").digest()
+
+
+@dataclass(frozen=True, slots=True)
+class Setting:
+    """`cheats` are those of the first generation. `is_unfined`: checks are samples within a
+    tolerance. With a `memory` the buyer avoids outvoted sellers, which may be back under new keys
+    in the next generation. `probes` of newcomers: full checks, which the terms show, or the buyer's
+    own runs, which nobody sees."""
+
+    cheats: tuple[str, ...]
+    semantics: int = SUPPORTED
+    is_unfined: bool = False
+    memory: Literal["", "lasting", "new keys"] = ""
+    probes: Literal["", "shown", "hidden"] = ""
+
+
+SETTINGS = {
+    "version 4, one refuser": Setting((REFUSER,), 4),
+    "one refuser": Setting((REFUSER,)),
+    "four refusers": Setting((REFUSER,) * 4),
+    "three liars": Setting((LIAR,) * 3),
+    "all kinds": Setting((REFUSER, REFUSER, LAZY, LIAR)),
+    "no fines": Setting((LIAR,), is_unfined=True),
+    "no fines, memory": Setting((LIAR,), is_unfined=True, memory="lasting"),
+    "no fines, memory, new keys": Setting((LIAR,), SUPPORTED, True, "new keys"),
+    "the same, shown probes": Setting((LIAR,), SUPPORTED, True, "new keys", "shown"),
+    "the same, hidden probes": Setting((LIAR,), SUPPORTED, True, "new keys", "hidden"),
+}
+
+
+@dataclass(slots=True)
+class Course:
+    """For each generation its strategies, and its tasks with a result and with the right one. For
+    each honest agent of each generation, whether it gained."""
+
+    shares: list[Counter[str]] = field(default_factory=list)
+    finished: list[int] = field(default_factory=list)
+    right: list[int] = field(default_factory=list)
+    gained: list[bool] = field(default_factory=list)
+
+
+class _Generation(Crowd):
+    def __init__(self, setting: Setting, strategies: list[str], rng: random.Random) -> None:
+        super().__init__(None, rng.getrandbits(32), MEMBERS, setting.semantics)
+        self.strategies, self._rng = dict(zip(self.members, strategies, strict=True)), rng
+        self.spent, self._ran = Counter[bytes](), set[bytes]()
+        self._costs: dict[bytes, int] = {}
+        self._planners: dict[bytes, Planner] = {}
+
+    def buy(self, terms: TaskTerms) -> list[Fact]:
+        """Run one task to its end."""
+        facts, self._ran = list[Fact](), set()
+        self.on_facts = facts.extend
+        self._costs = {key: self._rng.randint(*COSTS) for key in self.members}
+        for key, cost in self._costs.items():
+            bid = Cost(cost * 9 // 10 if self._lies(key, terms) else cost)
+            given = (self._rng.randbytes(8), cost_plus, {CAPABILITY.id: bid})
+            self._planners[key] = Planner(self.state.committee, key, *given)
+        self.open(1, BUDGET, terms)
+        while self.state.books.tasks:
+            self._asked = dict.fromkeys(self.members)
+            if not self.answer():
+                self.run([], wait_ms=60_000)
+        return facts
+
+    def _lies(self, key: bytes, terms: TaskTerms) -> bool:
+        return self.strategies[key] == LIAR and terms.checks != "all_within_tolerance"
+
+    def _work(self, key: bytes, task: Task) -> bytes | None:
+        """The digest of the agent's result; None if it refuses."""
+        is_check, strategy = key != task.executor, self.strategies[key]
+        if is_check and strategy == REFUSER:
+            return None
+        if strategy == LAZY if is_check else self._lies(key, task.terms):
+            return key
+        self.spent[key] += self._costs[key] * (key not in self._ran)
+        self._ran.add(key)
+        return _RIGHT
+
+    def _sample(self, key: bytes, task: Task, duty: Duty) -> spot.Sample | Failure:
+        if not self._planners[key].list_sampled(self.state, duty):
+            return spot.Sample((), finding=spot.Finding())
+        if (found := self._work(key, task)) is None:
+            return Failure("crashed")
+        leaf, differs = OUTPUT.to_bytes() + task.input + found, found != duty.output
+        near = next((x.party for x in list_dissents(task) if differs and x.found == leaf), None)
+        return spot.Sample((leaf,), finding=spot.Finding((0,) * differs, 0, 1, near))
+
+    def _plan(self, key: bytes) -> list[AnyBody]:
+        outcomes, samples, receipts = dict[bytes, Outcome](), {}, {}
+        if not (duties := self.state.duties(key)):
+            return []
+        for duty in duties:
+            task = self.state.books.tasks[duty.task]
+            if duty.kind in ("sample", "open_sample"):
+                samples[spot.name_run(task)] = self._sample(key, task, duty)
+            elif duty.kind in ("work", "reveal_work", "deliver"):
+                found = self._work(key, task)
+                outcomes[task.id] = Output(found, 1) if found else Failure("crashed")
+                held = [found, name_with_files(found or b"")]
+                signers = self.members if duty.kind == "deliver" else ()
+                receipts[task.id] = tuple(cbor.encode([each, held]) for each in signers)
+        findings = Findings(receipts=receipts, samples=samples)
+        return self._planners[key].plan_operations(self.state, outcomes, findings=findings)
+
+    def count_wealth(self) -> list[int]:
+        stake = self.state.stake
+        return [stake.get(x, "free") + stake.get(x, "bonded") - self.spent[x] for x in self.members]
+
+
+class _Buyer:
+    def __init__(self, setting: Setting, rng: random.Random) -> None:
+        self._setting, self._rng = setting, rng
+        self.outvoted, self.checked = dict[bytes, int](), Counter[bytes]()
+
+    def buy(self, crowd: _Generation) -> bytes | None:
+        """The result of one task."""
+        setting, books = self._setting, crowd.state.books
+        probe = setting.probes if self._rng.random() < PROBED else ""
+        terms = TaskTerms(check_fee=CHECK_FEE if get_rules(setting.semantics).check_fees else UNSET)
+        if setting.is_unfined:
+            is_full = probe == "shown" and any(self.checked[x] < PROBATION for x in crowd.members)
+            terms = TaskTerms(
+                check_fee=CHECK_FEE,
+                tolerance=0,
+                checks="all_within_tolerance" if is_full else "spot_within_tolerance",
+            )
+            terms = add_avoided(books, CAPABILITY.id, crowd.buyer, terms, self.outvoted)
+        output, executor = None, b""
+        for fact in crowd.buy(terms):
+            if isinstance(fact, SpotChecked) and setting.memory:
+                self.outvoted |= dict.fromkeys(fact.outvoted or (), books.time_ms)
+            executor = fact.executor if isinstance(fact, Settled) else executor
+            output = fact.output if isinstance(fact, TaskEnded) else output
+        if probe and output and self.checked[executor] < PROBATION:
+            self.checked[executor] += 1
+            if probe == "hidden" and output != _RIGHT:
+                self.outvoted[executor], output = books.time_ms, _RIGHT
+        return output
+
+    def forget(self, keys: list[bytes]) -> None:
+        """These sellers are replaced by newcomers."""
+        for key in keys:
+            if self.outvoted.pop(key, None):
+                del self.checked[key]
+
+
+def evolve(setting: Setting, generations: int = 100, seed: int = 0) -> Course:
+    rng, course = random.Random(seed), Course()
+    strategies = [*setting.cheats, *[HONEST] * (MEMBERS - len(setting.cheats))]
+    buyer = _Buyer(setting, rng)
+    for _ in range(generations):
+        crowd = _Generation(setting, strategies, rng)
+        before, results = crowd.count_wealth(), [buyer.buy(crowd) for _ in range(TASKS)]
+        gains = [now - then for now, then in zip(crowd.count_wealth(), before, strict=True)]
+        course.shares.append(Counter(strategies))
+        course.finished.append(TASKS - results.count(None))
+        course.right.append(results.count(_RIGHT))
+        course.gained += [x > 0 for x, way in zip(gains, strategies, strict=True) if way == HONEST]
+        least, *_, most = sorted(range(MEMBERS), key=lambda at: (gains[at], rng.random()))
+        strategies[least] = rng.choice(STRATEGIES) if rng.random() < MUTATION else strategies[most]
+        buyer.forget(crowd.members if setting.memory == "new keys" else [])
+    return course
+
+
+def draw(courses: dict[str, Course], path: Path) -> None:
+    import matplotlib
+
+    matplotlib.use("svg")
+    import matplotlib.pyplot as plt
+
+    with plt.rc_context({"svg.hashsalt": "econode", "svg.fonttype": "none", "font.size": 9}):
+        figure, axes = plt.subplots(2, 5, figsize=(12, 4.5), layout="constrained", sharey=True)
+        for each, (name, course) in zip(axes.flat, courses.items(), strict=True):
+            rows = ([share[way] for share in course.shares] for way in STRATEGIES)
+            colors = ("#0072b2", "#e69f00", "#cc79a7", "#d55e00")
+            areas = each.stackplot(range(len(course.shares)), *rows, colors=colors)
+            each.set(title=name, xlabel="generation", xmargin=0, ylim=(0, MEMBERS))
+        figure.supylabel("agents")
+        figure.legend(areas, STRATEGIES, loc="outside lower center", ncols=len(STRATEGIES))
+        figure.savefig(path, metadata={"Date": None, "Creator": None})
+
+
+def main(figure: str = "", generations: int = 100) -> None:
+    courses = {}
+    for name, setting in SETTINGS.items():
+        x = courses[name] = evolve(setting, generations)
+        tasks, honest = generations * TASKS, len(x.gained) / generations / MEMBERS
+        print(
+            f"{name}: {honest:.0%} honest, {x.shares[-1][HONEST]} at the end;"
+            f" {sum(x.finished) / tasks:.1%} finish, {sum(x.right) / tasks:.1%} right;"
+            f" {sum(x.gained) / len(x.gained):.0%} of the honest gain",
+            flush=True,
+        )
+    if figure:
+        draw(courses, Path(figure))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1] if sys.argv[1:] else "")

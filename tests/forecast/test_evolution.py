@@ -1,0 +1,59 @@
+"""Honest work survives evolution where lies are fined, or remembered."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from crdt.facts import Move, SpotChecked, TaskTerms
+from devnet.experiments.evolution import HONEST, MEMBERS, SETTINGS, TASKS, evolve
+from devnet.sim.market.crowd import CAPABILITY, Crowd
+from node.features.forecasts.outvoted import NAME, Outvoted
+from protocols.agents.shunning import SHUN_MS
+
+MIXES = ("one refuser", "four refusers", "three liars", "all kinds")
+SAMPLED = TaskTerms(tolerance=0, checks="spot_within_tolerance")
+
+
+@pytest.mark.parametrize(
+    ("mix", "generations"),
+    [("all kinds", 8), *(pytest.param(x, 100, marks=pytest.mark.full) for x in MIXES)],
+)
+def test_honest_work_survives(mix, generations):
+    course = evolve(SETTINGS[mix], generations)
+    assert course.shares[-1][HONEST] >= MEMBERS - 1
+    assert sum(course.right) >= 0.95 * generations * TASKS
+    assert sum(course.gained) >= 0.9 * len(course.gained)
+
+
+def test_under_version_4_refusers_spread_until_nothing_finishes():
+    assert evolve(SETTINGS["version 4, one refuser"], 8).finished[-1] == 0
+
+
+def test_without_fines_lies_spread_unless_the_buyer_remembers():
+    plain, wary = (evolve(SETTINGS[x], 12).right[-1] for x in ("no fines", "no fines, memory"))
+    assert plain < TASKS / 2 < wary
+
+
+def test_a_node_avoids_its_own_outvoted_sellers_after_a_restart_while_others_are_left(tmp_path):
+    def note(payer, *sellers):
+        moves = (Move(payer, "escrow", sellers[0], "free", 1),)
+        fact = SpotChecked(bytes(32), 1, SAMPLED.checks, (), 1, (0,), sellers, moves=moves)
+        Outvoted(node).note(fact, crowd.state.time_ms)
+
+    def list_avoided(terms=SAMPLED):
+        return Outvoted(node).narrow(place, CAPABILITY.id, terms).avoid or ()
+
+    crowd = Crowd()
+    node = SimpleNamespace(
+        home=SimpleNamespace(path=tmp_path), key=SimpleNamespace(public=crowd.buyer)
+    )
+    place, (first, second, *others) = SimpleNamespace(chain=crowd), crowd.members
+    note(first, second)
+    note(crowd.buyer, first)
+    assert (list_avoided(), list_avoided(TaskTerms())) == ((first,), ())
+    note(crowd.buyer, second, *others)
+    assert len(list_avoided()) == 2
+    crowd.run([], wait_ms=SHUN_MS)
+    assert list_avoided() == ()
+    (tmp_path / NAME).write_text("{")
+    assert "delete it" in Outvoted(node).list_warnings()[0]
