@@ -95,11 +95,14 @@ SIZE_EXCEPTIONS: dict[str, str] = {
     "node/features/tasks/commands/task.py::submit": "most of it is options and help",
     "node/features/offers/commands/serve.py::serve": "most of it is options and help",
     "econode/node.py": "generated from econode/async_node.py, with its docstrings",
+    "econode/responses.py": "generated from the API's schemas",
 }
 """What is longer, by "path" or "path::function", and why it is easier to read in one piece. A limit
 is there to make one think: nothing is split, or inherits, for its sake alone."""
 
 INTEGER_PLACES = ("crdt/", "protocols/")
+ESTIMATES = "protocols/forecast/"
+"""No two nodes need to agree on these."""
 BROAD = frozenset({"", "Exception", "BaseException"})  # "" is a bare `except:`
 PRINT_PLACES = ("node/cli", "devnet/")
 UNFINISHED = re.compile(r"\b(TODO|FIXME|XXX|NotImplementedError)\b")
@@ -307,7 +310,7 @@ def check_docstring(path: PurePosixPath, text: str) -> list[str]:
 
 def check_integers(path: PurePosixPath, text: str) -> list[str]:
     """Where credits, scores and votes are counted there are no floats and no true division."""
-    if not str(path).startswith(INTEGER_PLACES):
+    if not str(path).startswith(INTEGER_PLACES) or str(path).startswith(ESTIMATES):
         return []
     found = []
     for node in ast.walk(_parse(text)):

@@ -13,12 +13,12 @@ from msgspec import UNSET
 from crdt.facts import Awarded, Fact, TaskEnded, TaskTerms
 from crdt.facts.tasks import Mechanism
 from devnet.sim.market.crowd import CAPABILITY, Crowd
-from protocols.agents import copies
-from protocols.agents.learned import Learner
 from protocols.economy.operations.operation import Offer
 from protocols.economy.operations.tasks import CancelTask
 from protocols.economy.task_terms import compute_time_price
+from protocols.forecast import copies
 from protocols.forecast.history import History, Track
+from protocols.forecast.learner import Learner
 from protocols.genesis import Parameters
 
 RATE = 10

@@ -41,6 +41,7 @@ from protocols.committee import Committee
 from protocols.economy.auctions.rows import make_auction_row
 from protocols.economy.state import EconomyState
 from protocols.economy.tasks.rows import make_task_row
+from protocols.forecast.history import History
 from protocols.genesis import MAIN_COMMITTEE
 from protocols.step import Executed
 
@@ -216,7 +217,9 @@ def _make_listeners(state: EconomyState, me: bytes) -> dict[str, Read]:
     )
     place = cast(Any, SimpleNamespace(node=node, chain=SimpleNamespace(state=state)))
     store = cast(Any, SimpleNamespace(pin=lambda digest: None, unpin=lambda digest: None))
+    history = History(me)
     return {
+        "forecasts": lambda executed: history.apply(executed.facts, executed.time_ms),
         "telemetry": PlaceMeter().on_executed,
         "log lines": _write_lines,
         "the journal": Journal(place).on_executed,

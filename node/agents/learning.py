@@ -69,9 +69,7 @@ class Learning(Woken):
                 found.credits += sum(move.amount for move in mine)
             if isinstance(paid, TaskEnded):
                 self._paying.pop(paid.task, None)
-        if executed.time_ms >= self._revised_ms + REVISE_MS:
-            self._revised_ms = executed.time_ms
-            self._revise(executed.time_ms)
+        self._revise(executed.time_ms)
 
     def _note(self, fact: object, task: Task, earned: Earned) -> None:
         me, learner = self._me, self._offers.learners.get(task.capability)
@@ -95,6 +93,9 @@ class Learning(Woken):
                     learner.note_run(task.terms, fact.run_us or 0)
 
     def _revise(self, now_ms: int) -> None:
+        if now_ms < self._revised_ms + REVISE_MS:
+            return
+        self._revised_ms = now_ms
         place, oldest = self._place, dict[bytes, int]()
         for each in place.node.places.values() if self._offers.learners else ():
             for task in each.chain.state.books.tasks.values():

@@ -24,12 +24,12 @@ from node.scripts.forms import FUELLED
 from node.text.tolerances import encode_tolerance
 from node.work.admission import Admission, read_resources
 from node.work.executor import Executor, Limits
-from protocols.agents.learned import Learner
 from protocols.agents.samples import Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.economy.model import Task
 from protocols.economy.state import EconomyState
 from protocols.economy.tasks.packs import PACKED
+from protocols.forecast.learner import Learner
 from protocols.genesis import PPM
 
 logger = logging.getLogger("econode.agent")

@@ -4,4 +4,5 @@
                          +-> demand.py: how much work comes
 
 Each has several small forecasters, `net.py` among them, and uses the one that erred least lately.
+`learner.py` turns forecasts into a seller's price, and `copies.py` into second copies of slow runs.
 """

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from crdt.facts import Awarded, TaskBid, TaskTerms
 from devnet.experiments.learning import FLAT, divide, hurry, sell
-from protocols.agents.learned import SPEED_MAX, Learner
+from protocols.forecast.learner import SPEED_MAX, Learner
 
 ME, TERMS = bytes(32), TaskTerms(run_us=10**6, mechanism="first_price")
 ALONE = Awarded(ME, 1, ME, 500, 500, 0, 10**6, ME, (TaskBid(ME, 500, 1),))

@@ -216,7 +216,7 @@ def work(w: Walk) -> None:
     w.ask("POST /v1/proofs/verify", base64.b64decode(proof["proof"]))
     slow = {"tasks": [{"capability": "summary", "input": w.me.client.put_blob(b"slow").digest}]}
     (task,) = w.me.client.change("POST", "/v1/tasks", object, slow)["tasks"]
-    w.ask("POST /v1/hurry", {"tasks": [task] * w.most(1_024)})
+    w.ask("POST /v1/hurry", {"tasks": [task] * w.most(512)})
     w.ask("POST /v1/tasks/{prefix}/cancel", at=task)
     lines = (w.text(500, "slow") + "\n") * w.most(10)
     step = {"capability": "summary", "text": lines, "each": "line", "most": 10}

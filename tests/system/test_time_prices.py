@@ -66,7 +66,12 @@ def test_lone_tasks_pay_their_time_and_the_plan_knows_it(lab, node):
     assert 300 <= found["half_ms"] <= found["most_ms"]
     assert (found["failed"], found["shortfall"]) == (0, "")
     assert "your own" in found["why"]
-    earned = [lab.type(name, "market", "earnings")["offers"][0] for name in NAMES[1:]]
+    earned = [
+        x
+        for name in NAMES[1:]
+        for x in lab.type(name, "market", "earnings")["offers"]
+        if x["name"] == "nap"
+    ]
     assert sum(x["credits"] for x in earned) > sum(node.prices)
     assert all("your rate is 10" in x["why"][0] and "it last bid" in x["why"][1] for x in earned)
     url = Home(lab.folder / "one").load_info().api_url

@@ -3,7 +3,11 @@
 from devnet.sim.defects.patch import Defect, make
 
 TASKS = "protocols.economy.tasks"
-_ANY_FEE = ("protocols.agents.plan:Planner.is_check_paid", "ask <= duty.check_fee", "True")
+_ANY_FEE = (
+    "protocols.agents.plan:Planner.is_check_paid",
+    "ask <= self._stretch(duty, duty.check_fee)",
+    "True",
+)
 
 WORK: tuple[Defect, ...] = (
     make(

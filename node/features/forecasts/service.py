@@ -65,9 +65,12 @@ class Forecasts(Woken):
             place.node.executor.keep_workers(ceil(busy))
 
     def on_executed(self, executed: Executed) -> None:
-        if facts := executed.find(*KINDS):  # a batch's own time is too coarse for short tasks
-            now_ms = min(self._place.estimate_agreed_ms(), executed.time_ms + 2 * STALE_MS_MAX)
-            self._history.apply(facts, now_ms)
+        if facts := executed.find(*KINDS):
+            self._history.apply(facts, self._refine(executed.time_ms))
+
+    def _refine(self, batch_ms: int) -> int:
+        """A batch's own time is too coarse for short tasks."""
+        return min(self._place.estimate_agreed_ms(), batch_ms + 2 * STALE_MS_MAX)
 
     def find(self, capability: bytes) -> Known | None:
         return self._history.known.get(capability)

@@ -15,11 +15,11 @@ from node.grants.purse import ASKER, Asker
 from node.logger.lines import about
 from node.place import Place
 from node.services.orders import order, require_rules
-from protocols.agents import copies
 from protocols.bounded import put_newest
 from protocols.economy.model import Task, compute_task_id
 from protocols.economy.operations.operation import OpenTasks, TaskSpec
 from protocols.economy.operations.tasks import CancelTask
+from protocols.forecast import copies
 from protocols.named_rules import SINCE
 from protocols.step import Executed
 

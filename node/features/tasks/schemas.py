@@ -72,7 +72,7 @@ class Dispute(Answer, frozen=True):
     outvoted: tuple[str, ...]
 
 
-HURRIED_MAX = 1_024
+HURRIED_MAX = 512
 
 
 class HurryOrder(Answer, frozen=True, forbid_unknown_fields=True):
