@@ -19,6 +19,7 @@ from econode.outcomes import OpenTask
 from econode.outcomes import Result as Result
 from econode.packing import Packer, Room
 from econode.plain_text import normalise_list
+from econode.wishing import wait_for_seller
 
 BUDGET = 100
 SECONDS = 60.0
@@ -92,6 +93,11 @@ class Terms(TypedDict, total=False):
             raises `NotReproducible`. Default: the capability's, if it declares one.
         hurry: Whether a run that is slower than nine in ten gets a second copy at another agent.
             Its side effects may then happen twice, and inputs are not packed. Default: False.
+        wait_for_seller: How many seconds to wait while nobody sells the capability. Meanwhile its
+            name and the budget are public, as a wish. Afterwards an `Error` of the type `no-seller`
+            is raised. Default: do not wait.
+        specification: A description of the work for that wish, at most 500 characters. Default:
+            none.
     """
 
     budget: int | None
@@ -121,6 +127,28 @@ class Terms(TypedDict, total=False):
     avoid: Sequence[str]
     tolerance: float | None
     hurry: bool
+    wait_for_seller: float | None
+    specification: str
+
+
+_NOT_OPTIONS = frozenset(
+    {"budget", "seconds", "params", "sealed", "hurry", "wait_for_seller", "specification"}
+)
+
+
+def _select_options(terms: Terms) -> dict[str, Any]:
+    return {name: value for name, value in terms.items() if name not in _NOT_OPTIONS}
+
+
+async def _await_seller(caller: Caller, capability: str, terms: Terms) -> None:
+    if seconds := terms.get("wait_for_seller"):
+        wish = {
+            "capability": capability,
+            "specification": terms.get("specification", ""),
+            "budget": terms.get("budget"),
+            "options": _select_options(terms),
+        }
+        await wait_for_seller(caller, wish, seconds)
 
 
 def name_limits(budget: int | None, seconds: float | None) -> dict[str, int]:
@@ -143,6 +171,7 @@ async def submit(
     Returns the task ids in input order, and the log position after which their events appear. Calls
     with the same idempotency `key` open the tasks only once.
     """
+    await _await_seller(caller, capability, terms)
     feeder, tasks = make_feeder(caller, capability, inputs, terms, key), []
     while feeder.has_more:
         parcels = await feeder.advance(Room(TASKS_PER_REQUEST))
@@ -172,6 +201,7 @@ async def work_off(
     the number of inputs, if known. If an Error prevents opening more tasks, it is raised after the
     open ones have ended.
     """
+    await _await_seller(caller, capability, terms)
     is_free = key is None and not terms.get("pool") and not terms.get("hurry")
     anywhere = is_free and caller.is_anywhere
     feeder = make_feeder(caller, capability, inputs, terms, key, anywhere)
@@ -236,11 +266,8 @@ def make_feeder(
     key: str | None,
     anywhere: bool = False,
 ) -> Feeder[Input]:
-    options: dict[str, Any] = {**terms}
-    sealed, params = options.pop("sealed", False), options.pop("params", None)
-    hurry = options.pop("hurry", False)
-    limits = name_limits(options.pop("budget", None), options.pop("seconds", None))
-    request = {**limits, "options": options}
+    limits = name_limits(terms.get("budget"), terms.get("seconds"))
+    request = {**limits, "options": _select_options(terms)}
     read = read_questions if terms.get("questions", 1) > 1 else read_input
     return Feeder(
         caller,
@@ -248,11 +275,11 @@ def make_feeder(
         inputs,
         read,
         request,
-        sealed=sealed,
+        sealed=terms.get("sealed", False),
         key=key,
         anywhere=anywhere,
-        params=params,
-        hurry=hurry,
+        params=terms.get("params"),
+        hurry=terms.get("hurry", False),
     )
 
 

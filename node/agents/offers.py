@@ -80,6 +80,8 @@ class Offers:
         """Whether a capability's trial keeps it from being offered."""
         self.learners: dict[bytes, Learner] = {}
         """Of the capabilities with a price by time."""
+        self.on_demand: dict[bytes, config.Capability] = {}
+        """The entries that are offered only while they are wished for, by id."""
         self.is_closed = False
         self.resources = read_resources(settings)
         self.buyers: dict[bytes, frozenset[bytes]] = {}
@@ -91,6 +93,9 @@ class Offers:
             self._restrict(item, spec)
             if settings.agent.enabled:
                 self._learn(item, spec)
+                if item.on_demand:
+                    self.on_demand[spec.id] = item
+        self.unwished = set(self.on_demand)
 
     @property
     def costs(self) -> Mapping[bytes, Cost]:
@@ -153,7 +158,7 @@ class Offers:
     def _is_sound(self, capability: bytes, look: Callable[[bytes], bool]) -> bool:
         """What `look` says of the capability and of its judge."""
         loans = self.loans.values()
-        if self.is_closed or self.holds_back(capability):
+        if self.is_closed or capability in self.unwished or self.holds_back(capability):
             return False
         if any(each.spec.id == capability and not self.is_running(each) for each in loans):
             return False

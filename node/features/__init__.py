@@ -34,6 +34,7 @@ FEATURES = (
     "memory",
     "documents",
     "meaning",
+    "wishes",
 )
 """Names of the folders, in the order in which they start. A feature may import earlier ones."""
 

@@ -16,6 +16,7 @@ from node.machine.installation import check_extra
 from node.machine.programs import find_flaw
 from node.native import promise as native
 from node.problem import Problem
+from node.text.quantities import Unclear, read_duration
 from node.text.redact import hide_secrets
 
 _FORMS = {
@@ -60,6 +61,8 @@ def check_config(config: Config, place: Place) -> None:
     _check_rules(config, place)
     _check_trades("want", config.want, place)
     _check_trades("sell", config.sell, place)
+    for number, sale in enumerate(config.sell):
+        _check_sale(sale, number, place)
     seen: set[tuple[str, str]] = set()
     for number, item in enumerate(config.capability):
         name = (item.name, item.version)
@@ -72,6 +75,7 @@ def check_config(config: Config, place: Place) -> None:
             )
         seen.add(name)
         _check_capability(item, number, place)
+        _check_on_demand(config, number, place)
 
 
 def _check_rules(config: Config, place: Place) -> None:
@@ -188,6 +192,54 @@ def _check_trades(name: str, items: Sequence[Want | Sell], place: Place) -> None
                 where=place((name, number, "lots")),
                 remedy="merge the two entries into one",
             )
+
+
+def _check_sale(item: Sell, number: int, place: Place) -> None:
+    def refuse(key: str, detail: str, remedy: str) -> Problem:
+        where = place(("sell", number, key))
+        return Problem("invalid-config", f"sell.{key}: {detail}", where=where, remedy=remedy)
+
+    if item.every is None:
+        if item.cap is not None:
+            raise refuse("cap", "only a standing sale has a cap", "add `every`, or remove `cap`")
+        return
+    from crdt.facts.auctions import UNITS_MAX
+
+    _check_duration(item.every, place(("sell", number, "every")))
+    if len(item.lots) > 1 or set(item.lots[0]) & set("*?"):
+        detail = f"expected one name without wildcards, got {', '.join(item.lots)}"
+        raise refuse("lots", detail, "write one [[sell]] with `every` for each lot")
+    if item.units_max > UNITS_MAX:
+        detail = f"expected at most {UNITS_MAX} units in a sale, got {item.units_max}"
+        raise refuse("units_max", detail, "sell larger units, or more often")
+    if (item.cost if item.cap is None else item.cap) < max(1, item.cost):
+        detail = f"expected at least {max(1, item.cost)}, got {item.cap or 0}"
+        raise refuse("cap", detail, "set `cap` to the highest bid that you expect")
+
+
+def _check_on_demand(config: Config, number: int, place: Place) -> None:
+    item = config.capability[number]
+    if item.on_demand and config.network.light:
+        raise Problem(
+            "invalid-config",
+            "a light node cannot offer on demand, because it does not receive others' wishes",
+            where=place(("capability", number, "on_demand")),
+            remedy="remove this, or use a node that joined without --light",
+        )
+    if item.linger is not None:
+        where = place(("capability", number, "linger"))
+        _check_duration(item.linger, where)
+        if not item.on_demand:
+            detail, remedy = "only an offer on demand lingers", "add `on_demand = true`"
+            raise Problem("invalid-config", detail, where=where, remedy=remedy)
+
+
+def _check_duration(text: str, where: str) -> None:
+    try:
+        read_duration(text, least_ms=1_000)
+    except Unclear as error:
+        remedy = 'write a duration such as "10m"'
+        raise Problem("invalid-config", str(error), where=where, remedy=remedy) from None
 
 
 def _check_capability(item: Capability, number: int, place: Place) -> None:

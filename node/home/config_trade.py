@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 from node.home.config_section import Credits, Meta, Section, StrategyName
 
 TRADES_MAX = 64
+LINGER = "10m"
 _NAME = r"^[a-z0-9]([a-z0-9._-]{0,62}[a-z0-9])?$"
 LotPatterns = tuple[Annotated[str, Meta(min_length=1, max_length=64)], ...]
 _LOTS = (
@@ -140,6 +141,17 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
             ' ["all"]. If omitted, all are served; native requires this key.'
         ),
     ] = None
+    on_demand: Annotated[
+        bool | None,
+        Meta(description="Offer this only while a buyer that can pay for it wishes for it."),
+    ] = None
+    linger: Annotated[
+        str | None,
+        Meta(
+            description="With on_demand: how long the offer stays after its last wish or task;"
+            f' "{LINGER}" if omitted.'
+        ),
+    ] = None
 
 
 class Want(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -167,7 +179,7 @@ class Want(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class Sell(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Lots that this node's agent provides where others buy by auction; one [[sell]] each."""
+    """Lots that this node's agent sells, in others' auctions or its own; one [[sell]] each."""
 
     lots: Annotated[LotPatterns, Meta(min_length=1, max_length=TRADES_MAX, description=_LOTS)]
     cost: Annotated[
@@ -178,7 +190,8 @@ class Sell(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             ge=1,
             le=1_000_000,
-            description="Total number of lots or units to sell, including pending bids.",
+            description="Total number of lots or units to sell, including pending bids. With"
+            " every: the units of each sale.",
         ),
     ] = 1
     strategy: Annotated[
@@ -186,5 +199,19 @@ class Sell(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             description="The bidding strategy. If omitted, the strategy and margin of [agent]"
             " apply."
+        ),
+    ] = None
+    every: Annotated[
+        str | None,
+        Meta(
+            description='Open a multi_unit auction of the one lot at this interval, such as "10m",'
+            " with cost as the lowest price. The entry then bids in no other auction."
+        ),
+    ] = None
+    cap: Annotated[
+        Credits | None,
+        Meta(
+            description="With every: the highest allowed bid, which each bidder deposits; ten times"
+            " the cost if omitted."
         ),
     ] = None

@@ -11,6 +11,8 @@ from node.home.config_lines import find_line, find_lines
 
 PEER = keys.compute_peer_id(keys.PrivateKey(bytes(31) + b"\1").public)
 CAPABILITY = '[[capability]]\nname = "count"\n'
+ON_DEMAND = f'{CAPABILITY}kind = "http"\ntarget = "http://a/"\non_demand = true\n'
+SELL = '[[sell]]\nlots = ["a"]\ncost = 5\n'
 
 
 @pytest.mark.parametrize(
@@ -26,6 +28,13 @@ CAPABILITY = '[[capability]]\nname = "count"\n'
         (f'{CAPABILITY}kind = "python"\ntarget = "node.file_stats:no"', 4, "no function no"),
         (f'{CAPABILITY}kind = "http"\ntarget = "http://a/"\nverification = "judged"', 1, "judge"),
         (f'{CAPABILITY}kind = "http"\ntarget = "http://a/"\nverification = "votes"', 1, "answers"),
+        (f'{ON_DEMAND}linger = "soon"', 6, "duration"),
+        (f"{ON_DEMAND}[network]\nlight = true", 5, "light node"),
+        (f'{SELL}every = "0s"', 4, "at least 1"),
+        (f"{SELL}cap = 9", 4, "add `every`"),
+        (f'{SELL}every = "1h"\ncap = 4', 5, "at least 5"),
+        (f'{SELL}every = "1h"\nunits_max = 257', 5, "at most 256"),
+        ('[[sell]]\nlots = ["a*"]\ncost = 5\nevery = "1h"', 2, "wildcards"),
         ("[agent]\nworkers = 1.000", 2, "float"),
         ('[agent]\nprice_base = "1.000"', 2, "1000 or 1"),
     ],

@@ -42,6 +42,7 @@ from node.problem import Problem
 from protocols.agents.price_list import decode_prices, encode_prices
 from protocols.agents.samples import Sample, decode_samples, encode_samples
 from protocols.agents.strategies import Cost
+from protocols.agents.wishes import Wish, decode_wishes, encode_wishes
 from protocols.archive import read_records
 from protocols.auction.verify import InvalidResult
 from protocols.calls.messages import decode_call_message
@@ -297,6 +298,9 @@ TARGETS: dict[str, Target] = {
     "fact": judge("fact-accepted", "fact-*"),
     "price_list": Target(
         decode_prices, (InvalidBytes,), lambda: [encode_prices({NETWORK: Cost(9)})]
+    ),
+    "wishes": Target(
+        decode_wishes, (InvalidBytes,), lambda: [encode_wishes([Wish(bytes(16), "a", "b", 9)], 1)]
     ),
     "load_report": Target(
         decode_load_report,

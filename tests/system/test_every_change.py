@@ -119,6 +119,7 @@ def keep(w: Walk) -> None:
     place = {"namespace": w.text(64), "key": w.text(64)}
     w.ask("PUT /v1/data", bytes(w.most(items.VALUE_BYTES_MAX)), **place)
     w.ask("DELETE /v1/data", **place)
+    w.ask("PUT /v1/market/wishes", {"capability": w.text(64), "specification": w.text(500)})
     w.ask("PUT /v1/blobs", bytes(w.most(BLOB_BYTES_MAX)))
     blobs = [os.urandom(w.most(SEVERAL_BYTES_MAX // 64)) for _ in range(w.most(64))]
     w.ask("PUT /v1/blobs/several", {"blobs": [base64.b64encode(x).decode() for x in blobs]})

@@ -276,6 +276,7 @@ def list_wants(settings: config.Config) -> "list[Want]":
             margin_ppm=agent.margin_ppm,
         )
         for each in settings.sell
+        if each.every is None
     ]
 
 

@@ -8,6 +8,7 @@ from node.features.auctions.bidder import Bidder
 from node.features.auctions.collector import Collector
 from node.features.auctions.handlers import AuctionHandlers
 from node.features.auctions.solver import Solver
+from node.features.auctions.standing_sales import SALES_FILE, SALES_FILE_BYTES, StandingSales
 from node.place import NodeContext, Place
 
 
@@ -21,6 +22,7 @@ def _make_bidder(place: Place) -> Bidder:
 
 FEATURE = Feature(
     handlers=AuctionHandlers,
-    per_node=(_add_bid_book,),
+    per_node=(_add_bid_book, StandingSales),
+    files={SALES_FILE: SALES_FILE_BYTES},
     per_committee=(Solver, _make_bidder, Collector),
 )

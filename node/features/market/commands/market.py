@@ -64,6 +64,33 @@ def _earnings(
     show(found, json, lambda: lines if rows else ["this node offers nothing: see `econode serve`"])
 
 
+@app.command("wishes")
+def _wishes(
+    limit: LimitOption = 50,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """List the work that buyers wait for because nobody sells it.
+
+    \b
+    Example:
+      econode market wishes
+    """
+    from node.features.wishes import routes
+
+    with open_client(home, committee) as client:
+        found = client.call(routes.LIST, limit=limit)
+    head = ("capability", "budget", "buyer", "specification")
+    rows = [
+        (x.capability.strip(), x.budget, x.buyer, " ".join(x.specification.split()))
+        for x in found.wishes
+    ]
+    show(found, json, lambda: render_table(head, rows) if rows else ["nobody waits for a seller"])
+    if found.total > len(rows):
+        hint(f"these are {len(rows)} of {found.total} wishes: raise --limit", json)
+
+
 @app.command("prices")
 def prices(
     capability: Annotated[

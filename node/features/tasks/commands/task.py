@@ -102,6 +102,12 @@ from node.features.tasks.commands.votes import describe_votes
 from node.features.tasks.commands.wait import Progress, tell_goes_on, tell_unsure, wait_elsewhere
 from node.features.tasks.commands.wait import wait as _wait
 from node.features.tasks.commands.wait_reasons import count_waiting, tell_waiting
+from node.features.tasks.commands.wishing import (
+    SellerOption,
+    SpecificationOption,
+    await_seller,
+    read_wish,
+)
 from node.machine.local_time import tell_day
 from node.text.shell import render_command
 
@@ -158,6 +164,8 @@ def submit(
         bool,
         typer.Option("--hurry", help="Give a slow run a second copy at another agent. No packs."),
     ] = False,
+    wait_for_seller: SellerOption = None,
+    specification: SpecificationOption = None,
 ) -> None:
     """Submit one task per input file, or a graph: a job of dependent tasks.
 
@@ -174,6 +182,7 @@ def submit(
     """
     if hurry and (graph or funded_by or votes or voters):
         raise typer.BadParameter("--hurry does not go with graphs, votes or --funded-by")
+    wish = read_wish(wait_for_seller, specification, is_plain=not (graph or funded_by))
     if graph is not None:
         submit_graph(context, graph, wait, out, force, committee, home, json)
         return
@@ -188,6 +197,10 @@ def submit(
     )
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
     place = _Files(inputs or [], folder, skip, out, force, param or [], hurry)
+    if wish is not None:
+        find_files(place.inputs, folder, skip, True, True)  # a wrong path need not wait
+        with open_client(home, committee) as client:
+            await_seller(client, terms, *wish, json)
     _run(terms, place, wait, committee if _is_named(context) else None, home, json)
 
 

@@ -1,0 +1,117 @@
+"""Opens an auction at intervals for each [[sell]] that has `every`."""
+
+import logging
+
+import msgspec
+import trio
+
+from crdt.facts.auctions import AuctionTerms, Lot
+from identity.errors import EconodeError
+from identity.schema import U63_MAX
+from node.home.config import Sell
+from node.logger.lines import about
+from node.machine.beat import await_beat
+from node.machine.files import write_atomic
+from node.place import NodeContext
+from node.problem import Problem
+from node.schemas.refusals import explain_reason
+from node.services.orders import explained, order
+from node.text.quantities import read_duration
+from protocols.economy.auctions.terms import check_terms
+from protocols.economy.operations.auctions import OpenAuction
+
+logger = logging.getLogger("econode.sales")
+
+SALES_FILE = "sales.json"
+"""The agreed time of each lot's last sale. It is written first: after a crash, the log does not
+show an opening that is still on its way."""
+SALES_FILE_BYTES = 64 * 1024
+_LOOK_SECONDS = 1.0
+_PHASE_MS = 60_000
+_CAP_FACTOR = 10
+
+
+class StandingSales:
+    """Sells in the founding committee. Intervals that the node missed are not made up for."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._path = node, node.home.path / SALES_FILE
+        self._sales = [
+            (item, read_duration(item.every))
+            for item in node.config.sell
+            if item.every and node.config.agent.enabled
+        ]
+
+    async def run(self) -> None:
+        if not self._sales:
+            return
+        place, opened = self._node.main, await self._read_opened()
+        while True:
+            await await_beat(_LOOK_SECONDS)
+            if place.seat.catch_up.is_behind() or not place.seat.catch_up.has_heard():
+                continue
+            for item, every_ms in self._sales:
+                lot, now_ms = item.lots[0], place.estimate_agreed_ms()
+                # A time far ahead was written under a wrong clock, and must not stop the sales.
+                if abs(now_ms - opened[lot]) >= every_ms and not self._is_on_sale(lot):
+                    opened[lot] = now_ms
+                    data = msgspec.json.encode(opened)
+                    await trio.to_thread.run_sync(write_atomic, self._path, data)
+                    await self._open(item, every_ms)
+
+    async def _read_opened(self) -> dict[str, int]:
+        found: dict[str, int] = {}
+        unknown_ms = 0
+        try:
+            data = await trio.Path(self._path).read_bytes()
+            found = msgspec.json.decode(data, type=dict[str, int])
+        except FileNotFoundError:
+            pass
+        except (msgspec.DecodeError, UnicodeError):
+            unknown_ms = self._node.main.estimate_agreed_ms()
+            logger.warning(
+                "%s is damaged, so each standing sale waits for one interval",
+                self._path,
+                extra=about("sales_file_damaged"),
+            )
+        return {item.lots[0]: found.get(item.lots[0], unknown_ms) for item, _ in self._sales}
+
+    def _is_on_sale(self, lot: str) -> bool:
+        own = (self._node.key.public, "multi_unit", "forward", lot)
+        return any(
+            (each.opener, each.terms.kind, each.terms.direction, each.terms.lots[0].name) == own
+            for each in self._node.main.chain.state.auctions()
+        )
+
+    async def _open(self, item: Sell, every_ms: int) -> None:
+        place, me = self._node.main, self._node.key.public
+        state, lot = place.chain.state, item.lots[0]
+        rules = state.parameters
+        terms = AuctionTerms(
+            kind="multi_unit",
+            direction="forward",
+            lots=(Lot(lot, item.cost),),
+            units=item.units_max,
+            cap=item.cap or min(_CAP_FACTOR * item.cost, U63_MAX),
+            bid_ms=max(rules.auction_phase_ms_min, min(every_ms // 2, _PHASE_MS)),
+            reveal_ms=max(rules.auction_phase_ms_min, _PHASE_MS),
+        )
+        try:
+            with explained():
+                check_terms(rules, me, terms)
+            if state.stake.get(me, "free") < max(1, rules.operation_fee):
+                raise explain_reason("insufficient_credits")
+            await order(place, OpenAuction(terms))
+        except (Problem, EconodeError) as error:
+            logger.warning(
+                "the sale of %s is left out this time: %s", lot, error, extra=about("sale_failed")
+            )
+        else:
+            logger.info(
+                "selling %d of %s for at least %d each: its sale is due every %s",
+                item.units_max,
+                lot,
+                item.cost,
+                item.every,
+                extra=about("sale_opened"),
+            )

@@ -1,0 +1,57 @@
+"""The option `--wait-for-seller` of `econode task submit`."""
+
+import time
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from node.commands.common import hint
+from node.commands.reading import parse_duration
+from node.text.quantities import render_duration
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+    from node.features.tasks.commands.verdicts import Terms
+
+SellerOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="DURATION", help="While nobody sells this, publish a wish and wait, such as 1h."
+    ),
+]
+SpecificationOption = Annotated[
+    str | None, typer.Option(metavar="TEXT", help="Describe the work in the public wish.")
+]
+
+
+def read_wish(
+    duration: str | None, specification: str | None, *, is_plain: bool
+) -> tuple[int, str] | None:
+    """The milliseconds to wait and the wish's specification; None without a wish."""
+    if duration is None:
+        if specification is not None:
+            raise typer.BadParameter("--specification describes a wish: add --wait-for-seller 1h")
+        return None
+    if not is_plain:
+        raise typer.BadParameter("--wait-for-seller does not go with graphs or --funded-by")
+    return parse_duration(duration), specification or ""
+
+
+def await_seller(
+    client: "NodeClient", terms: "Terms", wait_ms: int, specification: str, as_json: bool
+) -> None:
+    """Problem: no-seller."""
+    from econode.wishing import NO_SELLER_REMEDY, RENEW_S
+    from node.features.wishes import routes, schemas
+    from node.problem import Problem
+
+    order = schemas.WishOrder(terms.capability, specification, terms.budget, terms.options)
+    until, told = time.monotonic() + wait_ms / 1000, ""
+    while lack := client.call(routes.WISH, order).lack:
+        if time.monotonic() >= until:
+            detail = f"no seller came within {render_duration(wait_ms)}: {lack}"
+            raise Problem("no-seller", detail, remedy=NO_SELLER_REMEDY, status=409)
+        if lack != told:
+            hint(f"waiting for a seller, with a public wish: {lack}", as_json)
+        told = lack
+        time.sleep(RENEW_S)

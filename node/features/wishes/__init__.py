@@ -1,0 +1,1 @@
+"""Wishes: buyers publish what nobody sells, and sellers offer capabilities on demand."""

@@ -1,0 +1,55 @@
+"""Reads the wishes that peers have published."""
+
+import heapq
+from functools import lru_cache, partial
+
+from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id
+from node.features.wishes.schemas import MarketWish, MarketWishes
+from node.place import Place
+from protocols.agents.wishes import WISHES, Wish, WishList, decode_wishes
+
+BUYERS_MAX = 256
+
+
+def read_wishes(place: Place) -> list[tuple[bytes, Wish]]:
+    """The valid wishes in a committee, each after its buyer. Keys are nearly free, so those with
+    most credits come first."""
+    directory, now_ms = place.node.logs.directory, place.estimate_agreed_ms()
+    values = {
+        author: found.value
+        for author in directory.get_authors()
+        if (found := directory.get_data(author, *WISHES)) and not directory.is_frozen(author)
+    }
+    return [
+        (buyer, wish)
+        for buyer in heapq.nlargest(BUYERS_MAX, values, partial(count_free, place))
+        for wish in _decode(values[buyer]).list_valid(place.id, now_ms)
+    ]
+
+
+def count_free(place: Place, buyer: bytes) -> int:
+    return place.chain.state.stake.get(buyer, "free")
+
+
+@lru_cache(2 * BUYERS_MAX)
+def _decode(value: bytes) -> WishList:
+    try:
+        return decode_wishes(value)
+    except InvalidBytes:  # of a later program, or nonsense
+        return WishList((), 0)
+
+
+class Board:
+    """Lists the wishes in one committee for the API."""
+
+    def __init__(self, place: Place) -> None:
+        self._place = place
+
+    def describe(self, limit: int) -> MarketWishes:
+        found = read_wishes(self._place)
+        shown = (
+            MarketWish(compute_peer_id(buyer), wish.capability, wish.specification, wish.budget)
+            for buyer, wish in found[:limit]
+        )
+        return MarketWishes(tuple(shown), len(found))

@@ -1,0 +1,106 @@
+"""Offers the capabilities that are marked `on_demand` while they are wished for or in use."""
+
+import logging
+from collections import defaultdict
+
+from identity.keys import compute_peer_id
+from node.agents.offers import Offers
+from node.features.wishes.board import count_free, read_wishes
+from node.home.config_trade import LINGER
+from node.logger.lines import about
+from node.machine.beat import await_beat, read_trio_ms
+from node.place import NodeContext, Place
+from node.text.quantities import read_duration, render_duration
+from protocols.agents.strategies import compute_ask
+from protocols.agents.wishes import Linger, Wish, find_objection
+from protocols.step import Certified, Executed, Transferred
+
+logger = logging.getLogger("econode.wishes")
+
+_LOOK_SECONDS = 1.0
+_WORK = frozenset({"work", "judge", "answer", "sample"})
+_Heard = list[tuple[Place, bytes, Wish]]
+
+
+class OnDemand:
+    """Keeps `Offers.unwished` up to date. A wish only selects among the owner's own entries."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._offers = node, node.services[Offers]
+        self._lingers = {
+            id_: Linger(read_duration(item.linger or LINGER))
+            for id_, item in self._offers.on_demand.items()
+        }
+        self._ignored: dict[bytes, tuple[bytes, str] | None] = {}
+        """By capability, the buyer and the objection that were logged last."""
+
+    def on_executed(self, executed: Executed) -> None:
+        """A short task may begin and end between two looks."""
+        if self._lingers and (place := self._node.places.get(executed.committee)):
+            self._note_work(place)
+
+    def on_transferred(self, transferred: Transferred) -> None:
+        """Nothing to do: the next look reads the state."""
+
+    def on_certified(self, certified: Certified) -> None:
+        """Nothing to do: work follows from what is executed."""
+
+    async def run(self) -> None:
+        while self._lingers:
+            await await_beat(_LOOK_SECONDS)
+            heard: dict[str, _Heard] = defaultdict(list)
+            for place in self._node.places.values():
+                self._note_work(place)
+                for buyer, wish in read_wishes(place):
+                    if buyer != self._node.key.public:
+                        heard[wish.capability].append((place, buyer, wish))
+            for id_, item in self._offers.on_demand.items():
+                names = (item.name, f"{item.name}@{item.version}", id_.hex())
+                self._decide(id_, self._find_buyer(id_, [x for n in names for x in heard[n]]))
+
+    def _note_work(self, place: Place) -> None:
+        for duty in place.chain.state.duties(self._node.key.public):
+            if duty.kind in _WORK and duty.capability in self._lingers:
+                self._lingers[duty.capability].note_work(read_trio_ms())
+
+    def _find_buyer(self, id_: bytes, heard: _Heard) -> bytes | None:
+        price, ignored = compute_ask(self._offers.costs[id_], 0), None
+        for place, buyer, wish in heard:
+            is_served = self._offers.serves(id_, buyer)
+            objection = find_objection(wish, price, count_free(place, buyer), is_served=is_served)
+            if not objection:
+                return buyer
+            ignored = ignored or (buyer, objection)
+        if ignored and ignored != self._ignored.get(id_):
+            logger.info(
+                "capability %s ignores the wish of %s: %s",
+                self._offers.get_name(id_),
+                compute_peer_id(ignored[0]),
+                ignored[1],
+                extra=about("wish_ignored", capability=id_),
+            )
+        self._ignored[id_] = ignored
+        return None
+
+    def _decide(self, id_: bytes, buyer: bytes | None) -> None:
+        linger, offers = self._lingers[id_], self._offers
+        stay_ms = linger.stay_ms
+        if not linger.advance(read_trio_ms(), is_wished=buyer is not None):
+            return
+        if buyer is None:
+            offers.unwished.add(id_)
+            logger.info(
+                "capability %s is offered no longer: it had no wish and no task for %s",
+                offers.get_name(id_),
+                render_duration(stay_ms),
+                extra=about("demand_ended", capability=id_),
+            )
+        else:
+            offers.unwished.discard(id_)
+            logger.info(
+                "offering capability %s: %s wishes for it, and can pay its price",
+                offers.get_name(id_),
+                compute_peer_id(buyer),
+                extra=about("demand_began", capability=id_),
+            )
+        offers.note_change()

@@ -1,0 +1,99 @@
+"""Publishes this node's wishes for as long as programs wait for sellers."""
+
+import logging
+
+import trio
+
+from node.features.auctions.schemas import TaskPlanOrder
+from node.features.auctions.service import AuctionService
+from node.features.data.service import DataService
+from node.features.wishes.schemas import WishOrder
+from node.logger.lines import about
+from node.machine.beat import await_beat
+from node.place import NodeContext
+from node.problem import Problem
+from node.schemas.refusals import explain_reason
+from protocols.agents.wishes import WISHES, WISHES_MAX, Wish, encode_wishes
+
+logger = logging.getLogger("econode.wishes")
+
+_LEASE_SECONDS = 10.0
+_LOOK_SECONDS = 2.0
+_LIFE_MS = 600_000
+"""How long wishes outlive a node that stops. They are published again after half of it."""
+_LACKS = frozenset(
+    {"unknown-capability", "not-served", "needs-not-met", "too-few-fit", "invited-cannot-vote"}
+)
+"""Problems that a further seller may solve."""
+
+
+async def find_lack(auctions: AuctionService, order: WishOrder) -> str:
+    """Why such a task has too few sellers now; "" if it has enough. Raises Problem for a fault
+    that waiting does not mend."""
+    wanted = TaskPlanOrder(order.capability, 1, order.budget, options=order.options)
+    try:
+        plan = await auctions.plan_tasks(wanted)
+    except Problem as problem:
+        if problem.type not in _LACKS:
+            raise
+        return problem.detail
+    if not plan.bidders:
+        return f"no other agent offers {order.capability!r}"
+    if order.budget and plan.asks and order.budget < plan.asks[0]:
+        return f"agents ask at least {plan.asks[0]} credits, and the budget is {order.budget}"
+    few = (explain_reason(each).detail for each in plan.obstacles if each.startswith("too_few_"))
+    return next(few, "")
+
+
+class Wisher:
+    """Keeps the published list equal to the wishes that were renewed lately."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._data = node, DataService(node.logs, node.key.public)
+        self._leases: dict[Wish, float] = {}
+        self._expires_ms = 0
+        self._writing = trio.Lock()
+
+    async def renew(self, wish: Wish, lack: str) -> None:
+        """Problems: too-many-wishes, and those of writing application data."""
+        is_new = wish not in self._leases
+        if is_new and len(self._leases) >= WISHES_MAX:
+            detail = f"a node may have {WISHES_MAX} different wishes, and this would be one more"
+            remedy = "end a command that waits for a seller: see `econode market wishes`"
+            raise Problem("too-many-wishes", detail, remedy=remedy, status=409)
+        self._leases[wish] = trio.current_time() + _LEASE_SECONDS
+        await self._publish()
+        if is_new:
+            logger.info("wishing for %s: %s", wish.capability, lack, extra=about("wish_began"))
+
+    async def run(self) -> None:
+        """Remove the wishes that nobody renews, those from before a restart too."""
+        while True:
+            await await_beat(_LOOK_SECONDS)
+            for wish in [x for x, until in self._leases.items() if until <= trio.current_time()]:
+                del self._leases[wish]
+                logger.info(
+                    "the wish for %s has ended: no program waits for it any more",
+                    wish.capability,
+                    extra=about("wish_ended"),
+                )
+            try:
+                await self._publish()
+            except Problem as problem:
+                logger.warning(
+                    "this node cannot update its wishes: %s",
+                    problem.detail,
+                    extra=about("wishes_stale"),
+                )
+
+    async def _publish(self) -> None:
+        node, value = self._node, None
+        async with self._writing:
+            if self._leases:
+                now_ms = node.main.estimate_agreed_ms()
+                if self._expires_ms < now_ms + _LIFE_MS // 2:
+                    self._expires_ms = now_ms + _LIFE_MS
+                value = encode_wishes(self._leases, self._expires_ms)
+            known = node.logs.directory.get_data(node.key.public, *WISHES)
+            if value != (None if known is None else known.value):
+                await self._data.set(*WISHES, value)

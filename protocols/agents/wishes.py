@@ -1,0 +1,97 @@
+"""Wishes: public requests for work that nobody sells, and how long an offer made for one stays.
+
+A buyer's wishes are one value of its application data. They bind nobody.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Annotated
+
+import msgspec
+
+from identity import schema
+from identity.schema import Amount, CommitteeId, Positive
+
+WISHES = ("econode", "wishes")
+"""The namespace and the key of the list."""
+WISHES_MAX = 16
+LIST_BYTES_MAX = 40 * 1024
+LIFE_MS_MAX = 3_600_000
+
+WishedName = Annotated[
+    str, msgspec.Meta(pattern=r"^[a-z0-9._-]{1,64}(@[a-z0-9._-]{1,64})?$", max_length=129)
+]
+Specification = Annotated[str, msgspec.Meta(max_length=500)]
+
+
+class Wish(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """`capability` is NAME, NAME@VERSION or an id in hex. `specification` is for people."""
+
+    committee: CommitteeId
+    capability: WishedName
+    specification: Specification
+    budget: Positive | None
+
+
+class WishList(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One buyer's wishes. `expires_ms` is agreed time."""
+
+    wishes: Annotated[tuple[Wish, ...], msgspec.Meta(max_length=WISHES_MAX)]
+    expires_ms: Amount
+
+    def list_valid(self, committee: bytes, now_ms: int) -> list[Wish]:
+        is_valid = now_ms < self.expires_ms <= now_ms + LIFE_MS_MAX
+        return [each for each in self.wishes if is_valid and each.committee == committee]
+
+
+def encode_wishes(wishes: Iterable[Wish], expires_ms: int) -> bytes:
+    return schema.encode(WishList(tuple(wishes), expires_ms))
+
+
+def decode_wishes(data: bytes) -> WishList:
+    """Raises InvalidBytes."""
+    return schema.decode(data, WishList, size_max=LIST_BYTES_MAX)
+
+
+def find_objection(wish: Wish, price: int, free: int, *, is_served: bool) -> str:
+    """Why a seller that asks `price` ignores the wish of a buyer with `free` credits; else ""."""
+    if not is_served:
+        return "that account is not among its buyers"
+    if wish.budget is not None and wish.budget < price:
+        return f"the budget of {wish.budget} is below its price of {price}"
+    if free < price:
+        return f"that account cannot pay its price of {price}"
+    return ""
+
+
+@dataclass(slots=True)
+class Linger:
+    """Decides when an on-demand offer begins and ends.
+
+    Beginning and ending cost a fee each, and staying is free. So each offer that brought no work
+    doubles the stay of the next: fees for empty wishes grow with the logarithm of time, and yet no
+    buyer is turned away.
+    """
+
+    base_ms: int
+    is_offered: bool = False
+    _in_vain: int = 0
+    _has_worked: bool = False
+    _needed_ms: int = 0
+
+    @property
+    def stay_ms(self) -> int:
+        return self.base_ms << self._in_vain
+
+    def note_work(self, now_ms: int) -> None:
+        self._needed_ms, self._has_worked, self._in_vain = now_ms, True, 0
+
+    def advance(self, now_ms: int, *, is_wished: bool) -> bool:
+        """Returns whether `is_offered` has changed."""
+        was_offered = self.is_offered
+        if is_wished:
+            self.is_offered, self._needed_ms = True, now_ms
+        elif was_offered and now_ms >= self._needed_ms + self.stay_ms:
+            self._in_vain += not self._has_worked
+            self.is_offered = self._has_worked = False
+        return self.is_offered != was_offered
