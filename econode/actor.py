@@ -90,7 +90,9 @@ class Turn(Protocol):
 
     def send(self, actor: str, method: str, arguments: Any, keywords: Any) -> None: ...
 
-    def subscribe(self, actor: str, topic: str, method: str | None) -> None: ...
+    def subscribe(
+        self, actor: str, topic: str, method: str | None, wildcard: bool = False
+    ) -> None: ...
 
     def publish(self, topic: str, arguments: Any) -> None: ...
 
@@ -170,24 +172,29 @@ class Actor:
         """
         self._turn.publish(topic, arguments)
 
-    def subscribe(self, address: str, topic: str, method: OwnMethod) -> None:
+    def subscribe(
+        self, address: str, topic: str, method: OwnMethod, *, wildcard: bool = False
+    ) -> None:
         """Subscribe to a topic that another actor publishes.
 
         Args:
             address: The publisher's address.
             topic: The topic's name.
             method: The method of this actor that receives the published arguments.
+            wildcard: Whether `*` in `topic` stands for any text. The method then receives the
+                published topic before the arguments. Default: False.
         """
-        self._turn.subscribe(address, topic, method.__name__)
+        self._turn.subscribe(address, topic, method.__name__, wildcard)
 
-    def unsubscribe(self, address: str, topic: str) -> None:
+    def unsubscribe(self, address: str, topic: str, *, wildcard: bool = False) -> None:
         """End a subscription to another actor's topic.
 
         Args:
             address: The publisher's address.
             topic: The topic's name.
+            wildcard: The value that was passed to `subscribe`. Default: False.
         """
-        self._turn.subscribe(address, topic, None)
+        self._turn.subscribe(address, topic, None, wildcard)
 
     @staticmethod
     def migrate(state: dict[str, Any]) -> dict[str, Any]:

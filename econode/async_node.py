@@ -16,6 +16,7 @@ from econode.calls import CallResult
 from econode.cell import PATH as CELL
 from econode.cell import Cell, Patience, split_owner
 from econode.counter import Count
+from econode.data_changes import follow_data
 from econode.documents import AsyncDocument
 from econode.election import Leader
 from econode.graphs import GraphResult, Job
@@ -614,6 +615,26 @@ class AsyncNode:
                 "GET", "/v1/data", params={"namespace": namespace, "key": key, "peer": peer}
             ),
         )
+
+    async def watch_data(
+        self, namespace: str, key: str, peer: str | None = None, *, wildcard: bool = False
+    ) -> AsyncGenerator[Document, None]:
+        """Follow the values that peers publish under a key, until you stop iterating.
+
+        Args:
+            namespace: The name that groups an application's keys.
+            key: The key within the namespace.
+            peer: Follow only the values of this PeerId. Default: those of all peers.
+            wildcard: Whether `*` in `key` stands for any text. Default: False.
+
+        Yields:
+            `peer_id`, `key` and `value` for each present value, then for each change. `value` is as
+            in `get_data`, or None for a removal. A slow reader gets only a key's latest value.
+        """
+        params = {"namespace": namespace, "key": key, "peer": peer, "wildcard": wildcard or None}
+        async with aclosing(follow_data(self._caller, params)) as changes:
+            async for change in changes:
+                yield change
 
     async def get_cell(self, name: str, owner: str | None = None) -> responses.Cell:
         """Read a cell: a small named value that all nodes of the committee agree on.

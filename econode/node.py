@@ -1135,6 +1135,23 @@ class Node:
         """
         return finish(self._node.get_data(namespace, key, peer))
 
+    def watch_data(
+        self, namespace: str, key: str, peer: str | None = None, *, wildcard: bool = False
+    ) -> Iterator[Document]:
+        """Follow the values that peers publish under a key, until you stop iterating.
+
+        Args:
+            namespace: The name that groups an application's keys.
+            key: The key within the namespace.
+            peer: Follow only the values of this PeerId. Default: those of all peers.
+            wildcard: Whether `*` in `key` stands for any text. Default: False.
+
+        Yields:
+            `peer_id`, `key` and `value` for each present value, then for each change. `value` is as
+            in `get_data`, or None for a removal. A slow reader gets only a key's latest value.
+        """
+        return iterate(self._node.watch_data(namespace, key, peer, wildcard=wildcard))
+
     def get_cell(self, name: str, owner: str | None = None) -> responses.Cell:
         """Read a cell: a small named value that all nodes of the committee agree on.
 

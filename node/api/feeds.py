@@ -130,10 +130,10 @@ def _make_event(name: str, value: msgspec.Struct, id_: str = "") -> bytes:
 
 @contextmanager
 def feed_data(
-    data: DataService, namespace: str, key: str, peer: str | None
+    data: DataService, namespace: str, key: str, peer: str | None, wildcard: bool = False
 ) -> Iterator[ReadEvents]:
     """What becomes of a key. Without ids: a new stream begins with what is there."""
-    with data.watch(namespace, key, peer) as watch:
+    with data.watch(namespace, key, peer, wildcard) as watch:
 
         async def read() -> bytes:
             changes = await watch.next()

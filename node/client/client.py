@@ -323,12 +323,12 @@ class NodeClient(HttpClient):
         return self.call(data_routes.LIST, **params)
 
     def watch_data(
-        self, namespace: str, key: str, peer: str | None = None
+        self, namespace: str, key: str, peer: str | None = None, wildcard: bool = False
     ) -> Iterator[service_data.DataChange]:
         """What is there under a key, then `ready`, then its changes; without end. A connection
         that broke is opened again: what changed meanwhile comes, then another `ready`. Raises
         Problem as `events` does."""
-        params = {"namespace": namespace, "key": key, "peer": peer}
+        params = {"namespace": namespace, "key": key, "peer": peer, "wildcard": wildcard or None}
         shown: dict[str, service_data.DataValue] = {}
         while True:
             changes = self._stream(data_routes.WATCH.path, params, service_data.DataChange)

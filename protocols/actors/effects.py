@@ -1,10 +1,12 @@
 """How an actor's record changes with what it is sent, and with what its program did."""
 
+import msgspec
 from msgspec.structs import replace
 
 from identity.errors import EconodeError
 from protocols.actors.messages import ROW_BYTES_MAX, VALUE_BYTES_MAX, ActorCall
 from protocols.actors.records import Effect, Letter, Message, Record, Run, Subscriber, Timer, dump
+from protocols.wildcards import is_match
 
 LETTERS_MAX = 1_024
 """In a mailbox, and in an outbox; also the subscribers of one actor."""
@@ -12,6 +14,8 @@ MAILBOX_BYTES_MAX = ROW_BYTES_MAX - VALUE_BYTES_MAX + 1_024
 """Others fill a record no further: the rest is room for what the actor does."""
 RECORD_BYTES_MAX = ROW_BYTES_MAX - 1_024
 TOPIC_BYTES_MAX = 256
+WILDCARD_MARK = b"\xff"
+"""Precedes a pattern in a subscription. No topic begins so, because UTF-8 lacks this byte."""
 LOG_LINES_MAX = 100
 LINE_BYTES_MAX = 300
 
@@ -25,11 +29,15 @@ def take_in(record: Record, call: ActorCall, message: Message) -> Record:
     if call.verb == "send":
         record = replace(record, mailbox=(*record.mailbox, message))
     elif call.sender is not None:
-        topic = call.arguments[:TOPIC_BYTES_MAX].decode(errors="replace")
-        kept = tuple(s for s in record.subscribers if (s.topic, s.actor) != (topic, call.sender))
+        is_pattern = call.arguments.startswith(WILDCARD_MARK)
+        topic = call.arguments.removeprefix(WILDCARD_MARK)[:TOPIC_BYTES_MAX].decode(
+            errors="replace"
+        )
+        new = Subscriber(topic, call.sender, call.method, is_pattern)
+        kept = tuple(s for s in record.subscribers if replace(s, method=new.method) != new)
         if call.verb == "unsubscribe":
             return replace(record, subscribers=kept)
-        record = replace(record, subscribers=(*kept, Subscriber(topic, call.sender, call.method)))
+        record = replace(record, subscribers=(*kept, new))
     count = max(len(record.mailbox), len(record.subscribers))
     if count > LETTERS_MAX or len(dump(record)) > MAILBOX_BYTES_MAX:
         raise NoRoom("its mailbox is full")
@@ -51,8 +59,7 @@ def apply_effect(record: Record, run: Run, effect: Effect, date_ms: int) -> Reco
     letters = list(effect.letters)
     for topic, arguments in effect.published:
         if len(letters) <= LETTERS_MAX:
-            hearers = (each for each in record.subscribers if each.topic == topic)
-            letters += [Letter(each.actor, "send", each.method, arguments) for each in hearers]
+            letters += _list_letters(record, topic, arguments)
     if len(record.outbox) + len(letters) > LETTERS_MAX:
         raise NoRoom(f"more than {LETTERS_MAX} of its messages would wait to be delivered")
     sent = [("a message", letter.arguments) for letter in letters]
@@ -76,6 +83,28 @@ def apply_effect(record: Record, run: Run, effect: Effect, date_ms: int) -> Reco
     if len(dump(record)) > RECORD_BYTES_MAX:
         raise NoRoom(f"its state, timers and messages would pass {RECORD_BYTES_MAX} bytes")
     return record
+
+
+def _list_letters(record: Record, topic: str, arguments: bytes) -> list[Letter]:
+    """A letter for each subscription to the topic. Those by a pattern are told the topic, too."""
+    hearers = [
+        each
+        for each in record.subscribers
+        if (is_match(each.topic, topic) if each.is_pattern else each.topic == topic)
+    ]
+    named = _prepend(topic, arguments) if any(each.is_pattern for each in hearers) else b""
+    return [
+        Letter(x.actor, "send", x.method, named if x.is_pattern else arguments) for x in hearers
+    ]
+
+
+def _prepend(topic: str, arguments: bytes) -> bytes:
+    try:
+        given = msgspec.json.decode(arguments, type=dict[str, msgspec.Raw])
+        values = msgspec.json.decode(given.get("arguments", b"[]"), type=list[msgspec.Raw])
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        raise NoRoom("it published a message with no list of arguments") from None
+    return msgspec.json.encode({**given, "arguments": [topic, *values]})
 
 
 def add_lines(log: list[tuple[int, str]], text: str, date_ms: int) -> list[tuple[int, str]]:

@@ -63,10 +63,11 @@ class Letter(msgspec.Struct, frozen=True, array_like=True):
     number: int = 0
 
 
-class Subscriber(msgspec.Struct, frozen=True, array_like=True):
+class Subscriber(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     topic: str
     actor: ActorAddress
     method: Method
+    is_pattern: bool = False
 
 
 class Record(msgspec.Struct, frozen=True, array_like=True):

@@ -33,6 +33,12 @@ class Probe(econode.Actor):
     async def listen(self, to: str) -> None:
         self.subscribe(to, "news", self.hear)
 
+    async def listen_widely(self, to: str) -> None:
+        self.subscribe(to, "n*s", self.hear_about, wildcard=True)
+
+    async def hear_about(self, topic: str, word: str) -> None:
+        self.heard += (f"{topic} {word}",)
+
     async def hear(self, word: str) -> None:
         self.heard += (word,)
 

@@ -113,9 +113,12 @@ def test_actors_call_each_other_hear_topics_and_keep_timers(town, node):
     assert node.actor("probe/front").relay("probe/back", 5) == 5
     node.actor("probe/clock").tick(0.1)
     node.actor("probe/ear").listen("probe/mouth")
-    wait_until(lambda: read(town, "probe/mouth").subscribers == 1, "the subscription")
+    node.actor("probe/ears").listen_widely("probe/mouth")
+    wait_until(lambda: read(town, "probe/mouth").subscribers == 2, "the subscription")
     node.actor("probe/mouth").tell(*"abcde")
     wait_until(lambda: read(town, "probe/ear").state["heard"] == list("abcde"), "the news")
+    named = [f"news {word}" for word in "abcde"]
+    wait_until(lambda: read(town, "probe/ears").state["heard"] == named, "news by a pattern")
     wait_until(lambda: not read(town, "probe/clock").timers, "the last tick")
     assert read(town, "probe/clock").state["count"] == 3
 

@@ -1,6 +1,7 @@
 """Markets that open by themselves, on real nodes: wishes and standing sales."""
 
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 
@@ -105,3 +106,17 @@ def test_a_restart_opens_no_second_sale_and_ends_wishes_and_their_offers(nodes):
     wait_until(lambda: "echo" not in list_offered(other), "the end of the offers")
     first.client.transfer(other.peer_id, 1)  # ordered after any second opening
     assert len(list_sales(first, "disk")) == 1
+
+
+def test_a_program_follows_keys_by_a_pattern_across_a_restart(nodes):
+    with econode.connect(nodes[0].home.path) as node:
+        for key in ("sold/milk", "bought/tea", "sold/tea"):
+            node.set_data("shop", key, b"1")
+        printed = nodes[1].econode("data", "watch", "shop", "s*tea", "--wildcard", "--count", 1)
+        assert "sold/tea" in printed.out
+        with closing(node.watch_data("shop", "sold/*", wildcard=True)) as changes:
+            assert [next(changes)["key"] for _ in "12"] == ["sold/milk", "sold/tea"]
+            nodes[0].kill()
+            nodes[0].start()
+            node.set_data("shop", "sold/tea", None)
+            assert next(changes) == {"peer_id": nodes[0].peer_id, "key": "sold/tea", "value": None}

@@ -22,7 +22,7 @@ from econode.actor import Actor
 from econode.actor_values import encode, find_change, find_dropped
 from identity.keys import compute_peer_id, parse_peer_id
 from protocols.actors.deployment import ActorAddress, split_address
-from protocols.actors.effects import TOPIC_BYTES_MAX
+from protocols.actors.effects import TOPIC_BYTES_MAX, WILDCARD_MARK
 from protocols.actors.messages import METHOD_CHARS_MAX
 from protocols.actors.records import Arguments, Effect, Letter, Program, Run, Timer
 
@@ -92,10 +92,12 @@ class Turn:
         packed = self._pack(arguments, keywords)
         self.letters.append(Letter(self._find(actor), "send", _check(method), packed))
 
-    def subscribe(self, actor: str, topic: str, method: str | None) -> None:
+    def subscribe(self, actor: str, topic: str, method: str | None, wildcard: bool = False) -> None:
         to, named = self._find(actor), topic.encode()
         if len(named) > TOPIC_BYTES_MAX:
             raise ValueError(f"the name of a topic has at most {TOPIC_BYTES_MAX} bytes")
+        if wildcard:
+            named = WILDCARD_MARK + named
         if method is None:
             self.letters.append(Letter(to, "unsubscribe", "", named))
         else:

@@ -184,6 +184,9 @@ def watch(
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
+    wildcard: Annotated[
+        bool, typer.Option("--wildcard", help="Let * in KEY stand for any text.")
+    ] = False,
 ) -> None:
     """Show a key's values and every change to them, until Ctrl-C.
 
@@ -196,7 +199,7 @@ def watch(
     """
     lines = 0
     with open_client(home) as client:
-        for change in client.watch_data(_check(namespace), _check(key), peer):
+        for change in client.watch_data(_check(namespace), _check(key), peer, wildcard):
             if not change.ready:
                 _print_change(change, json)
                 lines += 1
@@ -212,6 +215,7 @@ def _print_change(change: DataChange, as_json: bool) -> None:
         typer.echo(escape_json(json.dumps(msgspec.to_builtins(change), ensure_ascii=False)))
     else:
         text = "removed" if change.value is None else _render_value(change.value)
+        text = text if change.key is None else f"{change.key}  {text}"
         position = "" if change.value is None else change.value.position
         typer.echo(make_printable(f"{_shorten_peer(change.peer_id)}  {position}  {text}"))
     sys.stdout.flush()

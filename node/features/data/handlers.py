@@ -52,14 +52,20 @@ class DataHandlers(Handlers):
         return answer(await self._node.data.list(namespace, peer, cursor, limit))
 
     @handles(routes.WATCH)
-    async def _watch(self, namespace: Name, key: Name, peer: PeerId | None = None) -> Response:
+    async def _watch(
+        self,
+        namespace: Name,
+        key: Name,
+        peer: PeerId | None = None,
+        wildcard: Annotated[bool, Query(description="Whether `*` in `key` is any text.")] = False,
+    ) -> Response:
         """Stream the values that peers have published under a key, and later changes to them, as
         Server-Sent Events.
 
         Each event is named `data` and holds a `DataChange`.
         """
         _check_peer(peer)
-        return self._open_stream(feed_data(self._node.data, namespace, key, peer))
+        return self._open_stream(feed_data(self._node.data, namespace, key, peer, wildcard))
 
 
 def _check_peer(peer: str | None) -> None:

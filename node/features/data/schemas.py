@@ -82,6 +82,8 @@ class DataChange(Answer, frozen=True):
     peer_id: str | None = None
     value: DataValue | None = None
     ready: bool = False
+    key: str | None = None
+    """The key that changed, in a stream with `wildcard`."""
 
 
 def sift_changes(
@@ -92,17 +94,18 @@ def sift_changes(
     missing = set(shown)
     for change in changes:
         if change.ready:
-            for peer in sorted(missing):
-                del shown[peer]
-                yield DataChange(peer_id=peer)
+            for slot in sorted(missing):
+                del shown[slot]
+                peer, _, key = slot.partition(" ")
+                yield DataChange(peer_id=peer, key=key or None)
             missing.clear()
             yield change
             continue
-        peer = change.peer_id or ""
-        missing.discard(peer)
+        slot = " ".join(filter(None, (change.peer_id, change.key)))
+        missing.discard(slot)
         if change.value is None:
-            if shown.pop(peer, None) is not None:
+            if shown.pop(slot, None) is not None:
                 yield change
-        elif shown.get(peer) != change.value:
-            shown[peer] = change.value
+        elif shown.get(slot) != change.value:
+            shown[slot] = change.value
             yield change

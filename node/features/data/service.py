@@ -19,6 +19,7 @@ from node.ledger.views import PeerLogs
 from node.problem import Problem
 from node.replication.outbox import OutboxFull
 from node.replication.peer_logs import LogClosed
+from protocols.wildcards import is_match
 
 SET_SECONDS_MAX = 30.0
 """A node that lost its log waits until members have shown that it lacks nothing of it."""
@@ -131,10 +132,12 @@ class DataService:
         return schemas.DataKeys(namespace=namespace, keys=tuple(found), next=None)
 
     @contextmanager
-    def watch(self, namespace: str, key: str, peer: str | None) -> "Iterator[DataWatch]":
-        """What becomes of a key, at all peers or at one."""
+    def watch(
+        self, namespace: str, key: str, peer: str | None, wildcard: bool = False
+    ) -> "Iterator[DataWatch]":
+        """What becomes of a key, at all peers or at one. `wildcard`: `key` is a pattern."""
         watched = None if peer is None else _parse_peer(peer)
-        watch = DataWatch(self, Place(namespace, key), watched, self._choose(peer))
+        watch = DataWatch(self, Place(namespace, key), watched, self._choose(peer), wildcard)
         self._logs.add_listener(watch.hear)
         try:
             yield watch
@@ -144,6 +147,9 @@ class DataService:
     def look(self, author: bytes, place: Place) -> schemas.DataValue | None:
         register = self._logs.directory.get_data(author, *place)
         return None if register is None else self._describe(author, place, register)
+
+    def list_keys(self, author: bytes, namespace: str) -> Iterable[str]:
+        return self._logs.directory.list_namespace(author, namespace)
 
     def _choose(self, peer: str | None) -> Iterable[bytes]:
         return self._logs.directory.get_authors() if peer is None else [_parse_peer(peer)]
@@ -167,25 +173,44 @@ class DataService:
 
 
 class DataWatch:
-    """A subscription to changes of the values that peers publish under one key.
+    """A subscription to changes of the values that peers publish under a key or a pattern.
 
-    It queues the authors that changed, not their values, so a slow reader has at most one pending
-    change per author.
+    It queues the keys that changed, not their values, so a slow reader has at most one pending
+    change per author and key.
     """
 
     def __init__(
-        self, data: DataService, place: Place, watched: bytes | None, authors: Iterable[bytes]
+        self,
+        data: DataService,
+        place: Place,
+        watched: bytes | None,
+        authors: Iterable[bytes],
+        wildcard: bool = False,
     ) -> None:
         self._data, self._place, self._watched = data, place, watched
-        self._pending = dict.fromkeys(authors)
-        self._shown: set[bytes] = set()
+        self._wildcard = wildcard
+        self._pending = dict.fromkeys(
+            (author, key)
+            for author in authors
+            for key in (data.list_keys(author, place.namespace) if wildcard else [place.key])
+            if self._is_watched(key)
+        )
+        self._shown: set[tuple[bytes, str]] = set()
         self._is_ready = False
         self._news = trio.Event()
 
+    def _is_watched(self, key: str) -> bool:
+        return is_match(self._place.key, key) if self._wildcard else key == self._place.key
+
     def hear(self, touched: Touched) -> None:
-        if self._place in touched.data and self._watched in (None, touched.author):
-            self._pending[touched.author] = None
-            self._news.set()
+        for place in touched.data if self._watched in (None, touched.author) else ():
+            if place.namespace == self._place.namespace and self._is_watched(place.key):
+                slot = (touched.author, place.key)
+                if slot in self._shown or self._data.look(touched.author, place):
+                    self._pending[slot] = None
+                    self._news.set()
+                else:  # keys that come and go unseen must not pile up
+                    self._pending.pop(slot, None)
 
     async def next(self) -> tuple[schemas.DataChange, ...]:
         """The next changes; waits for one. A cancelled call loses none."""
@@ -203,16 +228,19 @@ class DataWatch:
     def _take(self) -> list[schemas.DataChange]:
         changes: list[schemas.DataChange] = []
         while self._pending and len(changes) < CHANGES_PER_READ:
-            author = next(iter(self._pending))
-            del self._pending[author]
-            value = self._data.look(author, self._place)
+            author, key = slot = next(iter(self._pending))
+            del self._pending[slot]
+            value = self._data.look(author, Place(self._place.namespace, key))
             if value is not None:
-                self._shown.add(author)
-            elif author not in self._shown:
+                self._shown.add(slot)
+            elif slot not in self._shown:
                 continue
             else:
-                self._shown.discard(author)
-            changes.append(schemas.DataChange(peer_id=compute_peer_id(author), value=value))
+                self._shown.discard(slot)
+            named = key if self._wildcard else None
+            changes.append(
+                schemas.DataChange(peer_id=compute_peer_id(author), value=value, key=named)
+            )
         return changes
 
 

@@ -218,3 +218,19 @@ async def test_the_client_hears_of_each_change(served):
         await served.client.delete("/v1/data", params=PLACE)
         assert (await read()).value is None
         changes.close()
+
+
+async def test_a_star_matches_keys_only_where_that_is_asked_for():
+    logs = PeerLogs(ME)
+    data, shown = DataService(logs, ME), {}
+    logs.append(A, Data("n", "a/old", b"1"))
+    with data.watch("n", "a/*", None) as plain, data.watch("n", "a/*", None, True) as wild:
+        for place in (("n", "a/*"), ("n", "a/ b"), ("n", "b/c"), ("other", "a/c")):
+            logs.append(A, Data(*place, b"1"))
+        assert [each.value.key for each in await plain.next()] == ["a/*"]
+        first = list(sift_changes(await wild.next(), shown))
+        assert [each.key for each in first] == ["a/old", "a/*", "a/ b"]
+        logs.append(A, Data("n", "a/ b", None))
+        removal, ready = DataChange(keys.compute_peer_id(A), key="a/ b"), DataChange(ready=True)
+        assert await wild.next() == (removal,)
+    assert list(sift_changes([*first[:2], ready], shown)) == [removal, ready]

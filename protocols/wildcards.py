@@ -1,0 +1,16 @@
+"""Matches names against patterns in which `*` stands for any text."""
+
+
+def is_match(pattern: str, name: str) -> bool:
+    """No other character is special. Strangers write patterns, so this never backtracks."""
+    if "*" not in pattern:
+        return pattern == name
+    first, *middle, last = pattern.split("*")
+    start, end = len(first), len(name) - len(last)
+    if start > end or not (name.startswith(first) and name.endswith(last)):
+        return False
+    for part in middle:
+        if (found := name.find(part, start, end)) < 0:
+            return False
+        start = found + len(part)
+    return True
