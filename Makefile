@@ -6,7 +6,7 @@
 BIN = .venv/bin
 ARGS =
 NAME =
-NODES = $(if $(filter ensemble federated,$(NAME)),8,4)
+NODES = $(if $(filter best_value ensemble federated,$(NAME)),8,4)
 # More workers than cores, since many tests wait for timers and processes.
 WORKERS = 3
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile

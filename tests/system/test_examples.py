@@ -77,3 +77,21 @@ def test_digits():
 def test_ensemble():
     alone, voted, stacked = read_shares(run("ensemble"))
     assert 70 < alone < voted < stacked
+
+
+@pytest.mark.full
+def test_boosting():
+    alone, averaged, boosted = read_shares(run("boosting"))
+    assert 50 < alone < averaged < boosted - 3
+
+
+@pytest.mark.full
+def test_best_value():
+    cheapest, everybody, chosen = map(int, re.findall(r"gains (\d+)", run("best_value")))
+    assert chosen > max(cheapest, everybody)
+
+
+@pytest.mark.full
+def test_deliberation():
+    first, second = read_shares(run("deliberation"))
+    assert 70 < first < second - 3
