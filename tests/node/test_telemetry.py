@@ -11,7 +11,7 @@ from node.monitoring.metrics import COMMIT_LATENCY, list_metrics
 DOCS = Path(__file__).resolve().parent.parent.parent / "docs"
 UNITS = ("_seconds", "_bytes", "_total", "_ratio", "_credits", "_info", "_position", "_up")
 COUNTS = {
-    *("econode_rule_proposals", "econode_ballots_waiting"),
+    *("econode_rule_proposals", "econode_demand_forecast", "econode_ballots_waiting"),
     *("econode_actor_groups", "econode_actor_groups_held", "econode_actor_backlog"),
     "econode_light_nodes",
     *("econode_consensus_view", "econode_consensus_epoch", "econode_consensus_members"),

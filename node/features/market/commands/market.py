@@ -27,7 +27,7 @@ LIMIT_MAX = 1_000
 POSITIONS_MAX = 20_000
 PEER_CHARS = 16
 
-app = make_app("""Show prices, earnings, halts and signs of collusion.
+app = make_app("""Show prices, earnings and halts.
 
 These describe the market in which nodes bid to run tasks. A halt is a pause in the sale of one
 kind of task.
