@@ -6,7 +6,7 @@ __all__ = ["DESK", "PHONE", "VIEWS", "go", "read_figure", "shoot", "show"]
 
 VIEWS = (
     *("Network", "Tasks", "Market", "Calls", "Actors", "Memory"),
-    *("Accounts", "Consensus", "Evidence"),
+    *("Polls", "Accounts", "Consensus", "Evidence"),
 )
 PHONE = {"width": 360, "height": 740}
 

@@ -57,7 +57,7 @@ from protocols.economy.state import EconomyState
 from protocols.genesis import Parameters
 
 SCENARIO_SEED = 5
-OTHER_SEEDS = {"idle_holder": 1, "withheld_delivery": 6, "repeating_liar": 6}
+OTHER_SEEDS = {"idle_holder": 1, "withheld_delivery": 6, "repeating_liar": 1}
 """Where the attack comes to nothing in that one: nobody lets it, or the liar has won every task
 before its first strike, and cannot repeat its lie."""
 DUTCH_SEED = 2
@@ -73,7 +73,7 @@ QUICK = {
     "panel_in_a_line": (22, "whatever is ordered"),
     "overbooking": (3, "W1"),
     "slots_without_workers": (0, "W1"),
-    "unpaid_check": (1, "A2 recomputed: a verifier is paid otherwise"),
+    "unpaid_check": (1, "W4 checks pay"),
     "checks_at_any_fee": (114, "W4"),
     "silence_until_the_deadline": (27, "W2"),
     "dutch_ends_at_once": (1, "A1"),

@@ -124,6 +124,7 @@ ATTACKS: dict[str, Attack] = {
             "a bidder's sybils bid beside it",
             (("agent", Honest), ("spare", CoverBidder), ("spare", CoverBidder)),
             _SPARE,
+            is_by_chance=True,  # their bonds change the draw of bidders
         ),
         Attack(
             "shill_bid",
@@ -218,6 +219,7 @@ ATTACKS: dict[str, Attack] = {
             (("agent", JunkDealer), *((("spare", FriendlyJudge),) * 4)),
             _SPARE,
             modes=("judged",),
+            is_by_chance=True,  # their bonds change the draws
         ),
         Attack(
             "buyer_never_opens",
