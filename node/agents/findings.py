@@ -46,6 +46,8 @@ JUDGING_MAX = 64
 """Results that are judged, or wait for a worker, at once."""
 DELIVERIES_MAX = 16
 """Results that are shown to members at once; each may be a large blob."""
+GIVE_UP_MS = 360_000
+"""An executor gives up a delivery of files so long before the rules would fine it."""
 RETRY_SECONDS = 0.05
 """Least wait for a heartbeat that is due: the last one may not have been executed yet."""
 
@@ -65,6 +67,15 @@ class _Beat:
         pause_s = duty.beat_interval_ms / 2000
         over_s = max(0, state.time_ms - duty.beat_ms) / 1000
         return cls(trio.current_time() + pause_s - over_s, pause_s, duty.beat_ms)
+
+
+def _warn_undelivered(task: bytes, why: str) -> None:
+    logger.warning(
+        "cannot deliver the result of task %s: %s",
+        task.hex()[:8],
+        why,
+        extra=about("delivery_failed", task=task),
+    )
 
 
 class Finder:
@@ -115,10 +126,7 @@ class Finder:
             for (task, of), found in self._receipts.items()
             if of == epoch and state.get_task(task)
         }
-        due = {duty.task for duty in duties if duty.kind == "deliver"}
-        self._undelivered &= due
-        for task in self._delivering.keys() - due:
-            self._delivering[task].cancel()
+        self._end_deliveries({duty.task for duty in duties if duty.kind == "deliver"})
         for duty in duties:
             outcome = outcomes.get(duty.task)
             if (
@@ -185,6 +193,20 @@ class Finder:
         said = view.progress_ppm if view is not None else 0
         return max(said, self._place.node.executor.read_progress(task))
 
+    def _end_deliveries(self, due: set[bytes]) -> None:
+        """Stop those that are not `due`, and give up the late ones. The committee's deadline
+        counts, since a delivery may have waited for its turn, or begun again."""
+        place = self._place
+        self._undelivered &= due
+        for id_ in due - self._undelivered:
+            task = place.chain.state.books.tasks[id_]
+            is_open = task.delivers_files and (id_, place.committee.epoch) not in self._receipts
+            if is_open and place.estimate_agreed_ms() >= task.checks_ms - GIVE_UP_MS:
+                self._undelivered.add(id_)
+                _warn_undelivered(id_, "too few members took it in time")
+        for id_ in self._delivering.keys() - (due - self._undelivered):
+            self._delivering[id_].cancel()
+
     async def _gather(self, task: bytes, outcome: Output, has_files: bool) -> None:
         place = self._place
         committee = place.committee
@@ -203,12 +225,7 @@ class Finder:
             if isinstance(error, FileUnavailable):  # else it is tried again while the duty stays
                 self._undelivered.add(task)
                 self._wake()
-            logger.warning(
-                "cannot deliver the result of task %s: %s",
-                task.hex()[:8],
-                error,
-                extra=about("delivery_failed", task=task),
-            )
+            _warn_undelivered(task, str(error))
         finally:
             del self._delivering[task]
 

@@ -17,11 +17,8 @@ from node.replication.file_transfers import HOLDS_AT_ONCE, FileUnavailable
 from node.replication.receipts import NotHeld
 from node.services.files import Files
 from protocols.economy.operations.receipts import name_with_files
-from protocols.economy.tasks.outputs import DELIVERY_MS_MAX
 from protocols.files.tree import rank_holders
 
-HAND_OVER_SECONDS = 0.9 * DELIVERY_MS_MAX / 1_000
-"""The executor gives up before the rules would fine it."""
 SPARE_SECONDS, SPARE_BYTES_PER_SECOND = 10.0, 5 << 20
 """Each time that a transfer at this rate would have ended, one more member gets the files."""
 TRIES, _AGAIN_SECONDS = 4, 5.0
@@ -98,20 +95,28 @@ class Deliveries:
         if not all(map(self._holds, files)):
             raise FileUnavailable("the result names a file that this node lacks")
         ranked, holders = list(rank_holders(output, others)), list[bytes]()
-        with trio.move_on_after(HAND_OVER_SECONDS):
-            while await self._find_holders(files, ranked, holders, needed):
-                with suppress(NotHeld):
-                    return await place.receipts.gather(blob, holders, with_files=True)
-                needed = len(holders) + 1
+        silent = set[bytes]()
+        while await self._find_holders(files, ranked, holders, silent, needed):
+            with suppress(NotHeld):
+                return await place.receipts.gather(blob, holders, with_files=True)
+            needed = len(holders) + 1
+        if (away := silent.difference(holders)) and len(away) + len(holders) == len(ranked):
+            raise NotHeld(f"{len(away)} members do not answer, and are asked again")
         raise FileUnavailable(
             f"too few members took its files of {sum(x.size for x in files)} bytes: they are away,"
             " or lack room ([storage] file_store_bytes_max)"
         )
 
     async def _find_holders(
-        self, files: set[FileRef], ranked: list[bytes], holders: list[bytes], needed: int
+        self,
+        files: set[FileRef],
+        ranked: list[bytes],
+        holders: list[bytes],
+        silent: set[bytes],
+        needed: int,
     ) -> bool:
-        """Add members that hold all files to `holders`. False if they stay too few."""
+        """Add members that hold all files to `holders`, and those that do not answer to `silent`.
+        False if the holders stay too few."""
         waiting, working = deque(key for key in ranked if key not in holders), 0
         pause_s = SPARE_SECONDS + needed * sum(x.size for x in files) / SPARE_BYTES_PER_SECOND
 
@@ -119,7 +124,7 @@ class Deliveries:
             nonlocal working
             working += 1
             while waiting:
-                if await self._hand(files, member := waiting.popleft()):
+                if await self._hand(files, member := waiting.popleft(), silent):
                     holders.append(member)
                     break
             working -= 1
@@ -136,12 +141,14 @@ class Deliveries:
                 nursery.start_soon(find_one)
         return len(holders) >= needed
 
-    async def _hand(self, files: set[FileRef], member: bytes) -> bool:
+    async def _hand(self, files: set[FileRef], member: bytes, silent: set[bytes]) -> bool:
         waiting = iter(files)
 
         async def work() -> None:
             for file in waiting:
-                if not await self._offer(file, member):
+                if not (is_held := await self._offer(file, member)):
+                    if is_held is None:
+                        silent.add(member)
                     nursery.cancel_scope.cancel()
                     return
 
@@ -150,7 +157,8 @@ class Deliveries:
                 nursery.start_soon(work)
         return not nursery.cancel_scope.cancel_called
 
-    async def _offer(self, file: FileRef, member: bytes) -> bool:
+    async def _offer(self, file: FileRef, member: bytes) -> bool | None:
+        """Whether the member takes the file; None if it does not answer."""
         silent = 0
         while silent < TRIES:
             answer = await self._files.transfers.offer(file, member, SPARE_SECONDS)
@@ -159,4 +167,4 @@ class Deliveries:
                 await trio.sleep(_AGAIN_SECONDS)
             elif answer is not False:  # it holds the file, or tells its room
                 return answer is True
-        return False
+        return None
