@@ -2,11 +2,14 @@
 
 import pytest
 
+from crdt.facts import Settled
 from crdt.facts.amendments import RulesAmended
 from devnet.sim.market.decisions import CHEATS, run_poll, run_pure_buyer
+from devnet.sim.market.parties.workloads import Setting
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
 from protocols.economy.books import Books
+from protocols.economy.model import Task
 
 
 def test_ten_thousand_ballots_count_with_a_third_of_the_representatives_silent():
@@ -25,6 +28,19 @@ def test_no_representative_changes_a_result_or_gains(cheat):
 def test_an_allowance_keeps_a_pure_buyer_going():
     assert run_pure_buyer(has_allowance=False) == 400
     assert run_pure_buyer(has_allowance=True) >= 0.95 * 1_400
+
+
+def test_receipts_without_the_files_earn_nothing(monkeypatch):
+    plan = make_plan(6, "withheld_delivery", setting=Setting(is_plain=True))
+    world = MarketWorld(plan).run()
+    ends = [
+        x for x in world.log if isinstance(x, Settled) and (x.task, x.round) in world.kept_files
+    ]
+    assert ends
+    assert not any(move.source_bucket == "escrow" for x in ends for move in x.moves)
+    assert not world.referee.violations
+    monkeypatch.setattr(Task, "delivers_files", False)
+    assert "has its files" in str(MarketWorld(plan).run(to_the_end=False).referee.violations)
 
 
 def test_the_market_balances_only_since_tasks_keep_their_rates(monkeypatch):

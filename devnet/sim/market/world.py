@@ -66,6 +66,8 @@ class MarketWorld:
         self.pool: list[Waiting] = []
         self.log: list[Fact] = list(self.state.genesis_facts())
         self.view, self.view_ms, self.timeout_ms = self._choose_view(), self.now_ms, TIMEOUT_MS
+        self.kept_files: set[tuple[bytes, int]] = set()
+        """The tasks and rounds whose executors gave no member their files."""
         self.view_changes = 0
         self.operations = 0
         self._wakes: list[tuple[int, str]] = []
@@ -182,8 +184,11 @@ class MarketWorld:
         """The output of an honest run."""
         return make_output(blob)
 
-    def make_receipts(self, holders: Sequence[bytes], blob: bytes) -> tuple[bytes, ...]:
-        return tuple(cbor.encode([key, [blob, name_with_files(blob)]]) for key in holders)
+    def make_receipts(
+        self, holders: Sequence[bytes], blob: bytes, *, with_files: bool = True
+    ) -> tuple[bytes, ...]:
+        names = [blob, name_with_files(blob)] if with_files else [blob]
+        return tuple(cbor.encode([key, names]) for key in holders)
 
     # --- running -----------------------------------------------------------------------------
 

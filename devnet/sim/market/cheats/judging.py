@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 
 
 class Miser(Cheat):
-    """Seals a result that it never computed, and gives nobody the bytes."""
+    """Seals a result that it never computed, and gives nobody the bytes. Where files must be
+    delivered, it shows receipts for the output alone."""
 
     minds_load = False
 
@@ -30,6 +31,16 @@ class Miser(Cheat):
 
     def list_holders(self, world: "MarketWorld", output: Output) -> list[bytes]:
         return [self.key] if world.state.committee.is_member(self.key) else []
+
+    def gather_receipts(
+        self, world: "MarketWorld", duty: Duty, output: Output
+    ) -> tuple[bytes, ...]:
+        task = world.state.books.tasks[duty.task]
+        if not (task.rules.delivered_files and task.verification == "accepted"):
+            return super().gather_receipts(world, duty, output)
+        world.kept_files.add((duty.task, duty.round))
+        holders = super().list_holders(world, output)
+        return world.make_receipts(holders, output.digest, with_files=False)
 
 
 class JunkDealer(Cheat):

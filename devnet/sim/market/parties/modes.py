@@ -87,8 +87,7 @@ def make_findings(
         elif duty.kind == "deliver":
             outcome = outcomes.get(duty.task)
             if isinstance(outcome, Output):
-                holders = party.list_holders(world, outcome)
-                receipts[duty.task] = world.make_receipts(holders, outcome.digest)
+                receipts[duty.task] = party.gather_receipts(world, duty, outcome)
         elif duty.kind == "beat" and _is_beat_due(party, world, duty):
             beats[duty.task] = 0
     answers = voting.find_answers(party, world, duties)

@@ -270,6 +270,11 @@ class Party:
         """Members that hold its output, because it sent them the bytes."""
         return list(world.state.committee.members[: world.state.committee.f + 1])
 
+    def gather_receipts(
+        self, world: "MarketWorld", duty: Duty, output: Output
+    ) -> tuple[bytes, ...]:
+        return world.make_receipts(self.list_holders(world, output), output.digest)
+
     # --- acting ------------------------------------------------------------------------------
 
     def set_up(self, world: "MarketWorld") -> list[AnyBody]:

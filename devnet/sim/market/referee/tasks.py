@@ -115,6 +115,8 @@ class Results:
                 self._check_work(fact)
             case ScoreRevealed():
                 self._check_score(fact)
+            case OutputHeld() if (fact.task, fact.round) in self.world.kept_files:
+                raise Breach("A2 recomputed", "a result counts, though no member has its files")
             case OutputHeld():
                 is_enough = len(set(fact.holders)) > self.fold.faults
                 if not is_enough or not set(fact.holders) <= set(self.fold.members):
