@@ -247,6 +247,12 @@ class Books(Stages):
         if self.stake.get(account, "free") < amount + self.get_owed(account, "free"):
             raise Refused("insufficient_credits")
 
+    def count_task_credits(self, account: bytes) -> int:
+        """The account's credits that are free, or in escrow and may soon be. The cover of its tabs
+        does not count: it is bound for days."""
+        cover = sum(x.cover - x.paid for x in self.tabs.list_of(account) if x.buyer == account)
+        return self.stake.get(account, "free") + self.stake.get(account, "escrow") - cover
+
     def get_standing_bond(self, account: bytes) -> int:
         """What the account has bonded and does not take back."""
         return self.stake.get(account, "bonded") - self.unbondings.get_amount(account)

@@ -156,6 +156,8 @@ class _LoneTask(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
     away: tuple[bytes, ...]
     keys: tuple[tuple[bytes, bytes], ...]
     answers: tuple[AnswersRecord, ...]
+    key_fees: int = 0
+    """Left out if 0, so earlier releases send and read the same bytes."""
 
 
 class EpochRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -434,7 +436,8 @@ def _pace_task(task: Task, record: PacingRecord) -> None:
 def dump_task(task: Task) -> bytes:
     """The encoding of one task between two batches, for a node that holds no whole state."""
     more = (task.away, tuple(sorted(task.keys.items())), _dump_answers(task))
-    return cbor.encode_ordered(_to_plain(_LoneTask(_dump_task(task), _dump_pacing(task), *more)))
+    plain = _to_plain(_LoneTask(_dump_task(task), _dump_pacing(task), *more, task.key_fees))
+    return cbor.encode_ordered(plain if task.key_fees else plain[:-1])
 
 
 def load_task(data: bytes) -> Task:
@@ -442,7 +445,7 @@ def load_task(data: bytes) -> Task:
     record = schema.convert(cbor.load(data, STATE_BYTES_MAX), _LoneTask)
     task = _load_task(record.task)
     task.away, task.keys = record.away, dict(record.keys)
-    task.answers = _load_answers(record.answers)
+    task.answers, task.key_fees = _load_answers(record.answers), record.key_fees
     try:
         _pace_task(task, record.pacing)
     except KeyError as error:

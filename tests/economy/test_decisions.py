@@ -190,6 +190,16 @@ def test_an_allowance_keeps_to_its_share_and_makes_up_no_day():
     assert not village.chain.state.stake.get_total("locked")
 
 
+def test_each_payment_of_an_allowance_costs_a_fee_and_spares_what_is_kept():
+    town = Town()
+    town.do("alice", SetAllowance(AllowanceTerms(town.key("bob"), 300, DAY_MS, 99_000, 10**6)))
+    for _ in range(4):
+        town.act(wait_ms=DAY_MS)
+    assert [each.amount for each in list_facts(town, AllowancePaid)] == [300, 300, 140]
+    assert town.books.stake.get(COMMON, "treasury") == 1 + 3
+    assert town.books.stake.get(town.key("alice"), "free") == 99_000
+
+
 def test_standing_consent_keeps_to_the_owners_limits_and_to_one_change_a_day():
     def choose(later_ms=0):
         limits = {"operation_fee": (1, 5)}, 100, ()

@@ -1,15 +1,24 @@
 """Version 6: the fees of keys, withheld files, and prices below a credit."""
 
+from types import SimpleNamespace
+
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from crdt.facts import Awarded, BiddingOpened, KeyGiven, Outvoted, Rejected, Settled, TaskEnded
 from devnet.vectors import payments
+from devnet.vectors.village import RUNNING
 from econode.pack_format import PACK_ITEMS_MAX
+from identity import cbor
 from identity.sealing import BOX_BYTES
+from node.features.graphs.service import GraphService
+from node.problem import Problem
 from protocols.economy.operations.operation import Operation, Transfer
+from protocols.economy.operations.tabs import FundTab
 from protocols.economy.operations.tasks import GiveKeys, TaskKey
 from protocols.economy.sampling import ONE_IN, compute_spot_fine
+from protocols.economy.statefile import dump_task, load_task
 from protocols.economy.task_terms import compute_time_price
 from tests.economy.test_decisions import Town
 
@@ -36,6 +45,46 @@ def test_refused_keys_use_up_their_fees_and_nothing_else():
     state = town.chain.state
     assert state.admit(alice, Operation(state.next_nonce(alice), keys)) == "not_funded"
     assert state.stake.get(alice, "escrow") == task.escrow
+
+
+def open_sealed_and_spend_all(**values):
+    """Members then set the parameters `values`. Returns the town, and the key for the executor."""
+    town = Town()
+    town.offer()
+    town.open_task(sealed=True)
+    town.play(dict.fromkeys(town.members, RUNNING), until="awarded")
+    town.do("alice", Transfer(town.key("bob"), town.books.stake.get(town.key("alice"), "free") - 1))
+    if values:
+        assert not town.consent("m1 m2 m3", **values)
+    (task,) = town.books.tasks.values()
+    return town, GiveKeys((TaskKey(task.id, task.round, task.executor, bytes(BOX_BYTES)),))
+
+
+def test_a_raised_fee_keeps_no_requester_from_giving_its_keys():
+    town, keys = open_sealed_and_spend_all(operation_fee=20)
+    town.do("alice", keys)
+    assert [x.moves[0].amount for x in find(town, KeyGiven)] == [1]
+    (task,) = town.books.tasks.values()
+    assert town.books.stake.get_total("escrow") == task.escrow + task.key_fees
+
+
+def test_a_light_node_knows_that_its_keys_are_paid():
+    town, keys = open_sealed_and_spend_all()
+    (task,), state, alice = town.books.tasks.values(), town.chain.state, town.key("alice")
+    town.books.tasks[task.id] = load_task(dump_task(task))
+    assert state.admit(alice, Operation(state.next_nonce(alice), keys)) is None
+    task.key_fees = 0
+    assert len(cbor.load(dump_task(task), 1 << 16)) == 5  # as earlier releases read it
+
+
+def test_a_job_does_not_count_on_the_cover_of_tabs():
+    town = Town()
+    town.do("alice", FundTab(town.key("m1"), 99_000))
+    place = SimpleNamespace(
+        chain=town.chain, node=SimpleNamespace(key=town.keys["alice"]), name="main"
+    )
+    with pytest.raises(Problem, match="the account has 743 "):
+        GraphService._check_means(SimpleNamespace(_place=place), 744, 744)
 
 
 def test_only_the_executor_that_delivers_its_files_is_paid():

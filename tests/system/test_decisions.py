@@ -85,7 +85,7 @@ def test_two_members_and_a_standing_consent_change_the_fee_for_all(town):
     assert do(second, "rules", "consent", proposal[:12])["in_force"]
     free = light.client.status().own.free
     do(light, "allowance", "set", first.peer_id, 500)
-    assert free - light.client.status().own.free == 3 + 256 + 500
+    assert free - light.client.status().own.free == 2 * 3 + 256 + 500
     rules = light.python.rules.get()
     assert {x["name"]: x["value"] for x in rules["parameters"]}["operation_fee"] == 3
     assert "500 every" in light.econode("allowance", "list").out

@@ -20,7 +20,7 @@ def forecast_job(
     books, me = place.chain.state.books, place.node.key.public
     checks = (plan.verifiers_min or 0) / (ONE_IN if plan.checks.startswith("spot") else 1)
     found = JobForecast(credits=_count_credits(supply, demand, plan, size, checks))
-    owned = books.stake.get(me, "free") + books.stake.get(me, "escrow")
+    owned = books.count_task_credits(me)
     if found.credits and found.credits > owned:
         shortfall = (
             f"this job costs at least {found.credits} credits, and the account has {owned}: it"

@@ -130,8 +130,7 @@ class GraphService:
         """Raise Problem where the account has less than the `dearest` task puts aside, or the token
         less than the whole graph can cost. Tasks are opened as credits become free."""
         place, asker = self._place, ASKER.get()
-        stake, me = place.chain.state.stake, place.node.key.public
-        owned = stake.get(me, "free") + stake.get(me, "escrow")
+        owned = place.chain.state.books.count_task_credits(place.node.key.public)
         if dearest > owned:
             raise Problem(
                 "insufficient-credits",

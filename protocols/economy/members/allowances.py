@@ -1,7 +1,8 @@
 """Allowances: recurring payments from an account that has set them, or from the treasury.
 
 The first payment is due at once. What a payer lacks, or what fell due while the committee stood
-still, is not made up later.
+still, is not made up later. An account pays a fee for each payment, or two accounts could fill the
+log for free.
 """
 
 from collections.abc import Sequence
@@ -86,8 +87,11 @@ def pay_due(books: Books) -> None:
             each, due_ms=each.due_ms + periods * terms.every_ms
         )
         bucket: Bucket = "treasury" if payer == COMMON else "free"
-        spare = max(0, books.stake.get(payer, bucket) - terms.keep)
-        amount = min(terms.amount, compute_share(spare, terms.share_ppm))
-        if moves := compute_moves((payer, bucket, terms.to, "free", amount)):
+        fee = 0 if payer == COMMON else books.parameters.operation_fee
+        spare = max(0, books.stake.get(payer, bucket) - terms.keep - fee)
+        if amount := min(terms.amount, compute_share(spare, terms.share_ppm)):
+            moves = compute_moves(
+                (payer, bucket, COMMON, "treasury", fee), (payer, bucket, terms.to, "free", amount)
+            )
             account = None if payer == COMMON else payer
             books.emit(AllowancePaid(account=account, to=terms.to, amount=amount, moves=moves))

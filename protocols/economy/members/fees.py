@@ -57,7 +57,7 @@ Purse = Literal["free", "bonded", "escrow"]
 
 def find_purse(books: Books, signer: bytes, operation: Operation, amount: int) -> Purse | None:
     """Where the account has `amount` credits for the fee of an operation, or None."""
-    if _find_paying_task(books, signer, operation, amount):
+    if _find_paying_task(books, signer, operation):
         return "escrow"
     if books.stake.get(signer, "free") >= amount:
         return "free"
@@ -67,10 +67,12 @@ def find_purse(books: Books, signer: bytes, operation: Operation, amount: int) -
 
 def begin_operation(books: Books, ordered: OrderedOperation) -> None:
     """Set the fee that the operation's first fact carries."""
-    books.owe(None if _is_answer(books, ordered) else _make_fee(books, ordered, "treasury"))
-    fee = books.parameters.operation_fee
-    if task := _find_paying_task(books, ordered.signer, ordered.operation, fee):
+    if task := _find_paying_task(books, ordered.signer, ordered.operation):
+        fee = _get_key_fee(books, task)
         task.key_fees -= fee
+        books.owe(Move(ordered.signer, "escrow", COMMON, "treasury", fee))
+    else:
+        books.owe(None if _is_answer(books, ordered) else _make_fee(books, ordered, "treasury"))
 
 
 def refuse_operation(books: Books, ordered: OrderedOperation) -> None:
@@ -112,12 +114,19 @@ def share(books: Books) -> None:
     books.emit(FeesShared(members=tuple(entitled), share=part, returned=returned, moves=moves))
 
 
-def _find_paying_task(books: Books, signer: bytes, operation: Operation, fee: int) -> Task | None:
+def _find_paying_task(books: Books, signer: bytes, operation: Operation) -> Task | None:
     """For keys, the first of their tasks that holds the fee for the signer."""
-    if not isinstance(operation.body, GiveKeys) or not fee:
+    if not isinstance(operation.body, GiveKeys):
         return None
     tasks = (books.tasks.get(key.task) for key in operation.body.keys)
-    return next((x for x in tasks if x and x.requester == signer and x.key_fees >= fee), None)
+    own = (task for task in tasks if task and task.requester == signer)
+    return next((task for task in own if 0 < _get_key_fee(books, task) <= task.key_fees), None)
+
+
+def _get_key_fee(books: Books, task: Task) -> int:
+    """The fee of the task's opening. A raised one would use up its escrow, and a requester that
+    cannot give a key pays the whole price."""
+    return books.get_parameters(task).operation_fee
 
 
 def _is_answer(books: Books, ordered: OrderedOperation) -> bool:
