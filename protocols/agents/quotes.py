@@ -280,6 +280,8 @@ def fit_budget(state: EconomyState, terms: TaskTerms, total: int) -> int:
 
 def _count_owned(state: EconomyState, key: bytes, held: Literal["escrow", "locked"]) -> int:
     """An account's free credits, and those that it gets back from the bucket `held`."""
+    if held == "escrow":
+        return min(state.books.count_task_credits(key), U63_MAX)
     return min(state.stake.get(key, "free") + state.stake.get(key, held), U63_MAX)
 
 

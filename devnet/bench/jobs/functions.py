@@ -175,8 +175,8 @@ def _run(
     faults, burned = wrong[:3], lab.count_burned() - burned
     if burned:
         faults.append(f"{burned} credits burned")
-    if options.get("local") == 0 and cost < len(found):
-        faults.append(f"the network cannot have run {len(found)} calls for {cost} credits")
+    if options.get("local") == 0 and (not cost or "own" in pool.checks):
+        faults.append(f"the network did not run all calls: {pool.checks}, {cost} credits")
     return Part(
         job=job,
         name=name,

@@ -53,7 +53,7 @@ class RunTimes(Woken):
         if not earlier:
             return None
         state, asker = self._place.chain.state, ASKER.get()
-        credits = state.stake.get(self._me, "free") + state.stake.get(self._me, "escrow")
+        credits = state.books.count_task_credits(self._me)
         if asker is not None and asker.grant is not None and asker.grant.limit is not None:
             credits = min(credits, max(0, asker.grant.limit - asker.grant.spent))
         return pack_sizes.choose_pack_size(state, earlier, left, credits)
