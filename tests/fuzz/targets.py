@@ -39,6 +39,7 @@ from node.features.tasks.logs import make_readable
 from node.links.framing import FrameSplitter, FrameViolation
 from node.links.yamux import YamuxViolation
 from node.problem import Problem
+from protocols.actors.effects import NoRoom, _prepend
 from protocols.agents.price_list import decode_prices, encode_prices
 from protocols.agents.samples import Sample, decode_samples, encode_samples
 from protocols.agents.strategies import Cost
@@ -298,6 +299,9 @@ TARGETS: dict[str, Target] = {
     "fact": judge("fact-accepted", "fact-*"),
     "price_list": Target(
         decode_prices, (InvalidBytes,), lambda: [encode_prices({NETWORK: Cost(9)})]
+    ),
+    "published": Target(
+        lambda data: _prepend("topic", data), (NoRoom,), lambda: [b'{"arguments":[1.5,{"a":[]}]}']
     ),
     "wishes": Target(
         decode_wishes, (InvalidBytes,), lambda: [encode_wishes([Wish(bytes(16), "a", "b", 9)], 1)]
