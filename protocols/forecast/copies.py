@@ -57,7 +57,8 @@ def plan_copy(task: Task, run_ms: int, usual_ms: float | None, now_ms: int) -> T
 
 
 def choose_needless(first: Task | None, copy: Task | None, *, has_copy_won: bool) -> Task | None:
-    """The task to cancel now; None stands for one that has ended. A sealed result cannot be."""
+    """The task to cancel now; None stands for one that has ended. A sealed result cannot be.
+    Nor is an auction cancelled: bids that came too late would cost their sellers a fee."""
     has_first_sealed = first is None or first.stage not in _UNSEALED
     loser = copy if has_first_sealed else first if has_copy_won else None
-    return loser if loser and loser.stage in _UNSEALED and not loser.overdue else None
+    return loser if loser and loser.stage in ("queued", "lease") and not loser.overdue else None

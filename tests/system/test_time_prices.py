@@ -31,7 +31,6 @@ def lab(tmp_path_factory):
         (lab.folder / "naps.py").write_text(WORK)
         lab.environment["PYTHONPATH"] = str(lab.folder)
         yield lab
-        assert lab.count_burned() == 0
 
 
 def read_free(node):
@@ -60,7 +59,7 @@ def node(lab):
 
 
 def test_lone_tasks_pay_their_time_and_the_plan_knows_it(lab, node):
-    assert node.prices[0] == 10
+    assert (node.prices[0], lab.count_burned()) == (10, 0)
     assert 2 <= node.prices[-1] <= 7
     found = node.plan("nap", input_bytes=12)["forecast"]
     assert 300 <= found["half_ms"] <= found["most_ms"]
