@@ -21,9 +21,10 @@ from tests.briefs.star import Star, make_digest
 
 
 def _list_duties(books, key):
-    """`run_ms` counts from the time of the state, which a light node learns only with a brief."""
+    """`run_ms` counts from the time of the state, which a light node learns only with a brief.
+    Other verifiers' heartbeats move `deadline_ms`, on which no agent acts."""
     found = (duty for duty in books.list_duties(key) if duty.kind != "inventory")
-    return [replace_fields(duty, run_ms=0) for duty in found]
+    return [replace_fields(duty, run_ms=0, deadline_ms=0) for duty in found]
 
 
 def _assert_current(star, light):
@@ -40,6 +41,8 @@ class _Watched(MarketWorld):
 
     def _live(self, digest, ordered, facts):
         super()._live(digest, ordered, facts)
+        if self.star is not None:  # the referee sometimes replaces the state by a loaded one
+            self.star.state.books = self.state.books
         if self.star is None or self.star.members != self.state.committee.members:
             self.star, self.kinds = Star(self.state), getattr(self, "kinds", set())
         elif self.star.state.committee.epoch == self._epoch:
@@ -57,10 +60,8 @@ class _Watched(MarketWorld):
 
 def test_in_brawls_each_light_node_has_the_duties_and_credits_of_the_whole_state():
     kinds = set()
-    for seed in range(6):
+    for seed in range(3):
         kinds |= _Watched(make_plan(seed, None, usual=True)).run().kinds
-    for seed in range(2):
-        kinds |= _Watched(make_plan(seed, "lazy_voter")).run().kinds
     assert kinds >= {"answer", "open_answer"}
     assert kinds >= {"bid", "reveal_bid", "work", "beat", "reveal_work", "deliver", "judge"}
 

@@ -92,7 +92,7 @@ def _open(books: Books, buyer: bytes, seller: bytes) -> HeldTab:
     """A prepaid tab goes on under its number, so its totals and its unspent cover stay good."""
     if seller in (buyer, COMMON) or is_transit_account(seller) or not books.stake.has(seller):
         raise Refused("unknown_account")
-    most = max(map(books.tabs.count_of, (buyer, seller)))
+    most = max(books.tabs.count_sides(buyer, seller))
     if len(books.tabs) >= TABS_MAX or most >= ACCOUNT_TABS_MAX:
         raise Refused("too_many_tabs")
     prepaid = read_cover(books, buyer, seller)

@@ -48,8 +48,10 @@ class HeldTabs:
     def get(self, buyer: bytes, seller: bytes) -> HeldTab | None:
         return self._by_account.get(buyer, {}).get((buyer, seller))
 
-    def count_of(self, account: bytes) -> int:
-        return len(self._by_account.get(account, ()))
+    def count_sides(self, buyer: bytes, seller: bytes) -> tuple[int, int]:
+        """The tabs in which the one buys, and those in which the other sells."""
+        bought = sum(pair[0] == buyer for pair in self._by_account.get(buyer, ()))
+        return bought, sum(pair[1] == seller for pair in self._by_account.get(seller, ()))
 
     def list_of(self, account: bytes) -> list[HeldTab]:
         """Its tabs as buyer and as seller, ascending by those two."""

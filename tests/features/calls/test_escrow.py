@@ -55,6 +55,13 @@ def test_funding_begins_the_term_again_and_tabs_end_in_their_order(monkeypatch):
     assert town.chain.state.next_deadline_ms() is None
 
 
+def test_strangers_tabs_do_not_keep_an_account_from_buying(monkeypatch):
+    monkeypatch.setattr(rules, "ACCOUNT_TABS_MAX", 1)
+    town = Town()
+    assert not town.do("bob", FundTab(town.key("alice"), 1))
+    assert not town.do("alice", FundTab(town.key("m1"), 1))
+
+
 def read_free(sim):
     return sim.world.state.stake.get(sim.world.keys["alice"], "free")
 
