@@ -100,23 +100,23 @@ def find_snapshot(lab: Lab) -> int:
 
 def work(lab: Lab) -> None:
     (file := lab.folder / "words.txt").write_text("to be or not to be\n" * 20_000)
-    with lab.connect(LIGHT) as node:
-        buy_singles(node, file)
-    with lab.connect() as node:
+    with lab.connect() as node:  # these come first, since the first snapshot is kept
         inputs = [*map(str, range(6)), "bad"]
         packs = [open_pack(node, [*inputs, f"wait{n}"], terms) for n, terms in enumerate(CHECKS)]
         try:
             wait_until(lambda: len([*lab.folder.glob("wait*")]) == len(packs), "packs run", 120)
             sealed = node.submit("echo", "wait-sealed", sealed=True)
-            decide(lab)
             before = find_snapshot(lab)
             while find_snapshot(lab) == before:
                 node.run("copy", file, needs={"cores": 1})
         finally:
             (lab.folder / "go").touch()
         node.wait(sealed)
+        decide(lab)
         for pack in packs:
             node.wait(f"{pack}.0")
+        with lab.connect(LIGHT) as light:
+            buy_singles(light, file)
         for terms, items in ((CHECKS[2], 4), (CHECKS[1], 40)):  # the last member lies
             for pack in [open_pack(node, [f"lie{n}"] * items, terms) for n in range(4)]:
                 node.wait(f"{pack}.0")
