@@ -152,7 +152,7 @@ class AsyncNode:
     async def call(self, capability: str, data: Input, *, key: str | None = None) -> CallResult:
         """Call a capability straight at a seller, in milliseconds, and wait for its result.
 
-        The node chooses the seller, and pays from a prepaid tab. Unlike `run`,
+        The node chooses the seller, and pays from a tab. Unlike `run`,
         nobody checks the result.
 
         Args:

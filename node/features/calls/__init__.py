@@ -1,1 +1,1 @@
-"""Calls that go straight to a seller, and are paid from a prepaid tab."""
+"""Calls that go straight to a seller, and are paid from a tab."""
