@@ -32,6 +32,7 @@ from protocols.economy.operations.operation import (
     StorageReceipt,
     TaskSpec,
 )
+from protocols.economy.operations.receipts import name_with_files
 from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState
@@ -64,7 +65,7 @@ def _agree(me: bytes, other: bytes) -> bytes:
 
 def _check_receipt(data: bytes) -> tuple[bytes, StorageReceipt]:
     """Receipts are a key and a digest here, without a signature."""
-    return data[:32], StorageReceipt((data[32:],))
+    return data[:32], StorageReceipt((data[32:], name_with_files(data[32:])))
 
 
 @dataclass(slots=True)

@@ -5,9 +5,9 @@ import { account, credits, foreign, h, table, wide } from "./dom.js";
 
 export async function polls() {
   const [found, rules] = await Promise.all([get("/v1/polls"), get("/v1/rules")]);
-  return [h("h1", {}, "Polls and rules"),
+  return [h("h1", {}, "Polls"),
     h("div", { class: "grid" },
-      wide("Polls", table("One row for each poll", [
+      wide("Questions", table("One row for each poll", [
         ["poll", (row) => row.id.slice(0, 12)], ["question", (row) => foreign(row.question)],
         ["state", (row) => row.state], ["winner", (row) => row.winner && foreign(row.winner)],
         ["tally", (row) => foreign(row.options.map((each, at) => `${each}: ${row.tally[at]}`).join(", "))],

@@ -70,8 +70,9 @@ class Track:
 
     def find_run_us(self, size: int | None = None) -> int:
         """The mean run time of an input of about this size, or of any; 0 if too few are known."""
-        runs = self._runs.get(None if size is None else size.bit_length(), ())
-        if len(runs) < RUNS_MIN:
+        near = [None] if size is None else [size.bit_length() + step for step in (0, -1, 1)]
+        groups = (self._runs.get(group, ()) for group in near)
+        if not (runs := next((each for each in groups if len(each) >= RUNS_MIN), ())):
             return 0
         return max(1, sum(run_us for run_us, _ in runs) // sum(items for _, items in runs))
 

@@ -24,7 +24,7 @@ def make_state(semantics=SUPPORTED, agreeing=2, free=10_000):
     return SimpleNamespace(
         parameters=Parameters(),
         committee=SimpleNamespace(semantics=semantics, rules=get_rules(semantics), f=1),
-        books=SimpleNamespace(agreeing_min=agreeing),
+        books=SimpleNamespace(agreeing_min=agreeing, count_task_credits=lambda _: free),
         stake=SimpleNamespace(get=lambda _, bucket: free * (bucket == "free")),
     )
 

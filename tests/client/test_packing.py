@@ -34,7 +34,7 @@ class Node:
         return SimpleNamespace(verification="exact")
 
     def call(self, route, **_):
-        return SimpleNamespace(items=self.items, measuring=False)
+        return SimpleNamespace(items=self.items, measuring=False, run_us=0)
 
 
 def feed(node, inputs):

@@ -53,7 +53,7 @@ def test_a_stranger_writes_only_its_share_and_nothing_that_is_paid_by():
     for _ in range(20):
         run(history, ME, 50, claimed_us=10**9)
     assert (known.choose_track().most.forecast(10), known.own.find_run_us(10)) == (2_050, 2_050_000)
-    assert known.own.find_run_us(10_000) == 0
+    assert [known.own.find_run_us(x) > 0 for x in (None, 20, 10_000)] == [True, True, False]
 
 
 def test_quick_failures_are_a_risk_and_shorten_no_time():

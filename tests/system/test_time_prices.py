@@ -61,6 +61,7 @@ def node(lab):
 def test_lone_tasks_pay_their_time_and_the_plan_knows_it(lab, node):
     assert (node.prices[0], lab.count_burned()) == (10, 0)
     assert 2 <= node.prices[-1] <= 7
+    assert node.plan("nap")["price"] <= 7
     found = node.plan("nap", input_bytes=12)["forecast"]
     assert 300 <= found["half_ms"] <= found["most_ms"]
     assert (found["failed"], found["shortfall"]) == (0, "")

@@ -252,7 +252,9 @@ class AuctionService:
         supply = await gather_supply(place, chosen.id, chosen.verification, terms)
         if terms.needs or terms.avoid or not supply.sellers:
             check_fit(place, chosen.id, terms)
-        terms = place.services[Forecasts].add_run_time(terms, supply, chosen.id, wanted.input_bytes)
+        terms = place.services[Forecasts].add_run_time(
+            terms, supply, chosen.id, wanted.input_bytes or None
+        )
         named = (wanted.budget, wanted.duration_ms, wanted.options.mechanism)
         quote = quote_task(place, supply, Wanted(wanted.input_bytes, terms, *named))
         demand = make_demand(chosen.id, wanted.count, quote)

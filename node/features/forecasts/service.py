@@ -76,7 +76,12 @@ class Forecasts(Woken):
         return self._history.known.get(capability)
 
     def add_run_time(
-        self, terms: TaskTerms, supply: Supply, capability: bytes, size: int, named_us: int = 0
+        self,
+        terms: TaskTerms,
+        supply: Supply,
+        capability: bytes,
+        size: int | None,
+        named_us: int = 0,
     ) -> TaskTerms:
         """The terms with the run time of an input, if sellers price by time and it is known. Where
         buyers send the code, one job's times say nothing about the next."""
