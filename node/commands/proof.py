@@ -171,6 +171,18 @@ def _render_receipt(receipt: "Receipt", checked: "Checked") -> list[str]:
     return [*render_pairs(pairs), *render_table(("step", "task", "input", "output", "paid"), rows)]
 
 
+def _describe_poll(proven: "Proven") -> list[tuple[str, object]]:
+    (fact,) = proven.facts
+    options, winner = fact["terms"]["options"], fact["winner"]
+    return [
+        ("question", fact["terms"]["question"]),
+        ("opened by", fact["opener"]),
+        ("voted", f"{fact['ballots'] + fact['delegated']} of {fact['voters']}"),
+        *(("weight", f"{n} for {x}") for x, n in zip(options, fact["tally"], strict=True)),
+        ("result", "undecided" if winner is None else f"decided: {options[winner]}"),
+    ]
+
+
 def _describe_cell(proven: "Proven") -> list[tuple[str, object]]:
     if not proven.facts or proven.facts[0]["kind"] == "cell_ended":
         return [("cell", "there is none")]
@@ -200,6 +212,8 @@ def _render(proven: "Proven", main: bytes) -> list[str]:
             pairs += [("", seat["party"]) for seat in fact["seats"]]
     if proven.about == "cell":
         return render_pairs([*pairs, *_describe_cell(proven)])
+    if proven.about == "poll":
+        return render_pairs([*pairs, *_describe_poll(proven)])
     lines = render_pairs(pairs)
     for fact in proven.facts:
         fields = [f"{key}={value}" for key, value in fact.items() if key not in ("kind", "moves")]

@@ -526,7 +526,7 @@ class Rules(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         dict[str, Annotated[tuple[int, ...], Meta(min_length=2, max_length=2)]],
         Meta(
             description="For a parameter, the least and the highest value to which this member"
-            " consents by itself, such as { operation_fee = [1, 5] }."
+            " consents by itself, such as operation_fee = [1, 5]."
         ),
     ] = msgspec.field(default_factory=dict)
     allowances_a_day_max: Annotated[

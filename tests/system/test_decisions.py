@@ -55,6 +55,8 @@ def test_a_result_verifies_offline_and_cannot_be_altered(town, tmp_path):
     do(light, "proof", "get", "poll", poll, "--out", tmp_path / "proof")
     proof, genesis = (tmp_path / "proof").read_bytes(), first.home.genesis_path
     assert list(econode.check_proof(proof, genesis)["facts"][0]["tally"]) == [2, 0]
+    said = first.econode("proof", "verify", tmp_path / "proof").out
+    assert ("2 for yes" in said, "decided: yes" in said) == (True, True)
     with pytest.raises(ValueError, match="does not match"):
         econode.check_proof(proof.replace(b"[2,0]", b"[0,2]"), genesis)
 

@@ -120,3 +120,13 @@ def test_a_program_follows_keys_by_a_pattern_across_a_restart(nodes):
             nodes[0].start()
             node.set_data("shop", "sold/tea", None)
             assert next(changes) == {"peer_id": nodes[0].peer_id, "key": "sold/tea", "value": None}
+
+
+def test_waiting_for_a_seller_outlasts_a_restart(nodes):
+    buyer, command = nodes[0], ("task", "submit", "--capability", "nobodys", "--input", __file__)
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(buyer.econode, *command, "--wait-for-seller", "10s")
+        wait_until(lambda: "nobodys" in nodes[1].econode("market", "wishes").out, "the wish")
+        buyer.kill()
+        buyer.start()
+        assert "no seller came within 10" in waiting.result().err

@@ -18,7 +18,7 @@ from node.commands.common import (
     show,
 )
 from node.commands.reading import parse_duration, parse_percent, read_id, read_peer
-from node.machine.local_time import tell_day
+from node.machine.local_time import tell_clock
 
 if TYPE_CHECKING:
     from node.features.polls.schemas import Poll
@@ -68,7 +68,10 @@ def _open(
 
     answers = tuple(filter(None, map(str.strip, options.split(","))))
     limits = parse_percent(threshold), parse_percent(turnout), parse_duration(time, least_ms=10_000)
-    named = [*(voter or ()), *(_read_voters(voters) if voters else ())]
+    named = [
+        *(read_peer(x) for each in voter or () for x in each.split(",") if x),
+        *(_read_voters(voters) if voters else ()),
+    ]
     with open_client(home) as client:
         wanted = schemas.PollOrder(question, answers, tuple(dict.fromkeys(named)) or None, *limits)
         poll = client.call(routes.OPEN, wanted)
@@ -190,7 +193,7 @@ def _render(poll: "Poll") -> list[str]:
 
 def _tell_state(poll: "Poll") -> str:
     if poll.state != "ended":
-        return f"open until {tell_day(poll.ends_ms)}" if poll.state == "open" else "naming voters"
+        return f"open until {tell_clock(poll.ends_ms)}" if poll.state == "open" else "naming voters"
     if poll.winner is not None:
         return f"decided: {poll.winner}"
     if not poll.ballots or sum(poll.tally) * 1_000_000 < poll.weight * poll.turnout_ppm:
@@ -204,7 +207,7 @@ def _tell_state(poll: "Poll") -> str:
 
 def _tell_ballot(poll: "Poll") -> str:
     if (ballot := poll.ballot) is None:
-        return "you are not a voter" if poll.own_weight == 0 else "none"
+        return "you are not a voter" if poll.own_weight == 0 else "none of your own"
     if ballot.counted:
         return f"{ballot.option}, counted" + f" at position {ballot.position}" * bool(
             ballot.position

@@ -135,7 +135,7 @@ def _set(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Begin, change or end a recurring payment. The first is made at once.
+    """Begin, change or end a recurring payment. A new one pays at once, a changed one when due.
 
     \b
     Example:
@@ -143,6 +143,8 @@ def _set(
     """
     from node.features.rules import routes, schemas
 
+    if not parse_percent(share):
+        raise typer.BadParameter("0% pays nothing; to end it, give 0 credits", param_hint="--share")
     every_ms = parse_duration(every, least_ms=DAY_MS // 24, most_ms=366 * DAY_MS)
     terms = amount, every_ms, _KEPT * (not treasury) if keep is None else keep, parse_percent(share)
     with open_client(home, committee) as client:

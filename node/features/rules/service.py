@@ -87,6 +87,11 @@ class RulesService:
     async def allow(self, wanted: schemas.AllowanceOrder) -> Executed:
         require_rules(self._place, SINCE.allowances, "there are allowances")
         body = SetAllowance(_read_terms(wanted))
+        if body.terms.to == self._me:
+            detail = "an allowance goes to another account, and this is your own"
+            raise Problem(
+                "invalid-request", detail, where="to", remedy="give the receiver's PeerId"
+            )
         return await order_fact(self._place, body, lambda fact: isinstance(fact, AllowanceSet))
 
     async def run(self) -> None:

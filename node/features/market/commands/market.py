@@ -62,6 +62,7 @@ def _earnings(
         *(f"{x.name}: {why}" for x in found.offers for why in x.why),
     ]
     show(found, json, lambda: lines if rows else ["this node offers nothing: see `econode serve`"])
+    hint("these are tasks; `econode tabs` shows what calls have earned", json)
 
 
 @app.command("wishes")

@@ -199,8 +199,7 @@ def submit(
     place = _Files(inputs or [], folder, skip, out, force, param or [], hurry)
     if wish is not None:
         find_files(place.inputs, folder, skip, True, True)  # a wrong path need not wait
-        with open_client(home, committee) as client:
-            await_seller(client, terms, *wish, json)
+        await_seller(lambda: open_client(home, committee), terms, *wish, json)
     _run(terms, place, wait, committee if _is_named(context) else None, home, json)
 
 
@@ -337,6 +336,9 @@ def _follow(
             _wait(client, waiting - elsewhere.keys(), start, save, batch.call is not None)
             wait_elsewhere(client, elsewhere, save)
         sent.ended = list(map(Statuses(client).read, sent.ids))
+    for copy in (x for x in sent.ended if batch.is_hurried and x.id not in files):
+        asked = "; accept or reject it, or it is paid in full" * (copy.state == "delivered")
+        hint(f"the second copy {copy.id[:12]} won{asked}", json)
 
 
 def _show(client: "NodeClient", sent: Sent, batch: Batch, saved: Saved | None, json: bool) -> bool:

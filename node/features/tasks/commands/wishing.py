@@ -1,6 +1,7 @@
 """The option `--wait-for-seller` of `econode task submit`."""
 
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -38,16 +39,30 @@ def read_wish(
 
 
 def await_seller(
-    client: "NodeClient", terms: "Terms", wait_ms: int, specification: str, as_json: bool
+    connect: "Callable[[], NodeClient]",
+    terms: "Terms",
+    wait_ms: int,
+    specification: str,
+    as_json: bool,
 ) -> None:
-    """Problem: no-seller."""
+    """The wait outlasts a restart of the node. Problem: no-seller."""
     from econode.wishing import NO_SELLER_REMEDY, RENEW_S
     from node.features.wishes import routes, schemas
     from node.problem import Problem
 
     order = schemas.WishOrder(terms.capability, specification, terms.budget, terms.options)
     until, told = time.monotonic() + wait_ms / 1000, ""
-    while lack := client.call(routes.WISH, order).lack:
+
+    def find_lack() -> str:
+        try:
+            with connect() as client:
+                return client.call(routes.WISH, order).lack
+        except Problem as problem:
+            if not told or problem.status not in (503, 504):
+                raise
+            return "your own node does not answer"
+
+    while lack := find_lack():
         if time.monotonic() >= until:
             detail = f"no seller came within {render_duration(wait_ms)}: {lack}"
             raise Problem("no-seller", detail, remedy=NO_SELLER_REMEDY, status=409)
