@@ -348,7 +348,8 @@ async def _has_ended(
     """Ask for a task's state. A second copy that has won takes its place."""
     found = await caller.ask_json("GET", f"/v1/tasks/{opened.task}")
     del under_way[opened.task]
-    opened.task = found["id"]
+    if opened.task != found["id"]:
+        opened.task, opened.is_answered, opened.refused = found["id"], False, set()
     opened.update(found)
     if found["state"] in FINAL_STATES:
         return True
@@ -411,7 +412,7 @@ async def _listen(
                     opened.checks = "votes"
                 case "output_held" if fact["deadline_ms"] is not None:
                     await opened.answer(caller, accept)
-                case "task_ended" if fact["outcome"] == "cancelled":
+                case "task_ended" if fact["outcome"] != "settled" and len(opened.inputs) < 2:
                     if await _has_ended(caller, under_way, opened, accept):
                         yield opened
                 case "task_ended":

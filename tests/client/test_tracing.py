@@ -23,13 +23,15 @@ def server():
         for task, outcome in ((GOOD, "settled"), (BAD, "failed"))
     ]
     events = "".join(f"id: 8.0\nevent: task\ndata: {json.dumps(end)}\n\n" for end in ends)
+    failed = {"id": BAD, "state": "failed", "verification": "exact"}
+    failed |= dict.fromkeys(("executor", "price", "verifiers"))
     answers = {
         "/v1/blobs": [(200, {"digest": "ab"})],
         "/v1/blobs/several": [(200, {"blobs": [{"digest": "ab"}] * 2})],
         "/v1/tasks": [(200, {"tasks": [GOOD, BAD], "position": 7})],
         "/v1/events": [(200, events.encode())],
         f"/v1/tasks/{GOOD}/result": [(200, b"6")],
-        f"/v1/tasks/{BAD}": [(200, {"reason": "no bid that counts"})],
+        f"/v1/tasks/{BAD}": [(200, failed | {"reason": "no bid that counts"})],
     }
     with Scripted(answers) as running:
         yield running

@@ -31,6 +31,10 @@ _PHASE_MS = 60_000
 _CAP_FACTOR = 10
 
 
+def _tell_left_out(lot: str, why: str) -> None:
+    logger.warning("the sale of %s is left out this time: %s", lot, why, extra=about("sale_failed"))
+
+
 class StandingSales:
     """Sells in the founding committee. Intervals that the node missed are not made up for."""
 
@@ -56,8 +60,12 @@ class StandingSales:
                 if abs(now_ms - opened[lot]) >= every_ms and not self._is_on_sale(lot):
                     opened[lot] = now_ms
                     data = msgspec.json.encode(opened)
-                    await trio.to_thread.run_sync(write_atomic, self._path, data)
-                    await self._open(item, every_ms)
+                    try:
+                        await trio.to_thread.run_sync(write_atomic, self._path, data)
+                    except OSError as error:
+                        _tell_left_out(lot, f"{self._path} cannot be written: {error.strerror}")
+                    else:
+                        await self._open(item, every_ms)
 
     async def _read_opened(self) -> dict[str, int]:
         found: dict[str, int] = {}
@@ -103,9 +111,7 @@ class StandingSales:
                 raise explain_reason("insufficient_credits")
             await order(place, OpenAuction(terms))
         except (Problem, EconodeError) as error:
-            logger.warning(
-                "the sale of %s is left out this time: %s", lot, error, extra=about("sale_failed")
-            )
+            _tell_left_out(lot, str(error))
         else:
             logger.info(
                 "selling %d of %s for at least %d each: its sale is due every %s",

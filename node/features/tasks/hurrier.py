@@ -14,11 +14,12 @@ from node.features.tasks.schemas import Hurried
 from node.grants.purse import ASKER, Asker
 from node.logger.lines import about
 from node.place import Place
-from node.services.orders import order, require_rules
+from node.services.orders import explained, order, require_rules
 from protocols.bounded import put_newest
 from protocols.economy.model import Task, compute_task_id
 from protocols.economy.operations.operation import OpenTasks, TaskSpec
 from protocols.economy.operations.tasks import CancelTask
+from protocols.economy.task_terms import check_terms
 from protocols.forecast import copies
 from protocols.named_rules import SINCE
 from protocols.step import Executed
@@ -30,7 +31,7 @@ _LOOK_SECONDS = 0.05
 
 
 class Hurrier(Woken):
-    """`won` has the copy of each task that was cancelled for it. A copy counts against the limit of
+    """`won` has the copy of each task whose copy has a result. A copy counts against the limit of
     the token that asked."""
 
     def __init__(self, place: Place) -> None:
@@ -40,6 +41,8 @@ class Hurrier(Woken):
         self._running: dict[bytes, int] = {}
         """When this node learnt of each award."""
         self._settled: dict[bytes, None] = {}
+        self._raced: dict[bytes, None] = {}
+        """Copies and their tasks: none of them is copied again."""
         self._races = 0
         self.won: dict[bytes, bytes] = {}
 
@@ -48,7 +51,7 @@ class Hurrier(Woken):
         require_rules(self._place, SINCE.needs, "a slow task can get a second copy")
         books, me = self._place.chain.state.books, self._place.node.key.public
         tasks = [x for id_ in ids if (x := books.tasks.get(id_)) and x.requester == me]
-        for task in (each for each in tasks if each.id not in self._watched):
+        for task in (x for x in tasks if x.id not in self._watched and x.id not in self._raced):
             put_newest(self._watched, task.id, ASKER.get(), KEPT_MAX)
             if task.stage == "lease":
                 self._note_awarded(task.id)
@@ -102,18 +105,24 @@ class Hurrier(Woken):
                 *(id_.hex()[:8], run_ms, usual_ms),
                 extra=about("task_copied", task=id_),
             )
+            put_newest(self._raced, id_, None, KEPT_MAX)
             nursery.start_soon(self._race, id_, spec, self._watched.pop(id_))
 
     async def _race(self, first: bytes, spec: TaskSpec, asker: Asker | None) -> None:
         place, self._races = self._place, self._races + 1
         others = [key for key in place.committee.members if key != place.node.key.public]
         try:
+            with explained():
+                check_terms(place.chain.state.parameters, spec.terms, spec.duration_ms, spec.budget)
             ASKER.set(asker)
             receipts = await place.receipts.gather({spec.input: spec.input_bytes}, others)
+            if (task := place.chain.state.books.tasks.get(first)) is None or task.stage != "lease":
+                raise EconodeError("its run has ended meanwhile")
             ordered = await order(place, OpenTasks((spec,), tuple(receipts)))
             ASKER.set(None)  # a token at its limit must not keep the loser running
             nonce = ordered.request.operation.nonce
             copy = compute_task_id(place.node.network, place.id, place.node.key.public, nonce, 0)
+            put_newest(self._raced, copy, None, KEPT_MAX)
             await self._cancel_loser(first, copy)
         except EconodeError as error:
             extra = about("task_not_copied", task=first)
@@ -127,13 +136,13 @@ class Hurrier(Woken):
             one, two = map(self._place.chain.state.books.tasks.get, (first, copy))
             is_delivered = two and two.verification == "accepted" and two.stage == "acceptance"
             has_won = copy in self._settled or bool(is_delivered)
+            if has_won:  # the first may fail before it can be cancelled
+                put_newest(self.won, first, copy, KEPT_MAX)
             if (one is None and (two is None or has_won)) or not (two or has_won):
                 return
             loser = copies.choose_needless(one, two, has_copy_won=has_won)
             if loser and (loser.id, loser.round) not in tried:
                 tried.add((loser.id, loser.round))
-                if loser is one:
-                    put_newest(self.won, first, copy, KEPT_MAX)
                 with suppress(EconodeError):  # it has just sealed its result, so both are paid
                     await order(self._place, CancelTask(loser.id))
             await trio.sleep(_LOOK_SECONDS)

@@ -322,7 +322,7 @@ class TaskService:
                 f"the ids of several tasks begin with {prefix}",
                 remedy="give more digits",
             )
-        if rows[0].state == "cancelled" and (
+        if rows[0].state in ("cancelled", "failed") and (
             copy := self._place.services[Hurrier].won.get(rows[0].task)
         ):
             return await self._find_task(copy.hex())

@@ -4,6 +4,7 @@ import pytest
 
 from econode.batches import MUST_WAIT
 from node.client.client import NodeClient
+from node.features.tasks.routes import HURRY
 from node.problem import Problem
 
 
@@ -92,3 +93,21 @@ def test_a_batch_that_waits_for_credits_saves_and_goes_on(running, submit, tmp_p
     running.do(*submit)
     assert read_results(tmp_path) == {str(n): f"TEXT {n}" for n in range(3)}
     assert count_tasks(running) == 3
+
+
+def test_tasks_are_hurried_as_they_open_and_a_refusal_loses_none(
+    running, submit, tmp_path, monkeypatch
+):
+    real, call = NodeClient.submit_tasks, NodeClient.call
+
+    def refuse(client, route, *given, **named):
+        if route is not HURRY:
+            return call(client, route, *given, **named)
+        print("hurrying", len(given[0].tasks))  # the command runs in a fork
+        raise Problem("rules-too-old", "it needs an upgrade")
+
+    monkeypatch.setattr(NodeClient, "submit_tasks", lambda x, all_, *y: real(x, all_[:1], *y))
+    monkeypatch.setattr(NodeClient, "call", refuse)
+    done = running.run(*submit, "--hurry")
+    assert (done.code, done.err.count("no second copy"), done.out.count("hurrying 1")) == (0, 1, 3)
+    assert len(read_results(tmp_path)) == 3

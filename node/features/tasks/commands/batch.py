@@ -113,12 +113,13 @@ class Batch:
                 self.mark(number)
         return list(map(self.mark, range(len(self.files))))
 
-    def add(self, numbers: Sequence[int], ids: Sequence[str]) -> None:
-        """Note the tasks that were opened for the first of these files."""
+    def add(self, numbers: Sequence[int], ids: Sequence[str]) -> list[str]:
+        """Note the tasks that were opened for the first of these files. Returns the new ones."""
         new = {n: task for n, task in zip(numbers, ids, strict=False) if n not in self.ids}
         self.ids |= new
         if self._note is not None:
             self._write("".join(f"\n{self.mark(n)} {_spell(task)}\n" for n, task in new.items()))
+        return list(new.values())
 
     def forget(self, numbers: Sequence[int], ended: Sequence[str]) -> None:
         """The tasks `ended` have ended, and the files with these numbers need new ones."""

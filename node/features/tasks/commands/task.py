@@ -43,6 +43,7 @@ from node.features.tasks.commands.files import (
     plan_call,
 )
 from node.features.tasks.commands.funding import describe, find, follow, has_ended
+from node.features.tasks.commands.hurrying import ask_to_hurry
 from node.features.tasks.commands.inputs import (
     AGAIN,
     Sent,
@@ -286,20 +287,7 @@ def _order(
         tell_part(sent, files, skip, json, batch.is_kept)
     sent.ids = [task for _, task in sorted(batch.ids.items())]
     batch.elsewhere |= sent.elsewhere
-    if batch.is_hurried:
-        _hurry(client, sent.ids, json)
     return sent
-
-
-def _hurry(client: "NodeClient", ids: list[str], json: bool) -> None:
-    from node.features.tasks import routes, schemas
-
-    step, notes = schemas.HURRIED_MAX, set[str]()
-    for start in range(0, len(ids), step):
-        wanted = schemas.HurryOrder(tuple(each[:64] for each in ids[start : start + step]))
-        notes.update(client.call(routes.HURRY, wanted).notes)
-    for note in notes:
-        hint(note, json)
 
 
 def _list_tasks(fundings: "list[Funding]") -> list[str]:
@@ -378,14 +366,15 @@ def _submit(
     files = batch.files
     sent, end = Sent(), 0
     missing = [number for number in range(len(files)) if number not in batch.ids]
-    unsaved = deque(range(len(files)))
+    unsaved, told = deque(range(len(files))), set[str]()
 
     def note() -> None:
         """Note the new tasks. While credits hold up the rest, save the oldest ones' results."""
-        batch.add(missing, sent.ids)
+        ask_to_hurry(client, batch, batch.add(missing, sent.ids), told)
         if saved is not None and sent.has_waited:
             _save_oldest(client, batch, saved, unsaved)
 
+    ask_to_hurry(client, batch, list(batch.ids.values()), told)
     together = nullcontext() if batch.is_kept else client.together()
     with together, Progress("submitting", len(missing)) as progress:
         uploads = Uploads(client, [files[n] for n in missing], terms.sealed, progress.note)
