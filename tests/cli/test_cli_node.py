@@ -175,6 +175,7 @@ def test_a_watch_prints_changes_until_ctrl_c(running):
             "peer_id": me,
             "value": None,
             "ready": False,
+            "key": None,
         }
         watch.send_signal(signal.SIGINT)
         assert watch.wait(timeout=20) == 130

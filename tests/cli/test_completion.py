@@ -53,7 +53,7 @@ def script(shell, tmp_path_factory):
         ("econode aucti", "auction"),
         ("econode auction res", "result"),
         ("econode task submit --bud", "--budget"),
-        ("econode task submit --input a.txt --wai", "--wait"),
+        ("econode task submit --input a.txt --wait-f", "--wait-for-seller"),
         ("econode task submit --input ", ""),
         ("econode devnet --byz", "--byzantine"),
         ("econode nonsense --wai", ""),

@@ -46,7 +46,7 @@ def test_it_switches_while_tasks_run_and_fees_go_round(network):
     wait_until(lambda: count_ready() == 4, "all announced")
     wait_settled(first, submit(first, 6))
     treasury = first.client.stake().treasury
-    assert treasury > 30  # every operation paid
+    assert treasury > 6 * 2  # each task took at least a bid and a result, and each of them paid
     running = submit(first, 4)
     for node in others:
         node.client.consent_upgrade(2)
