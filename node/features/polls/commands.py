@@ -193,7 +193,9 @@ def _render(poll: "Poll") -> list[str]:
 
 def _tell_state(poll: "Poll") -> str:
     if poll.state != "ended":
-        return f"open until {tell_clock(poll.ends_ms)}" if poll.state == "open" else "naming voters"
+        if poll.state == "open" and poll.ends_ms is not None:
+            return f"open until {tell_clock(poll.ends_ms)}"
+        return "naming voters"
     if poll.winner is not None:
         return f"decided: {poll.winner}"
     if not poll.ballots or sum(poll.tally) * 1_000_000 < poll.weight * poll.turnout_ppm:
