@@ -20,10 +20,10 @@ from econode.data_changes import follow_data
 from econode.documents import AsyncDocument
 from econode.election import Leader
 from econode.graphs import GraphResult, Job
+from econode.jobs.scheduler import AHEAD as AHEAD
 from econode.lease import LEASE_S, Lease, hold
 from econode.memory import AsyncMemory
 from econode.once import Once, do_once
-from econode.packing import AHEAD as AHEAD
 from econode.script import ScriptResult, pack, unpack
 from econode.script_terms import choose_terms
 from econode.subject import Subject
@@ -111,6 +111,9 @@ class AsyncNode:
         *,
         accept: Accept | None = None,
         ahead: int | None = None,
+        name: str | None = None,
+        key: str | None = None,
+        job_budget: int | None = None,
         **terms: Unpack[Terms],
     ) -> AsyncGenerator[Done, None]:
         """Run a capability on each of many inputs; yield the outcomes as they come.
@@ -131,6 +134,11 @@ class AsyncNode:
                 `accepted`), and returns whether to pay for it. Default: pay.
             ahead: The maximum number of inputs in progress at a time. Default: 128 tasks for each
                 committee, or as many packs as the sellers have room for.
+            name: The job's name in `node.jobs` and on the dashboard. Default: the capability.
+            key: A later `map` with this key resumes the job: inputs that have a task are not paid
+                again. Default: a new job.
+            job_budget: The most credits for all inputs together, including checks, fees and earlier
+                attempts. When it is spent, `Refused` is raised. Default: no limit.
             **terms: The budget, deadline and verification of each input; see `Terms`. Default: the
                 node chooses.
 
@@ -146,7 +154,16 @@ class AsyncNode:
                 "use `run` for a single input"
             )
         total = len(inputs) if isinstance(inputs, Sized) else None
-        run = partial(work.work_off, self._caller, capability, ahead=ahead, total=total)
+        run = partial(
+            work.work_off,
+            self._caller,
+            capability,
+            ahead=ahead,
+            total=total,
+            key=key,
+            name=name,
+            budget=job_budget,
+        )
         return trace_each(f"map {capability}", inputs, lambda read: run(read, terms, accept))
 
     async def call(self, capability: str, data: Input, *, key: str | None = None) -> CallResult:
@@ -1028,5 +1045,6 @@ class AsyncNode:
         return AsyncDocument(self._caller, name, space)
 
     from econode.files import files
+    from econode.jobs.record import jobs
     from econode.polls import polls
     from econode.rules import rules

@@ -17,7 +17,7 @@ from devnet.bench.tasks import wait_offered
 from devnet.bench.work import others
 from devnet.processes import NodeProcess, stop_all
 from devnet.sim.growth import MEMBERS, Costs, World
-from econode.packing import AHEAD
+from econode.jobs.scheduler import AHEAD
 from identity.keys import PrivateKey
 from node.client.client import NodeClient
 from node.home.config_file import render_config

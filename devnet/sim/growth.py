@@ -26,8 +26,8 @@ from crdt.facts import (
 )
 from crdt.heads import get_head
 from devnet.sim.market.parties.party import CAPABILITIES, check_receipt
-from econode.batches import TASKS_PER_REQUEST
-from econode.packing import AHEAD
+from econode.jobs.feeder import TASKS_PER_REQUEST
+from econode.jobs.scheduler import AHEAD
 from identity import cbor, envelope, schema
 from identity.certificate import Certificate
 from identity.keys import PrivateKey, compute_peer_id

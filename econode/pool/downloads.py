@@ -6,11 +6,11 @@ from collections import Counter, deque
 from collections.abc import Callable
 from pathlib import Path
 
-from econode.batches import is_away
 from econode.caller import Caller
 from econode.errors import Error, TaskFailed
 from econode.file_list import InvalidFileList, NamedFile, decode_with_files
 from econode.files import has_fetched
+from econode.jobs.feeder import is_away
 from econode.node import Node
 from econode.outcomes import Result
 from econode.pool.calls import Call, Outcome

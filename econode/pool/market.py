@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from econode import environments
-from econode.batches import is_away
 from econode.caller import Caller
 from econode.errors import Error, Refused
 from econode.function_call import ACCEPTED_CAPABILITY, CAPABILITY
+from econode.jobs.feeder import is_away
 from econode.pool.progress import warn
 from econode.work import Terms
 

@@ -3,13 +3,13 @@
 from types import SimpleNamespace
 
 import pytest
+from node.features.tasks.commands.parts import Cutter
 
 from econode import batches
-from econode.batches import Feeder
 from econode.errors import Refused
-from econode.packing import AHEAD, GROWTH, Packer, Room
+from econode.jobs.feeder import Feeder
+from econode.jobs.scheduler import AHEAD, GROWTH, Packer, Room
 from node.features.tasks.commands.batch import Batch, Cut
-from node.features.tasks.commands.parts import Cutter
 
 TASK = "ab" * 32
 

@@ -3,10 +3,10 @@
 import json
 from pathlib import Path
 
-from econode.batches import Feeder
 from econode.file_calls import find_files
 from econode.file_list import FILES_MAX, NamedFile, encode_with_files
-from econode.packing import Room
+from econode.jobs.feeder import Feeder
+from econode.jobs.scheduler import Room
 
 
 async def test_a_pack_names_at_most_the_files_of_one_task(monkeypatch):
@@ -17,7 +17,7 @@ async def test_a_pack_names_at_most_the_files_of_one_task(monkeypatch):
         async def ask_json(self, *_, body, key):
             return {"position": 1, "tasks": list(map(json.dumps, body["tasks"]))}
 
-    monkeypatch.setattr("econode.batches.put_all", put_all)
+    monkeypatch.setattr("econode.jobs.feeder.put_all", put_all)
     files = [NamedFile(number.to_bytes(32), 1, "a") for number in range(151)]
     inputs = [encode_with_files([files[0], own], b"") for own in files[1:]]
     feeder, packs = Feeder(Node(), "x", inputs, bytes, {}, sealed=False, key=None), []
@@ -44,7 +44,7 @@ async def test_the_task_of_a_large_file_opens_before_the_next_file_is_copied(mon
             steps.append(len(body["tasks"]))
             return {"position": 1, "tasks": list(map(json.dumps, body["tasks"]))}
 
-    monkeypatch.setattr("econode.batches.put_all", put_all)
+    monkeypatch.setattr("econode.jobs.feeder.put_all", put_all)
     monkeypatch.setattr("econode.files.upload", upload)
     steps, paths = [], map(Path, ["large", "large", "small", "small"])
     feeder = Feeder(Node(), "x", paths, bytes, {}, sealed=False, key=None)

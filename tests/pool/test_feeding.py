@@ -5,7 +5,7 @@ from contextlib import suppress
 import pytest
 
 from econode.errors import NotRunning
-from econode.packing import Room
+from econode.jobs.scheduler import Room
 from econode.transport import finish
 from econode.work import make_feeder
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from econode.batches import MUST_WAIT
+from econode.jobs.feeder import MUST_WAIT
 from node.client.client import NodeClient
 from node.features.tasks.routes import HURRY
 from node.problem import Problem
