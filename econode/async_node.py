@@ -6,28 +6,29 @@ from contextlib import AbstractAsyncContextManager, aclosing
 from functools import partial
 from typing import Any, Literal, Unpack, cast
 
-from econode import asking, calls, counter, election, graphs, responses, work
+from econode import graphs, responses, work
 from econode.actor import ActorRef
-from econode.actor_calls import CALL_S, refer
-from econode.asking import Explained, Wishes
-from econode.barrier import Barrier
-from econode.caller import Caller
-from econode.calls import CallResult
-from econode.cell import PATH as CELL
-from econode.cell import Cell, Patience, split_owner
-from econode.counter import Count
-from econode.data_changes import follow_data
-from econode.documents import AsyncDocument
-from econode.election import Leader
+from econode.client import asking, calls, counter, election
+from econode.client.actor_calls import CALL_S, refer
+from econode.client.asking import Explained, Wishes
+from econode.client.barrier import Barrier
+from econode.client.caller import Caller
+from econode.client.calls import CallResult
+from econode.client.cell import PATH as CELL
+from econode.client.cell import Cell, Patience, split_owner
+from econode.client.counter import Count
+from econode.client.data_changes import follow_data
+from econode.client.documents import AsyncDocument
+from econode.client.election import Leader
+from econode.client.lease import LEASE_S, Lease, hold
+from econode.client.memory import AsyncMemory
+from econode.client.once import Once, do_once
+from econode.client.script_terms import choose_terms
+from econode.client.tracing import trace_call, trace_each
+from econode.formats.script import ScriptResult, pack, unpack
+from econode.formats.subject import Subject
 from econode.graphs import GraphResult, Job
-from econode.lease import LEASE_S, Lease, hold
-from econode.memory import AsyncMemory
-from econode.once import Once, do_once
 from econode.packing import AHEAD as AHEAD
-from econode.script import ScriptResult, pack, unpack
-from econode.script_terms import choose_terms
-from econode.subject import Subject
-from econode.tracing import trace_call, trace_each
 from econode.work import FINAL_STATES, Accept, Done, Input, Result, Terms
 
 Document = dict[str, Any]
@@ -63,7 +64,7 @@ class AsyncNode:
         caller: Sends the HTTP requests. `econode.connect` supplies it.
     """
 
-    # Each further feature is a namespace, added by one import here: see econode/namespace.py.
+    # Each further feature is a namespace, added by one import here: see client/namespace.py.
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
@@ -1027,6 +1028,6 @@ class AsyncNode:
         """
         return AsyncDocument(self._caller, name, space)
 
-    from econode.files import files
-    from econode.polls import polls
-    from econode.rules import rules
+    from econode.client.files import files
+    from econode.client.polls import polls
+    from econode.client.rules import rules

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from econode.blobs import put_all
-from econode.caller import Caller
+from econode.client.blobs import put_all
+from econode.client.caller import Caller
+from econode.client.files import FileCalls
 from econode.errors import Error, NoAnswer, NotRunning, Refused
-from econode.file_calls import find_files
-from econode.file_list import FILES_MAX
-from econode.files import FileCalls
-from econode.pack_format import PACK_BYTES_MAX, encode_items
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import FILES_MAX
+from econode.formats.pack_format import PACK_BYTES_MAX, encode_items
 from econode.packing import FIRST_TASKS, Room
 
 INPUT_BYTES_MAX = 64 << 20

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from econode.caller import Caller
+from econode.client.caller import Caller
 from econode.errors import Error, GraphFailed
 from econode.plain_text import NotText, decode, normalise_list
 

@@ -11,28 +11,28 @@ from typing import Any, Literal, Unpack
 
 from econode import responses
 from econode.actor import ActorRef
-from econode.actor_calls import CALL_S, refer_blocking
-from econode.asking import Explained, Wishes
 from econode.async_node import AsyncNode, Document, Topic
-from econode.barrier import Barrier
-from econode.caller import Caller
-from econode.calls import CallResult
-from econode.cell import Cell
-from econode.counter import Count
-from econode.documents import AsyncDocument
-from econode.election import Leader
-from econode.file_list import NamedFile
-from econode.files import AsyncFiles
+from econode.client.actor_calls import CALL_S, refer_blocking
+from econode.client.asking import Explained, Wishes
+from econode.client.barrier import Barrier
+from econode.client.caller import Caller
+from econode.client.calls import CallResult
+from econode.client.cell import Cell
+from econode.client.counter import Count
+from econode.client.documents import AsyncDocument
+from econode.client.election import Leader
+from econode.client.files import AsyncFiles
+from econode.client.lease import LEASE_S, Lease, hold_blocking
+from econode.client.memory import AsyncMemory
+from econode.client.notes import Moment, Note, NoteFields
+from econode.client.once import Once, do_once_blocking
+from econode.client.polls import AsyncPolls
+from econode.client.rules import AsyncRulebook
+from econode.client.transport import finish, iterate
+from econode.formats.file_list import NamedFile
+from econode.formats.script import ScriptResult
+from econode.formats.subject import Subject
 from econode.graphs import GraphResult, Job
-from econode.lease import LEASE_S, Lease, hold_blocking
-from econode.memory import AsyncMemory
-from econode.notes import Moment, Note, NoteFields
-from econode.once import Once, do_once_blocking
-from econode.polls import AsyncPolls
-from econode.rules import AsyncRulebook
-from econode.script import ScriptResult
-from econode.subject import Subject
-from econode.transport import finish, iterate
 from econode.work import Accept, Done, Input, Result, Terms
 
 

@@ -8,12 +8,11 @@ from os import PathLike
 from typing import Any
 
 from econode.batches import Item
-from econode.caller import Caller
-from econode.calling import make_code
+from econode.client.caller import Caller
 from econode.errors import InputRejected, NotReproducible, Refused, TaskFailed
-from econode.file_calls import find_files
-from econode.file_list import NamedFile
-from econode.pack_format import (
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import NamedFile
+from econode.formats.pack_format import (
     LEFT_OUT,
     OUTPUT,
     InvalidPack,
@@ -21,6 +20,7 @@ from econode.pack_format import (
     decode_results,
     share_price,
 )
+from econode.selling.calling import make_code
 
 REJECTED = "the input was rejected: "
 _NOT_REPRODUCIBLE = "not reproducible: "

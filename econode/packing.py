@@ -8,9 +8,9 @@ import time
 from collections import deque
 from dataclasses import dataclass, replace
 
-from econode.caller import Caller
+from econode.client.caller import Caller
 from econode.errors import Refused
-from econode.pack_format import PACK_ITEMS_MIN
+from econode.formats.pack_format import PACK_ITEMS_MIN
 
 AHEAD = 128
 """Default number of single tasks that `map` runs at a time. Shorter lists are not packed."""

@@ -10,7 +10,8 @@ from typing import Any, Literal, TypedDict
 
 from econode.batches import AHEAD_BYTES_MAX, Feeder, Parcel
 from econode.batches import TASKS_PER_REQUEST as TASKS_PER_REQUEST
-from econode.caller import NO_STREAM, Caller
+from econode.client.caller import NO_STREAM, Caller
+from econode.client.wishing import wait_for_seller
 from econode.errors import Error, Refused, TaskFailed
 from econode.outcomes import Accept as Accept
 from econode.outcomes import Done as Done
@@ -19,7 +20,6 @@ from econode.outcomes import OpenTask
 from econode.outcomes import Result as Result
 from econode.packing import Packer, Room
 from econode.plain_text import normalise_list
-from econode.wishing import wait_for_seller
 
 BUDGET = 100
 SECONDS = 60.0

@@ -15,8 +15,8 @@ from crdt.moves import Fact
 from crdt.subjects import ROUND_MAX as ROUND_MAX
 from crdt.subjects import Round as Round
 from crdt.subjects import RoundFact
-from econode.file_list import FILES_MAX
-from econode.pack_format import PACK_ITEMS_MAX
+from econode.formats.file_list import FILES_MAX
+from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity.schema import Amount, Digest, Key, Name, Positive, TimeMs
 
 PANEL_MAX = 15

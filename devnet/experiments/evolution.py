@@ -19,7 +19,7 @@ from msgspec import UNSET
 
 from crdt.facts import Fact, Settled, SpotChecked, TaskEnded, TaskTerms
 from devnet.sim.market.crowd import CAPABILITY, Crowd
-from econode.pack_format import OUTPUT
+from econode.formats.pack_format import OUTPUT
 from identity import cbor
 from protocols.agents import spot
 from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner

@@ -12,7 +12,7 @@ from crdt.facts.tasks import PackRoot, TaskTerms, Verification
 from crdt.log import compute_root
 from devnet.vectors.cases import StepCase
 from devnet.vectors.places import CLIENT, CREATED_MS, MEMBERS, Seal, digest, make_key
-from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED, make_leaf
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED, make_leaf
 from identity import keys, schema
 from identity.keys import PrivateKey
 from protocols.agents.packs import finish_pack

@@ -17,10 +17,10 @@ from itertools import compress, islice, repeat
 from pathlib import Path
 from typing import Any, Literal, ParamSpec, TypeVar
 
-from econode.cache_folder import find_cache
+from econode.client.transport import finish
 from econode.connection import Connection
 from econode.errors import FunctionFailed
-from econode.function_call import TOLERANCE
+from econode.machine.cache_folder import find_cache
 from econode.pool import setup, termination, travelling
 from econode.pool.cache import Cache, Placed
 from econode.pool.calls import OWN, Call, Outcome, Program
@@ -39,8 +39,8 @@ from econode.pool.queue import Queue
 from econode.pool.results import read_result
 from econode.pool.sampling import Sampler
 from econode.pool.traffic import Traffic
+from econode.runtime.function_call import TOLERANCE
 from econode.runtime.output import Event
-from econode.transport import finish
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -10,7 +10,7 @@ from typing import Any, cast
 
 from econode import work
 from econode.batches import Feeder, Parcel, is_away
-from econode.caller import Caller
+from econode.client.caller import Caller
 from econode.errors import Error
 from econode.outcomes import OpenTask
 from econode.packing import LIKE_MAX, SIZE_PATH, Room

@@ -9,7 +9,8 @@ from functools import partial
 from typing import Any
 
 from econode.batches import Item, is_away
-from econode.caller import Caller
+from econode.client.caller import Caller
+from econode.client.transport import finish
 from econode.errors import Error, NotReproducible, Refused, TaskFailed
 from econode.outcomes import OpenTask, Result
 from econode.pool.cache import Placed
@@ -21,7 +22,6 @@ from econode.pool.progress import Warner
 from econode.pool.purse import Purse
 from econode.pool.sampling import Sampler
 from econode.pool.watcher import Watcher
-from econode.transport import finish
 from econode.work import FINAL_STATES
 
 _CANCELS_AT_ONCE = 16

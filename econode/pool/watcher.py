@@ -5,8 +5,8 @@ import time
 from collections.abc import Iterator
 from contextlib import aclosing, contextmanager
 
-from econode.caller import Caller
-from econode.transport import finish
+from econode.client.caller import Caller
+from econode.client.transport import finish
 
 _POLL_SECONDS = 2.0
 """How often each task is looked at while the node has no event stream to spare."""

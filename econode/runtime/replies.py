@@ -9,7 +9,7 @@ from pathlib import Path, PurePath
 from typing import Any
 
 from econode import values
-from econode.function_call import SHARED_FOLDER, TEXT_CHARS_MAX
+from econode.runtime.function_call import SHARED_FOLDER, TEXT_CHARS_MAX
 from econode.runtime.loading import keep
 
 LEFT_BYTES_MAX, LEFT_FILES_MAX = 8 << 20, 1_024

@@ -8,7 +8,7 @@ from contextlib import suppress
 import trio
 
 from crdt.facts.tasks import TOLERANCE_ONE
-from econode.pack_format import OUTPUT, InvalidPack, ItemResult, decode_results
+from econode.formats.pack_format import OUTPUT, InvalidPack, ItemResult, decode_results
 from identity.errors import InvalidSeal
 from node.place import Place
 from node.replication.blobs import BlobUnavailable

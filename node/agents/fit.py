@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from crdt.facts import TaskTerms
 from crdt.facts.resources import Needs, Resources
-from econode.function_call import ACCEPTED_CAPABILITY, CAPABILITY, NO_GPUS
+from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY, NO_GPUS
 from node.place import Place
 from node.problem import Problem
 from node.schemas.needs import tell_amounts, tell_count, tell_size

@@ -11,7 +11,7 @@ from functools import partial
 
 import trio
 
-from econode.pack_format import (
+from econode.formats.pack_format import (
     LEFT_OUT,
     OUTPUT,
     REJECTED,

@@ -14,13 +14,13 @@ from urllib import parse
 
 import msgspec
 
-from econode.address import Address
-from econode.blobs import put_all
-from econode.caller import Caller
+from econode.client.address import Address
+from econode.client.blobs import put_all
+from econode.client.caller import Caller
+from econode.client.files import Tell, download, upload
+from econode.client.transport import Answer, Blocking, finish, iterate
 from econode.errors import Error, NoAnswer, NotRunning, Refused
-from econode.file_list import InvalidFileList, NamedFile
-from econode.files import Tell, download, upload
-from econode.transport import Answer, Blocking, finish, iterate
+from econode.formats.file_list import InvalidFileList, NamedFile
 from identity.legacy import find_former
 from node.client.unanswered import Note, Unanswered, make_note
 from node.features.history.schemas import HISTORY_PER_PAGE_MAX

@@ -8,8 +8,8 @@ from typing import Annotated, Literal, get_args
 
 import msgspec
 
-from econode.blobs import SEVERAL_MAX
-from econode.pack_format import PACK_ITEMS_MAX
+from econode.client.blobs import SEVERAL_MAX
+from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity.schema import U63_MAX, Positive
 from node.schemas.answer import Answer as Answer
 from node.schemas.answer import FactDocument

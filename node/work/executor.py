@@ -28,16 +28,16 @@ import httpx
 import trio
 
 import node
-from econode.authorities import make_context
-from econode.calling import (
+from econode.client.authorities import make_context
+from econode.errors import Error
+from econode.machine.machine_size import count_cores
+from econode.selling.calling import (
     RunFailed,
     fail_at_limit,
     fail_in_output,
     fail_in_time,
 )
-from econode.errors import Error
-from econode.machine_size import count_cores
-from econode.serving import ITEMS_HEADER
+from econode.selling.serving import ITEMS_HEADER
 from identity.errors import EconodeError
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config import Storage

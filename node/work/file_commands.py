@@ -13,10 +13,10 @@ from secrets import token_hex
 import msgspec
 import trio
 
-from econode.calling import RunFailed, fail_in_output
-from econode.file_calls import find_extension, find_files
-from econode.file_list import decode_with_files, encode_with_files
-from econode.runs import get_control
+from econode.formats.file_calls import find_extension, find_files
+from econode.formats.file_list import decode_with_files, encode_with_files
+from econode.selling.calling import RunFailed, fail_in_output
+from econode.selling.runs import get_control
 from node.home.file_command import FileCommand, InvalidParameter
 from node.native.folders import Reserve
 from node.work.context import NO_FILE, RunContext

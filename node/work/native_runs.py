@@ -1,4 +1,4 @@
-"""Runs the inputs of the capability `native` (`econode/function_call.py`) in warm sandboxes.
+"""Runs the inputs of the capability `native` (`econode.runtime.function_call`) in warm sandboxes.
 
 No outcome here counts against the capability's health: a buyer can cause each of them at will.
 """
@@ -11,12 +11,17 @@ from typing import NamedTuple
 
 import trio
 
-from econode.calling import RunFailed, fail_in_output
-from econode.environments import LOCK_BYTES_MAX, Lock, decode_lock
 from econode.errors import Error
-from econode.file_list import InvalidFileList, NamedFile, decode_with_files, encode_with_files
-from econode.function_call import NO_GPUS, locate
-from econode.package_index import MACHINE, PYTHON
+from econode.formats.file_list import (
+    InvalidFileList,
+    NamedFile,
+    decode_with_files,
+    encode_with_files,
+)
+from econode.machine.environments import LOCK_BYTES_MAX, Lock, decode_lock
+from econode.machine.package_index import MACHINE, PYTHON
+from econode.runtime.function_call import NO_GPUS, locate
+from econode.selling.calling import RunFailed, fail_in_output
 from node.machine.beat import await_beat
 from node.native import child, folders
 from node.native.environments import Environments, Held

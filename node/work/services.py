@@ -9,16 +9,16 @@ import httpx
 import msgspec
 import trio
 
-from econode.calling import (
+from econode.formats.pack_format import decode_items, encode_items
+from econode.selling.calling import (
     DETAIL_CHARS_MAX,
     REJECTING_STATUSES,
     RunFailed,
     fail_in_output,
     make_code,
 )
-from econode.pack_format import decode_items, encode_items
-from econode.runs import TAIL_BYTES_MAX
-from econode.serving import (
+from econode.selling.runs import TAIL_BYTES_MAX
+from econode.selling.serving import (
     FAILURE_HEADER,
     ITEMS_BYTES,
     ITEMS_HEADER,
@@ -196,7 +196,7 @@ def _explains(response: httpx.Response) -> bool:
 
 
 def _read_refusal(response: httpx.Response, body: str) -> RunFailed:
-    """A hosted program classifies its failure itself (see `econode.serving`). For any other
+    """A hosted program classifies its failure itself (see `econode.selling.serving`). For any other
     service the status decides."""
     headers, status = response.headers, response.status_code
     answered, is_passing = f"the service answered {status}", status in _PASSING_STATUSES

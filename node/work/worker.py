@@ -45,9 +45,9 @@ from typing import Any, NoReturn
 if __name__ == "__main__":  # -I leaves the project out of the path where it is not installed
     sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 
-from econode import rlimits
-from econode.pack_format import decode_items
-from econode.runs import Control
+from econode.formats.pack_format import decode_items
+from econode.selling import rlimits
+from econode.selling.runs import Control
 
 STATUS_OUTPUT = b"o"  # the call returned bytes
 STATUS_RAISED = b"x"  # the call failed; the process is sound and stays
@@ -271,7 +271,7 @@ def _call_several(
 def _call(
     functions: dict[str, Callable[[bytes], bytes]], target: str, output_bytes_max: int, data: bytes
 ) -> tuple[bytes, bytes]:
-    from econode import calling  # commands need none of it
+    from econode.selling import calling  # commands need none of it
 
     try:
         if target not in functions:

@@ -3,7 +3,7 @@
 import signal
 from dataclasses import asdict
 
-from econode.calling import RunFailed, classify_exit, fail_at_limit, make_code
+from econode.selling.calling import RunFailed, classify_exit, fail_at_limit, make_code
 from node.work import worker
 from node.work.items import Ran
 from node.work.limits import Limits

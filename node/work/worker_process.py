@@ -16,8 +16,8 @@ from typing import Any, Self, cast
 
 import trio
 
-from econode.pack_format import encode_items
-from econode.rlimits import name_signal
+from econode.formats.pack_format import encode_items
+from econode.selling.rlimits import name_signal
 from identity.errors import EconodeError
 from node.machine.gpus import make_gpu_environment
 from node.scripts.prepare import CACHE_VARIABLE, find_cache
@@ -94,7 +94,7 @@ class WorkerProcess:
         bounds_addresses: bool = True,
     ) -> Self:
         """Start a worker in `folder`, which is made and belongs to it: Python, or `argv`.
-        `bounds_addresses`: see `econode.rlimits.limit_process`; it never holds for `argv`.
+        `bounds_addresses`: see `econode.selling.rlimits.limit_process`; it never holds for `argv`.
 
         Raises OSError when no process can be started.
         """

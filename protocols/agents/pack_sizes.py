@@ -11,7 +11,12 @@ from statistics import median_low
 from msgspec.structs import replace
 
 from crdt.facts import TaskOpened
-from econode.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MAX, PACK_ITEMS_MIN, compute_item_bytes
+from econode.formats.pack_format import (
+    PACK_BYTES_MAX,
+    PACK_ITEMS_MAX,
+    PACK_ITEMS_MIN,
+    compute_item_bytes,
+)
 from protocols.economy.sampling import compute_bond_at_risk, count_items_min
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import compute_escrow

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from crdt.facts.samples import ComparedItem, Comparison, encode_item_set
 from crdt.log import compute_path, compute_root
-from econode.pack_format import LEFT_OUT
+from econode.formats.pack_format import LEFT_OUT
 from protocols.economy import sampling
 from protocols.economy.model import Task, get_result
 from protocols.economy.operations.operation import AnyBody

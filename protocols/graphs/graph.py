@@ -12,8 +12,8 @@ from typing import Annotated, Any, Literal
 import msgspec
 
 from crdt.facts.tasks import Verification
-from econode.fuel import RATES
-from econode.script import CAPABILITY, MODULE_CAPABILITY
+from econode.formats.fuel import RATES
+from econode.formats.script import CAPABILITY, MODULE_CAPABILITY
 from identity.errors import EconodeError
 from identity.schema import U63_MAX, Positive
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from econode.script import pack, read
+from econode.formats.script import pack, read
 from protocols.graphs.graph import Each, File, Graph, GraphError, Step
 
 Place = tuple[str, int]

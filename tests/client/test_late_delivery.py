@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from econode import work
-from econode.transport import finish
+from econode.client.transport import finish
 
 
 class Node:

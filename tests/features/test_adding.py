@@ -56,7 +56,7 @@ def copy_with_pulse(root: Path) -> None:
 
 def test_a_feature_is_a_folder_a_client_module_and_two_lines():
     assert {str(PurePosixPath(path).parent) for path in FILES} == {"node/features/pulse", "econode"}
-    assert [path for path in FILES if path.startswith("econode/")] == ["econode/pulse.py"]
+    assert [path for path in FILES if path.startswith("econode/")] == ["econode/client/pulse.py"]
     assert [text.count("\n") for text in LINES.values()] == [1, 1]
 
 

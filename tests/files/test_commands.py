@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from econode.file_list import NamedFile, encode_with_files
+from econode.formats.file_list import NamedFile, encode_with_files
 from node.home.capability import make_spec
 from node.home.config import Capability
 from node.home.file_command import InvalidParameter, parse_command

@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 import trio
 
-from econode.file_calls import find_files
-from econode.file_list import encode_with_files
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import encode_with_files
 from node.home.capability import make_spec
 from node.home.config import Capability
 from node.native.folders import Reserve

@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 
 from econode.batches import Feeder
-from econode.file_calls import find_files
-from econode.file_list import FILES_MAX, NamedFile, encode_with_files
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import FILES_MAX, NamedFile, encode_with_files
 from econode.packing import Room
 
 
@@ -45,7 +45,7 @@ async def test_the_task_of_a_large_file_opens_before_the_next_file_is_copied(mon
             return {"position": 1, "tasks": list(map(json.dumps, body["tasks"]))}
 
     monkeypatch.setattr("econode.batches.put_all", put_all)
-    monkeypatch.setattr("econode.files.upload", upload)
+    monkeypatch.setattr("econode.client.files.upload", upload)
     steps, paths = [], map(Path, ["large", "large", "small", "small"])
     feeder = Feeder(Node(), "x", paths, bytes, {}, sealed=False, key=None)
     while feeder.has_more:

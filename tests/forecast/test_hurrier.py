@@ -9,7 +9,7 @@ import trio
 from crdt.facts import TaskOpened, TaskTerms
 from devnet.sim.market.crowd import Crowd
 from econode import work
-from econode.transport import finish
+from econode.client.transport import finish
 from node.features.tasks import hurrier
 from node.features.tasks.service import TaskService
 from protocols.economy.operations.operation import OpenTasks, Operation

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from node.features.graphs.opener import TaskOpener
 from node.features.graphs.pace import Pace, choose_pace
 from protocols.agents.pack_sizes import PackSize

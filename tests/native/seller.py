@@ -12,10 +12,10 @@ import pytest
 import trio
 
 from econode import values
-from econode.calling import RunFailed
-from econode.environments import make_lock
-from econode.file_list import NamedFile, decode_with_files, encode_with_files
-from econode.function_call import RETURNED
+from econode.formats.file_list import NamedFile, decode_with_files, encode_with_files
+from econode.machine.environments import make_lock
+from econode.runtime.function_call import RETURNED
+from econode.selling.calling import RunFailed
 from node.home.built_in import NATIVE
 from node.home.capability import make_spec
 from node.native.confinement import LANDLOCK_ABI_MIN, read_landlock_abi

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from econode import values
-from econode.numeric_profile import NUMERIC_PROFILE
-from econode.package_index import MACHINE
+from econode.machine.numeric_profile import NUMERIC_PROFILE
+from econode.machine.package_index import MACHINE
 from node.native.environments import Environments
 from tests.native import numbers_sample
 from tests.native.seller import needs_landlock, selling

@@ -12,8 +12,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from econode import Error, environments
-from econode.environments import (
+from econode import Error
+from econode.machine import environments
+from econode.machine.environments import (
     Lock,
     Package,
     decode_lock,
@@ -21,7 +22,7 @@ from econode.environments import (
     read_requirements,
     read_script_header,
 )
-from econode.package_index import MACHINE, PYTHON
+from econode.machine.package_index import MACHINE, PYTHON
 from tests.native.wheels import write_wheel
 
 HASH = "ab" * 32
@@ -195,5 +196,5 @@ def test_a_bad_header_is_refused(inside, told):
 def test_the_module_needs_only_the_standard_library():
     root = os.path.dirname(os.path.dirname(environments.__file__))
     subprocess.run(
-        [sys.executable, "-S", "-c", "import econode.environments"], cwd=root, check=True
+        [sys.executable, "-S", "-c", "import econode.machine.environments"], cwd=root, check=True
     )

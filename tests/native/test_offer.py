@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from msgspec.structs import replace as change
 from typer.testing import CliRunner
 
-from econode import numeric_profile
-from econode.calling import RunFailed
+from econode.machine import numeric_profile
+from econode.selling.calling import RunFailed
 from identity.keys import PrivateKey, compute_peer_id
 from node.commands.config import app
 from node.home.built_in import NATIVE, add_offers, list_new_offers

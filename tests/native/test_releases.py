@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from econode.environments import CAPABILITY_VERSION
 from econode.errors import Error, Refused
+from econode.machine.environments import CAPABILITY_VERSION
 from econode.pool.market import Market
 
 PLATFORM = CAPABILITY_VERSION.rpartition("-")[0]

@@ -12,10 +12,10 @@ import trio
 
 from crdt.facts.resources import Needs, Resources
 from crdt.facts.tasks import TaskTerms
-from econode.environments import decode_lock, make_lock
-from econode.file_list import NamedFile, decode_with_files, encode_with_files
-from econode.function_call import locate
-from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED
+from econode.formats.file_list import NamedFile, decode_with_files, encode_with_files
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
+from econode.machine.environments import decode_lock, make_lock
+from econode.runtime.function_call import locate
 from node.native import environments
 from node.work import native_runs
 from node.work.admission import Admission

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from econode.file_list import decode_with_files
+from econode.formats.file_list import decode_with_files
 from econode.pool.calls import Outcome
 from econode.pool.placement import Placement
 from econode.pool.programs import Options, Programs

@@ -23,7 +23,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from econode.function_call import locate
+from econode.runtime.function_call import locate
 from node.native import child, confinement, folders, process
 from tests.native.seller import BOB, SPEC, needs_landlock, selling
 from tests.native.wheels import write_wheel

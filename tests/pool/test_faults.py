@@ -23,9 +23,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from econode import values
+from econode.client.transport import finish
 from econode.errors import Error, FunctionFailed, NotReproducible, NotRunning
-from econode.file_list import NamedFile, encode_with_files
-from econode.function_call import RAISED, RETURNED, TEXT_CHARS_MAX
+from econode.formats.file_list import NamedFile, encode_with_files
 from econode.outcomes import Result
 from econode.pool.cache import Cache, Placed
 from econode.pool.calls import Call, Outcome, Program
@@ -47,7 +47,7 @@ from econode.pool.results import read_result
 from econode.pool.sampling import Sampler
 from econode.pool.shared_copies import SharedCopy
 from econode.pool.watcher import Watcher
-from econode.transport import finish
+from econode.runtime.function_call import RAISED, RETURNED, TEXT_CHARS_MAX
 from tests.waiting import wait_until
 
 CODE = NamedFile(bytes(32), 1, "function")

@@ -4,9 +4,9 @@ from contextlib import suppress
 
 import pytest
 
+from econode.client.transport import finish
 from econode.errors import NotRunning
 from econode.packing import Room
-from econode.transport import finish
 from econode.work import make_feeder
 
 

@@ -13,7 +13,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from econode import values
-from econode.file_list import InvalidFileList, NamedFile, decode_with_files, encode_with_files
+from econode.formats.file_list import (
+    InvalidFileList,
+    NamedFile,
+    decode_with_files,
+    encode_with_files,
+)
 from econode.values import Unchecked, decode, encode, find_difference
 from econode.values.reading import _KINDS
 from econode.values.tree import write_tree

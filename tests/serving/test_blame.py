@@ -13,10 +13,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from econode import offering
-from econode.calling import classify_exit, make_code
 from econode.errors import Error
-from econode.serving import Host
-from econode.workers import Workers
+from econode.selling.calling import classify_exit, make_code
+from econode.selling.serving import Host
+from econode.selling.workers import Workers
 from node.features.offers.commands.program import _open_services
 from node.home.capability import CapabilitySpec
 from node.work import executor as executor_module

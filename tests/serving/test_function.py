@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from econode import serving
-from econode.serving import CannotServe, Host, RunFailed, call, load
-from econode.workers import Workers
+from econode.selling import serving
+from econode.selling.serving import CannotServe, Host, RunFailed, call, load
+from econode.selling.workers import Workers
 
 ROOT = Path(__file__).resolve().parents[2]
 MODULE = '''
@@ -173,7 +173,7 @@ def test_requests_are_bounded_and_failures_told(host, monkeypatch):
 
 def test_it_needs_the_standard_library_alone():
     code = (
-        "import sys; import econode.serving, econode.workers; "
+        "import sys; import econode.selling.serving, econode.selling.workers; "
         "print(*{name.partition('.')[0] for name in sys.modules} - sys.stdlib_module_names)"
     )
     done = subprocess.run(

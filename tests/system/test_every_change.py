@@ -14,7 +14,7 @@ import econode
 from crdt import items
 from crdt.facts import cells as facts_cells
 from devnet.scripted_model import Script, serving
-from econode.blobs import SEVERAL_BYTES_MAX
+from econode.client.blobs import SEVERAL_BYTES_MAX
 from identity.keys import PrivateKey, compute_peer_id
 from node.api.server import describe_api
 from node.home.config import Capability

@@ -11,8 +11,8 @@ import econode
 from crdt.facts.tasks import FileRef
 from devnet.bench.jobs.lab import open_lab
 from devnet.processes import NodeProcess, stop_all
-from econode.file_list import LABEL, NamedFile, encode_with_files
-from econode.pack_format import OUTPUT, RESULT_LABEL, encode_results
+from econode.formats.file_list import LABEL, NamedFile, encode_with_files
+from econode.formats.pack_format import OUTPUT, RESULT_LABEL, encode_results
 from node.services.deliveries import list_returned
 
 pytestmark = pytest.mark.networks

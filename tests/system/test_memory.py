@@ -6,7 +6,7 @@ from contextlib import ExitStack
 import pytest
 
 import econode
-from econode.memory import TooFewCopies
+from econode.client.memory import TooFewCopies
 from tests.system.network import wait_until
 
 
@@ -151,7 +151,7 @@ def test_a_backup_restores_a_space_and_writers_that_were_apart_end_equal(
     spaces[3].remember("after the backup", copies=3)
     last.kill()
     with pytest.raises(TooFewCopies) as few:
-        econode.memory.check_copies(*_write_briefly(clients[0], "logbook"))
+        econode.client.memory.check_copies(*_write_briefly(clients[0], "logbook"))
     spaces[0].remember("blue", key="colour")
     for node in own_network.nodes[:3]:
         node.kill()

@@ -18,8 +18,8 @@ from langgraph.store.memory import InMemoryStore
 from pycrdt import Doc, Map
 
 import econode
+from econode.client.memory_files import import_notes, read_source
 from econode.langgraph import EconodeStore
-from econode.memory_files import import_notes, read_source
 from tests.client.test_memory_files import ENTITY, LINES, PAGE, RELATION, make_note
 from tests.system.network import ROOT, Network, make_environment, wait_until
 from tests.system.test_mcp import call, open_http

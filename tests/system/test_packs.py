@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 import econode
-from econode.pack_format import encode_items
+from econode.formats.pack_format import encode_items
 from identity.errors import InvalidBytes
 from node.home.config import Capability
 from node.home.folder import read_genesis

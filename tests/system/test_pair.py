@@ -14,7 +14,7 @@ import pytest
 
 import econode
 from devnet.bench.jobs.lab import Lab
-from econode.caller import Caller
+from econode.client.caller import Caller
 from tests.native.seller import needs_landlock
 from tests.system.page_steps import make_address
 from tests.waiting import wait_until
@@ -272,7 +272,7 @@ def test_a_call_whose_paid_result_cannot_be_fetched_runs_again(open_pool, monkey
 
 
 def test_paid_results_survive_a_restart_of_the_buyers_node(lab, node, monkeypatch, recwarn):
-    monkeypatch.setattr("econode.caller.PATIENCE_S", 0.5)
+    monkeypatch.setattr("econode.client.caller.PATIENCE_S", 0.5)
     with econode.Executor(node=lab.connect("buyer"), local=0, checks="none") as pool:
         future = pool.submit(time.sleep, 2)
         wait_state(node, "working")

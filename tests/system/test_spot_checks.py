@@ -3,7 +3,7 @@
 import pytest
 
 import econode
-from econode.pack_format import decode_results, encode_items
+from econode.formats.pack_format import decode_results, encode_items
 from identity.keys import PrivateKey
 from node.home.config import Capability
 from tests.system.conftest import count_offers

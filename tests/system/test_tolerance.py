@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import econode
-from econode.pack_format import encode_items
+from econode.formats.pack_format import encode_items
 from node.problem import Problem
 from tests.system.lossy import read_facts
 from tests.system.network import Network, wait_until

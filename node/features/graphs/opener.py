@@ -10,8 +10,13 @@ import trio
 from msgspec.structs import replace
 
 from crdt.facts import TaskTerms, Verification
-from econode.fuel import RATES
-from econode.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MIN, compute_item_bytes, encode_items
+from econode.formats.fuel import RATES
+from econode.formats.pack_format import (
+    PACK_BYTES_MAX,
+    PACK_ITEMS_MIN,
+    compute_item_bytes,
+    encode_items,
+)
 from identity.errors import EconodeError
 from node.agents.supply import gather_supply, quote_task, read_supply
 from node.consensus.account import Ordered

@@ -7,7 +7,7 @@ from contextlib import suppress
 import trio
 
 from crdt.tasks import ENDED_STATES, REJECTED, TaskRow
-from econode.pack_format import LEFT_OUT, OUTPUT, InvalidPack, decode_results, share_price
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, InvalidPack, decode_results, share_price
 from identity.errors import EconodeError
 from node.consensus.account import Ordered
 from node.features.graphs.run import Run

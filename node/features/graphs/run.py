@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import trio
 
 from crdt.tasks import TaskRow
-from econode.pack_format import ItemResult, decode_results
+from econode.formats.pack_format import ItemResult, decode_results
 from node.ledger.graph_notes import GraphStore, Order, State
 from node.place import NodeContext
 from node.replication.blob_store import BlobAbsent, BlobError, StoreFull

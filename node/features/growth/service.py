@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 import trio
 from msgspec.structs import replace
 
-from econode.pack_format import compute_item_bytes
+from econode.formats.pack_format import compute_item_bytes
 from node.agents.fit import find_misfit
 from node.agents.supply import read_supply
 from node.consensus.account import Ordered

@@ -7,7 +7,7 @@ import msgspec
 
 from crdt.facts import TaskTerms, Verification
 from crdt.facts.votes import SEATS_MIN, VoteTerms
-from econode.pack_format import InvalidPack, compute_item_bytes, decode_items
+from econode.formats.pack_format import InvalidPack, compute_item_bytes, decode_items
 from identity.keys import compute_peer_id
 from identity.sealing import LABEL, is_sealed
 from node.agents.fit import check_fit
@@ -101,7 +101,7 @@ async def _check_pack(place: Place, digest: bytes, items: int, terms: TaskTerms)
             "invalid-pack",
             f"the input is not a pack of {items} inputs: {error}",
             where=digest.hex(),
-            remedy="make it with econode.pack_format.encode_items, or leave out `items`",
+            remedy="make it with econode.formats.pack_format.encode_items, or leave out `items`",
         ) from None
 
 

@@ -11,7 +11,7 @@ from msgspec import UNSET, UnsetType
 
 from crdt.facts.tasks import PackRoot, TaskTerms
 from crdt.log import compute_root
-from econode.pack_format import LEFT_OUT, OUTPUT
+from econode.formats.pack_format import LEFT_OUT, OUTPUT
 from protocols.economy.model import Refused, Task, Work
 from protocols.genesis import PPM
 

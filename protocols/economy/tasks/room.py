@@ -22,7 +22,7 @@ from typing import Literal, cast
 from crdt.facts import TaskTerms
 from crdt.facts.tasks import Way
 from crdt.reputation import compute_weight
-from econode.pack_format import compute_item_bytes
+from econode.formats.pack_format import compute_item_bytes
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.books import Books
 from protocols.economy.model import Task

@@ -18,7 +18,7 @@ from msgspec import UNSET
 
 from crdt.facts.samples import ComparedItem, ItemsDisputed, RecheckOpened, SampleOpened, SpotChecked
 from crdt.log import compute_root, verify_path
-from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from protocols.auction.commit_reveal import compute_work_commitment
 from protocols.economy import sampling
 from protocols.economy.books import Books, Part, compute_moves

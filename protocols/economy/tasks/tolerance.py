@@ -30,7 +30,7 @@ from crdt.facts.samples import (
     decode_item_set,
     encode_item_set,
 )
-from econode.pack_format import LEFT_OUT, OUTPUT
+from econode.formats.pack_format import LEFT_OUT, OUTPUT
 from protocols.economy import sampling
 from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.model import Refused, Task, get_result

@@ -15,8 +15,8 @@ from typing import Any, Literal
 
 from distributed import Reschedule, get_worker
 
-from econode.runs import Control
-from econode.serving import CannotServe, RunFailed, attempt
+from econode.selling.runs import Control
+from econode.selling.serving import CannotServe, RunFailed, attempt
 from node.features.offers.commands.program import Program, open_processes
 from node.home.config import Config
 from node.work.limits import read_limits

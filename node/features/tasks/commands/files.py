@@ -13,7 +13,7 @@ from node.commands.common import open_client
 from node.commands.progress import Meter
 
 if TYPE_CHECKING:
-    from econode.file_list import NamedFile
+    from econode.formats.file_list import NamedFile
     from node.client.client import NodeClient
 
 _LOOK_S = 1.0
@@ -69,7 +69,7 @@ class Uploads:
 
     def put(self, path: Path, call: bytes) -> bytes:
         """The input of the file's task. Raises Problem."""
-        from econode.file_list import encode_with_files
+        from econode.formats.file_list import encode_with_files
 
         def tell(what: str, done: int, _: int) -> None:
             self._meter.tell(what, self._done + min(done, self._left.get(path, 0)), self._total)
@@ -111,8 +111,8 @@ def show_sending(client: "NodeClient", show: Callable[[str], None]) -> Iterator[
 
 def find_returned(result: bytes) -> "NamedFile | None":
     """The file, if the result consists of one."""
-    from econode.file_calls import find_files
-    from econode.file_list import encode_with_files
+    from econode.formats.file_calls import find_files
+    from econode.formats.file_list import encode_with_files
 
     files = find_files(result)
     return files[0] if len(files) == 1 and encode_with_files(files, b"") == result else None

@@ -90,8 +90,8 @@ class Cutter:
 
     def _fit(self, begin: int, items: int) -> int:
         """The end of a pack of at most so many files."""
-        from econode.file_list import FILES_MAX
-        from econode.pack_format import PACK_BYTES_MAX
+        from econode.formats.file_list import FILES_MAX
+        from econode.formats.pack_format import PACK_BYTES_MAX
 
         if self._batch.call is not None:
             return begin + min(items, FILES_MAX, len(take_part(self._batch.files, begin)))
@@ -110,7 +110,7 @@ def store_part(
     """Upload the inputs of one request, and return its tasks."""
     from msgspec import UNSET
 
-    from econode.pack_format import encode_items
+    from econode.formats.pack_format import encode_items
     from node.schemas.service import TaskRequest
 
     if not is_pack:
