@@ -199,7 +199,7 @@ def make_file_inputs() -> list[bytes]:
 
 
 def make_values() -> list[bytes]:
-    """Without numpy and pandas, whose kinds `tests/pool/` changes part by part."""
+    """Without numpy and pandas, whose kinds `tests/features/pool/` changes part by part."""
     containers = {"a": [1.5, None, b"bytes"], (1, 2): {frozenset("x")}}
     numbers = (1 << 70, 2j, range(9), Decimal("1.5"), Fraction(1, 3), values.Unchecked(1))
     times = [datetime(2026, 1, 2, tzinfo=UTC), timedelta(1)]

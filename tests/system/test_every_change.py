@@ -27,11 +27,11 @@ from protocols.economy.operations.payments import PayAll, Payment
 from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Parameters
 from protocols.submitter import Submitter
+from tests.features.evidence.test_on_nodes import make_votes
 from tests.system.conftest import ACCOUNT, INSIDER
 from tests.system.holder import OTHER
 from tests.system.lossy import Asker, Proxy, ask_as_person, ask_as_program, read, read_facts
 from tests.system.network import ROOT, wait_until
-from tests.system.test_evidence import make_votes
 from tests.system.town import Town
 
 pytestmark = pytest.mark.timeout(600)  # some seventy requests, and auctions between them

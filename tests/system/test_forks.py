@@ -12,8 +12,7 @@ from node.home.config_file import render_config
 from node.home.folder import Home
 from node.machine.files import write_atomic
 from node.problem import Problem
-from tests.system.network import Network, RealNode, econode, wait_until
-from tests.system.test_evidence import (
+from tests.features.evidence.test_on_nodes import (
     FELLOWS,
     LIAR,
     TELLER,
@@ -22,6 +21,7 @@ from tests.system.test_evidence import (
     run,
     write,
 )
+from tests.system.network import Network, RealNode, econode, wait_until
 
 
 @pytest.fixture
