@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from econode.caller import Caller
+from econode.client.caller import Caller
+from econode.client.files import upload
 from econode.errors import Error, GraphFailed, Refused
-from econode.file_calls import find_files
-from econode.file_list import InvalidFileList, NamedFile, encode_with_files
-from econode.files import upload
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import InvalidFileList, NamedFile, encode_with_files
 from econode.jobs.feeder import INPUT_BYTES_MAX
 from econode.plain_text import NotText, decode, normalise_list
 

@@ -10,7 +10,8 @@ from os import PathLike
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
-from econode.caller import Caller
+from econode.client.caller import Caller
+from econode.client.wishing import wait_for_seller
 from econode.errors import Error, TaskFailed
 from econode.jobs.driver import drive, submit_all
 from econode.jobs.feeder import TASKS_PER_REQUEST as TASKS_PER_REQUEST
@@ -25,7 +26,6 @@ from econode.outcomes import Input as Input
 from econode.outcomes import OpenTask
 from econode.outcomes import Result as Result
 from econode.plain_text import normalise_list
-from econode.wishing import wait_for_seller
 
 BUDGET = 100
 SECONDS = 60.0

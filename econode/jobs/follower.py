@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import Any
 
-from econode.caller import NO_STREAM, Caller
+from econode.client.caller import NO_STREAM, Caller
 from econode.errors import Refused
 from econode.outcomes import OpenTask
 
@@ -113,7 +113,10 @@ class Follower:
         """Committees may be added between two events."""
         caller, starts, after = self._caller, self._starts, dict[str, str]()
         if starts.keys() == {""}:
-            params = {"topic": "entries" if self._is_whole else "tasks", "from": starts[""] + 1}
+            params: dict[str, Any] = {
+                "topic": "entries" if self._is_whole else "tasks",
+                "from": starts[""] + 1,
+            }
             async with aclosing(caller.follow("/v1/events", params, queues=False)) as events:
                 async for _, event in events:
                     for fact in event["facts"] if self._is_whole else [event["fact"]]:

@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from econode import responses
-from econode.caller import Caller
+from econode.client.caller import Caller
+from econode.client.namespace import Namespace
 from econode.errors import Refused
-from econode.namespace import Namespace
 
 MARK_BYTES = 16
 _PATH, _NAME_CHARS, _REPORT_S = "/v1/jobs", 100, 2.0
@@ -87,8 +87,8 @@ class Record:
 
 
 class AsyncJobs:
-    """Async client of a node's jobs, as `node.jobs`. A job is all tasks of one `map`, submission,
-    graph or Executor."""
+    """Async client of a node's jobs, as `node.jobs`. A job is all tasks of one `map`,
+    submission, graph or Executor."""
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller

@@ -9,7 +9,7 @@ from collections import deque
 from math import inf
 from typing import Literal, NamedTuple
 
-from econode.pack_format import PACK_ITEMS_MIN
+from econode.formats.pack_format import PACK_ITEMS_MIN
 
 AHEAD = 128
 """The single tasks that a job has in progress in each committee. Shorter jobs are not packed."""

@@ -8,7 +8,7 @@ from math import inf
 from typing import Any, cast
 
 from econode import work
-from econode.caller import Caller
+from econode.client.caller import Caller
 from econode.errors import Error
 from econode.jobs.driver import WAIT_S
 from econode.jobs.feeder import Feeder, Parcel, is_away

@@ -5,10 +5,10 @@ import time
 from collections.abc import Iterator
 from contextlib import aclosing, contextmanager
 
-from econode.caller import Caller
+from econode.client.caller import Caller
+from econode.client.transport import finish
 from econode.jobs.follower import Follower
 from econode.outcomes import OpenTask
-from econode.transport import finish
 
 _POLL_SECONDS = 2.0
 

@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from econode.file_calls import find_files
-from econode.file_list import encode_with_files
-from econode.script import pack, read
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import encode_with_files
+from econode.formats.script import pack, read
 from protocols.graphs.graph import Each, File, Graph, GraphError, Step
 
 Place = tuple[str, int]

@@ -114,8 +114,8 @@ def _submit(client: "NodeClient", graph: dict[str, Any], named: "list[Named]") -
     """Put the files that it names, then the graph."""
     import msgspec
 
+    from econode.client.transport import finish
     from econode.graphs import put_files
-    from econode.transport import finish
     from node.client.http import explain
     from node.features.graphs.schemas import GraphOrder
 

@@ -11,10 +11,10 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt.facts import TaskTerms, Verification
-from econode.file_list import FILES_MAX
-from econode.fuel import RATES
+from econode.formats.file_list import FILES_MAX
+from econode.formats.fuel import RATES
+from econode.formats.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MIN, encode_items
 from econode.jobs.scheduler import ABSENT, Room
-from econode.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MIN, encode_items
 from identity.errors import EconodeError
 from node.agents.supply import read_supply
 from node.consensus.account import Ordered

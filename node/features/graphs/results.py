@@ -6,8 +6,8 @@ from collections.abc import Callable
 import trio
 
 from crdt.tasks import ENDED_STATES, REJECTED, TaskRow
-from econode.file_calls import find_files
-from econode.pack_format import LEFT_OUT, OUTPUT, InvalidPack, decode_results, share_price
+from econode.formats.file_calls import find_files
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, InvalidPack, decode_results, share_price
 from identity.errors import EconodeError
 from node.consensus.account import Ordered
 from node.features.files.schemas import FetchRequest

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import trio
 
 from crdt.tasks import TaskRow
-from econode.pack_format import ItemResult, decode_results
+from econode.formats.pack_format import ItemResult, decode_results
 from node import place
 from node.features.jobs.store import Job
 from node.ledger.graph_notes import GraphStore, Order, State

@@ -1,5 +1,6 @@
 """Runs the files of `econode task submit` as a job, and shows what became of them."""
 
+from collections.abc import Sequence
 from contextlib import closing, nullcontext, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -7,13 +8,13 @@ from typing import Any, NamedTuple
 import msgspec
 import typer
 
+from econode.client.transport import finish, iterate
 from econode.errors import Error, Refused
 from econode.jobs.driver import drive, submit_all
-from econode.jobs.feeder import REQUEST_BYTES_MAX, TASKS_PER_REQUEST, Feeder, Parcel
+from econode.jobs.feeder import REQUEST_BYTES_MAX, TASKS_PER_REQUEST, Feeder, Item, Parcel
 from econode.jobs.record import Record
 from econode.jobs.scheduler import AHEAD, Pace, Scheduler
 from econode.outcomes import OpenTask
-from econode.transport import finish, iterate
 from node.client.client import NodeClient
 from node.client.http import explain
 from node.commands.common import MAIN, hint, open_client, open_home, render_table, shorten, show
@@ -173,9 +174,10 @@ class _Submission:
                     watch.phases.add(each.task)
 
     def _note_opened(self, parcel: Parcel[int] | OpenTask) -> dict[int, str]:
+        items: Sequence[Item[Any]] = parcel.inputs
         names = {
             item.number: f"{parcel.task}.{at}" if len(parcel.inputs) > 1 else parcel.task
-            for at, item in enumerate(parcel.inputs)
+            for at, item in enumerate(items)
             if item.number >= 0
         }
         self._ids |= names

@@ -44,8 +44,8 @@ class Watch:
 
 def wait(client: "NodeClient", waiting: set[str], start: int) -> None:
     """Read the log from `start` on until every task has ended in it, or was delivered."""
+    from econode.client.transport import finish
     from econode.outcomes import OpenTask
-    from econode.transport import finish
     from node.client.http import explain
 
     with Progress("opened", len(waiting)) as progress, explain():
