@@ -116,6 +116,7 @@ class Graph(Way):
         self.await_tasks(17)
         self.buyer.kill()
         self.buyer.start()
+        wait_until(lambda: self.buyer.count_connected() >= 4, "the restart")
 
     def cut(self, file):
         step = 'capability = "end"\nas_files = true\nparams.count ='
