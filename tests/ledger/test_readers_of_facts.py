@@ -106,7 +106,7 @@ TRIED_ELSEWHERE = {
     "node/consensus/driver.py:tell": "the whole driver",
     "node/consensus/driver.py:on_executed": "a protocol",
     "node/audit/proven.py:_check_item": "a proof of an item: features/tasks/test_packs_on_nodes.py",
-    "node/audit/proven.py:is_about_cell": "a proof of a cell: features/cells/test_recipes_on_nodes.py",
+    "node/audit/proven.py:is_about_cell": "a proof: features/cells/test_recipes_on_nodes.py",
     "node/audit/verify_committee.py:_check_accounts": "a ledger with proofs",
     "node/monitoring/penalties.py:_read": "this node's own account: the test above",
     "node/monitoring/penalties.py:_describe": "this node's own account: the test above",
