@@ -9,7 +9,7 @@ from node.home.config import Capability
 from tests.system.conftest import count_offers
 from tests.system.holder import Holder
 from tests.system.lossy import read_facts
-from tests.system.network import Network, RealNode, choose_ports, wait_until
+from tests.system.network import Network, wait_until
 
 WORK = """\
 from pathlib import Path
@@ -32,14 +32,8 @@ def market(tmp_path_factory):
     workers offer `rare`, which the buyer can run, too."""
     folder, secrets = tmp_path_factory.mktemp("spot"), [PrivateKey.generate() for _ in range(2)]
     network = Network(folder, 4, accounts=secrets)
-    for secret, port in zip(secrets, choose_ports(2), strict=True):
-        worker = RealNode(folder / f"worker-{port}")
-        worker.home.make_folder()
-        worker.home.write_key(secret, None)
-        worker.home.write_token()
-        worker.home.write_genesis(network.genesis)
-        network.nodes.append(worker)
-        network.addresses.append(f"/ip4/127.0.0.1/tcp/{port}")
+    for number, secret in enumerate(secrets):
+        network.add(f"worker-{number}", secret)
     for number, node in enumerate(network.nodes):
         (node.home.path / "spotted.py").write_text(WORK)
         price = 2 if number == 4 else 4

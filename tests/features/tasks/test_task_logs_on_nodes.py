@@ -8,9 +8,10 @@ import sys
 import pytest
 
 import econode
+from devnet.founding import write_home
 from identity.keys import PrivateKey
 from node.home.config import Capability
-from node.home.config_file import render_config, render_table
+from node.home.config_file import render_table
 from node.schemas.service import TaskRequest
 from tests.system.network import Network, RealNode, wait_until
 
@@ -38,13 +39,8 @@ def town(tmp_path_factory):
     network = Network(folder, 2, accounts=keys)
     buyer, seller = RealNode(folder / "buyer"), RealNode(folder / "seller")
     for node, key in zip((buyer, seller), keys, strict=True):
-        node.home.make_folder()
-        node.home.write_key(key, None)
-        node.home.write_token()
-        node.home.write_genesis(network.genesis)
-        text = render_config({("network", "listen"): ("/ip4/127.0.0.1/tcp/0",)})
         offered = render_table("capability", NARRATE) if node is seller else ""
-        node.home.config_path.write_text(text + offered)
+        write_home(node.home, key, network.genesis, tables=offered)
     (seller.home.path / "own.py").write_text(CODE)
     try:
         for node in (buyer, seller):
