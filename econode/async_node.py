@@ -28,7 +28,7 @@ from econode.client.tracing import trace_call, trace_each
 from econode.formats.script import ScriptResult, pack, unpack
 from econode.formats.subject import Subject
 from econode.graphs import GraphResult, Job
-from econode.packing import AHEAD as AHEAD
+from econode.jobs.scheduler import AHEAD as AHEAD
 from econode.work import FINAL_STATES, Accept, Done, Input, Result, Terms
 
 Document = dict[str, Any]
@@ -112,6 +112,9 @@ class AsyncNode:
         *,
         accept: Accept | None = None,
         ahead: int | None = None,
+        name: str | None = None,
+        key: str | None = None,
+        job_budget: int | None = None,
         **terms: Unpack[Terms],
     ) -> AsyncGenerator[Done, None]:
         """Run a capability on each of many inputs; yield the outcomes as they come.
@@ -132,6 +135,11 @@ class AsyncNode:
                 `accepted`), and returns whether to pay for it. Default: pay.
             ahead: The maximum number of inputs in progress at a time. Default: 128 tasks for each
                 committee, or as many packs as the sellers have room for.
+            name: The job's name in `node.jobs` and on the dashboard. Default: the capability.
+            key: A later `map` with this key resumes the job: inputs that have a task are not paid
+                again. Default: a new job.
+            job_budget: The most credits for all inputs together, including checks, fees and earlier
+                attempts. When it is spent, `Refused` is raised. Default: no limit.
             **terms: The budget, deadline and verification of each input; see `Terms`. Default: the
                 node chooses.
 
@@ -147,7 +155,16 @@ class AsyncNode:
                 "use `run` for a single input"
             )
         total = len(inputs) if isinstance(inputs, Sized) else None
-        run = partial(work.work_off, self._caller, capability, ahead=ahead, total=total)
+        run = partial(
+            work.work_off,
+            self._caller,
+            capability,
+            ahead=ahead,
+            total=total,
+            key=key,
+            name=name,
+            budget=job_budget,
+        )
         return trace_each(f"map {capability}", inputs, lambda read: run(read, terms, accept))
 
     async def call(self, capability: str, data: Input, *, key: str | None = None) -> CallResult:
@@ -1031,3 +1048,4 @@ class AsyncNode:
     from econode.client.files import files
     from econode.client.polls import polls
     from econode.client.rules import rules
+    from econode.jobs.record import jobs

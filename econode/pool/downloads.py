@@ -6,12 +6,12 @@ from collections import Counter, deque
 from collections.abc import Callable
 from pathlib import Path
 
-from econode.batches import is_away
 from econode.client.caller import Caller
 from econode.client.files import has_fetched
 from econode.client.transport import finish
 from econode.errors import Error, TaskFailed
 from econode.formats.file_list import InvalidFileList, NamedFile, decode_with_files
+from econode.jobs.feeder import is_away
 from econode.node import Node
 from econode.outcomes import Result
 from econode.pool.calls import Call, Outcome

@@ -219,6 +219,10 @@ def work(w: Walk) -> None:
     (task,) = w.me.client.change("POST", "/v1/tasks", object, slow)["tasks"]
     w.ask("POST /v1/hurry", {"tasks": [task] * w.most(512)})
     w.ask("POST /v1/tasks/{prefix}/cancel", at=task)
+    run = {"run": task[:32]}
+    job = w.ask("POST /v1/jobs", {**run, "name": w.text(100)}, w.count("/v1/jobs", "jobs"))
+    w.ask("PUT /v1/jobs", {**run, "total": 3})
+    w.ask("POST /v1/jobs/{prefix}/cancel", at=job["id"])
     lines = (w.text(500, "slow") + "\n") * w.most(10)
     step = {"capability": "summary", "text": lines, "each": "line", "most": 10}
     steps = {f"step-{number}": step for number in range(w.most(100))}

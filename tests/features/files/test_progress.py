@@ -6,6 +6,7 @@ from types import SimpleNamespace as Fake
 from hypercorn.trio import tcp_server
 
 from node.api.large_reads import allow_large_reads
+from node.client.unanswered import make_note
 from node.commands import progress
 from node.features.tasks.commands import files, wait
 from node.features.tasks.commands.batch import Batch
@@ -46,10 +47,9 @@ def test_bytes_that_were_sent_before_the_job_are_not_shown(monkeypatch):
 def test_a_new_batch_reads_no_file_before_its_turn(tmp_path):
     for name in ("first", "note"):
         (tmp_path / name).touch()
-    batch = Batch([tmp_path / "first", tmp_path / "unreadable"], tmp_path / "note")
-    batch.recall(None)
-    batch.add([0], ["ab" * 32])
-    assert (tmp_path / "note").read_text().split() == [batch.mark(0), "ab" * 32]
+    batch = Batch([tmp_path / "first", tmp_path / "unreadable"], make_note())
+    assert batch.recall(None, {}) == set()
+    assert batch.mark(0)
 
 
 def test_reads_are_large_only_during_uploads():

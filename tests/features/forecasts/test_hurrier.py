@@ -1,6 +1,7 @@
 """A node pays for no second copy in vain, and hands out the result of one that it paid for."""
 
 from contextlib import asynccontextmanager
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -10,6 +11,7 @@ from crdt.facts import TaskOpened, TaskTerms
 from devnet.sim.market.crowd import Crowd
 from econode import work
 from econode.client.transport import finish
+from node.features.jobs.service import Jobs
 from node.features.tasks import hurrier
 from node.features.tasks.service import TaskService
 from protocols.economy.operations.operation import OpenTasks, Operation
@@ -33,6 +35,8 @@ class Market(Crowd):
             ),
             estimate_agreed_ms=lambda: state.time_ms + round(1_000 * trio.current_time()),
         )
+        self.place.node.home = SimpleNamespace(path=Path())
+        self.place.services = {Jobs: Jobs(self.place.node)}
         self.hurrier, self.on_facts = hurrier.Hurrier(self.place), self.note
         self.open(1, terms=TaskTerms(check_fee=1))
         self.finish()
@@ -124,6 +128,8 @@ class Node:
         self.paid = {}
 
     async def ask_json(self, _, path, body=None):
+        if path == "/v1/status":
+            return {"position": 1}
         if path.endswith("/answer"):
             return self.paid.update({path.split("/")[3]: body["paid_ppm"]})
         unknown = dict.fromkeys(("executor", "price", "verifiers"))

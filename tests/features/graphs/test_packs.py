@@ -3,12 +3,9 @@
 from types import SimpleNamespace
 
 import msgspec
-import pytest
 
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from node.features.graphs.opener import TaskOpener
-from node.features.graphs.pace import Pace, choose_pace
-from protocols.agents.pack_sizes import PackSize
 from protocols.economy.operations.operation import Transfer
 from protocols.graphs.graph import count_most, read_graph
 from protocols.graphs.receipt import share_cost
@@ -66,21 +63,6 @@ def test_notes_from_before_packs_are_read():
 
 def test_the_items_that_ran_share_the_cost():
     assert share_cost(10, [OUTPUT, LEFT_OUT, REJECTED, OUTPUT]) == [3, 0, 3, 4]
-
-
-@pytest.mark.parametrize(
-    ("size", "may_wait", "pace"),
-    [
-        (None, True, Pace(14)),
-        (PackSize(1, 0, "too few agents run packs"), True, Pace()),
-        (PackSize(1, 6, "no run time yet", is_measuring=True), True, Pace(0)),
-        (PackSize(1, 6, "no run time yet", is_measuring=True), False, Pace(126)),
-        (PackSize(1, 300, "long runs, many sellers"), False, Pace(598)),
-        (PackSize(50, 6, "short runs"), True, Pace(200, 50)),
-    ],
-)
-def test_the_pace_of_a_step_with_two_tasks_under_way(size, may_wait, pace):
-    assert choose_pace(size, 2, may_wait=may_wait) == pace
 
 
 async def test_a_graph_leaves_the_fees_for_the_keys_of_encrypted_tasks(monkeypatch):

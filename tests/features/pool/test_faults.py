@@ -26,6 +26,7 @@ from econode import values
 from econode.client.transport import finish
 from econode.errors import Error, FunctionFailed, NotReproducible, NotRunning
 from econode.formats.file_list import NamedFile, encode_with_files
+from econode.jobs.record import Record
 from econode.outcomes import Result
 from econode.pool.cache import Cache, Placed
 from econode.pool.calls import Call, Outcome, Program
@@ -79,9 +80,12 @@ def doubt(call, output=None):
 
 def test_a_call_of_an_earlier_run_fails_if_the_node_stays_away(tmp_path, monkeypatch):
     monkeypatch.setattr("econode.pool.network.AWAY_SECONDS_MAX", 0)
-    endings, purse, call = Endings(tmp_path, None), Purse(None), make_call(tmp_path)
+    endings, purse, call = Endings(tmp_path, None), Purse(), make_call(tmp_path)
     tasks = OpenTasks(Gone(), endings, purse, make_disputes(tmp_path), lambda _: None, True)
-    network, call.program.runs_here = Network(Gone(), None, endings, purse, tasks), False
+    network, call.program.runs_here = (
+        Network(Gone(), None, endings, purse, tasks, Record(Gone()), dict),
+        False,
+    )
     call.future.add_done_callback(lambda _: network.end())
     network.adopt(call, Placed("ab", 0, 1))
     with pytest.warns(UserWarning, match="until the node responds again"):

@@ -6,7 +6,7 @@ import pytest
 
 from econode.client.transport import finish
 from econode.errors import NotRunning
-from econode.packing import Room
+from econode.jobs.scheduler import Room
 from econode.work import make_feeder
 
 

@@ -1,15 +1,14 @@
-"""How `map` and `task submit` cut a batch into packs, when the node refuses or does not answer."""
+"""How a job is cut into packs, also when the node refuses or does not answer."""
 
 from types import SimpleNamespace
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
-from econode import batches
-from econode.batches import Feeder
 from econode.errors import Refused
-from econode.packing import AHEAD, GROWTH, Packer, Room
-from node.features.tasks.commands.batch import Batch, Cut
-from node.features.tasks.commands.parts import Cutter
+from econode.jobs.feeder import Feeder
+from econode.jobs.scheduler import AHEAD, GROWTH, Advice, Load, Pace, Room, Scheduler, choose_room
 
 TASK = "ab" * 32
 
@@ -30,12 +29,6 @@ class Node:
             raise Refused(409, self.refusal, "no", "", "")
         return {"position": 1, "tasks": [TASK] * len(body["tasks"])}
 
-    def task(self, _):
-        return SimpleNamespace(verification="exact")
-
-    def call(self, route, **_):
-        return SimpleNamespace(items=self.items, measuring=False, run_us=0)
-
 
 def feed(node, inputs):
     return Feeder(node, "work", inputs, bytes, {}, sealed=False, key=None)
@@ -51,7 +44,7 @@ async def test_a_pack_that_is_too_much_is_opened_in_parts_and_each_input_once():
 @pytest.mark.parametrize("returns", [True, False])
 async def test_a_batch_that_has_begun_waits_for_verifiers_that_withdrew(returns, monkeypatch):
     now_s, node = [1_000], Node()
-    monkeypatch.setattr(batches, "time", SimpleNamespace(monotonic=lambda: now_s[0]))
+    monkeypatch.setattr("econode.jobs.feeder.time", SimpleNamespace(monotonic=lambda: now_s[0]))
     feeder = feed(node, [b"x"] * 600)
     await feeder.advance(Room(1, 300))
     node.refusal = "too-few-verifiers"
@@ -90,32 +83,48 @@ async def test_a_large_input_gets_a_task_of_its_own():
 
 
 @pytest.mark.parametrize("ended", [0, 100, 1_000])
-async def test_a_program_that_stops_early_has_ordered_a_bounded_multiple_of_what_it_read(ended):
-    packer = Packer(Node(), 100_000, None, may_pack=True)
-    packer.note_ended(TASK, ended)
-    room = await packer.find_room(0, 0, ended)
+def test_a_program_that_stops_early_has_ordered_a_bounded_multiple_of_what_it_read(ended):
+    room = choose_room(Pace(is_lazy=True), Load(ended=ended), Advice(4_000, 24))
     most = max(AHEAD, GROWTH * ended)
     assert most / 2 < room.tasks * room.items <= most
 
 
-def test_a_resumed_folder_is_cut_as_before_also_after_a_refused_pack(tmp_path):
-    files = [tmp_path / str(number) for number in range(400)]
-    for file in files:
-        file.write_bytes(b"x")
-    terms = SimpleNamespace(options=SimpleNamespace(pool=0))
+@pytest.mark.parametrize(
+    ("pace", "load", "advice", "room"),
+    [
+        (Pace(), Load(2), None, Room(14)),
+        (Pace(), Load(2, is_young=True), Advice(1, 6, True), None),
+        (Pace(), Load(2), Advice(1, 6, True), Room(14)),
+        (Pace(), Load(2), Advice(1, 300), Room(598)),
+        (Pace(), Load(2), Advice(50, 6, run_us=9), Room(4, 50, 9)),
+        (Pace(), Load(2, affordable=20), Advice(50, 6), Room(4, 20)),
+        (Pace(first=4, depth=1.5), Load(2), Advice(1, 6), Room(7)),
+    ],
+)
+def test_the_room_beside_two_tasks(pace, load, advice, room):
+    assert choose_room(pace, load, advice) == room
 
-    def begin(items):
-        batch = Batch(files, tmp_path / "note")
-        batch.recall(Node())
-        batch.ids[0] = TASK
-        return Cutter(Node(items=items), batch, terms, True)
 
-    (tmp_path / "note").touch()
-    first = begin(100)
-    assert first.cut(16) == Cut(116, True)
-    assert first.cut(116) == Cut(216, True)
-    first.give_up(116)
-    cuts = [first.cut(at) for at in (16, 116, 180)]
-    assert cuts == [Cut(116, True), Cut(180, False), Cut(244, False)]
-    again = begin(256)
-    assert [again.cut(at) for at in (16, 116, 180)] == cuts
+@given(
+    st.builds(
+        Pace,
+        st.booleans(),
+        st.integers(1, 128),
+        st.just(2),
+        st.none() | st.integers(1, 999),
+        st.booleans(),
+        st.sampled_from([None, 1, 1.5]),
+    ),
+    st.lists(st.builds(Advice, st.integers(1, 999), st.integers(0, 99), st.booleans())),
+)
+def test_a_job_never_stalls_and_keeps_its_bound_whatever_the_node_advises(pace, advices):
+    scheduler, running = Scheduler(pace), []
+    for now_s, advice in enumerate(advices):
+        if scheduler.wants_advice():
+            scheduler.note_advice(advice, now_s)
+        if (room := scheduler.find_room(now_s)) is None:
+            scheduler.note_ended(TASK, running.pop(0), 0)
+        for _ in range(room.tasks if room else 0):
+            scheduler.note_opened(TASK, room.items, 0, "", 1)
+            running.append(room.items)
+        assert pace.ahead is None or sum(running) <= pace.ahead
