@@ -14,11 +14,11 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 import msgspec
-from econode.transport import finish
 
 import econode
 from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.manifest import choose_ports
+from econode.client.transport import finish
 from econode.jobs.scheduler import Room
 from econode.node import Node
 from econode.work import make_feeder
