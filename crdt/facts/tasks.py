@@ -116,13 +116,9 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     run_us: Positive | msgspec.UnsetType = msgspec.UNSET
 
     @property
-    def has_tolerance(self) -> bool:
-        return self.tolerance is not msgspec.UNSET
-
-    @property
     def way(self) -> Way:
         """The `way` of the offers that may take the task."""
-        is_declared = self.has_tolerance and self.verification == "judged"
+        is_declared = self.tolerance is not msgspec.UNSET and self.verification == "judged"
         return "tolerance" if is_declared else self.verification
 
 
