@@ -57,6 +57,7 @@ STATUS_MEMORY = b"m"  # these and below: the process is to be replaced
 STATUS_LIMIT = b"l"
 STATUS_FLOOD = b"f"
 STATUS_STRAYS = b"s"
+SOUND = (STATUS_OUTPUT, STATUS_RAISED, STATUS_REJECTED, STATUS_UNREACHABLE)
 
 REQUEST_TARGET = struct.Struct(">H")
 REQUEST_INPUT = struct.Struct(">Q")

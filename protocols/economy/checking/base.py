@@ -1,6 +1,6 @@
 """The questions that every way of checking answers."""
 
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Literal, get_args
 
 from msgspec import UNSET, UnsetType
 
@@ -19,8 +19,6 @@ class Checking:
     """A way of checking a result. It has no state. By default nobody runs the task again."""
 
     name: str
-    checks: SpotChecks | UnsetType = UNSET
-    """`TaskTerms.checks` of an open task."""
     sealing: "DutyKind" = "work"
     opening: "DutyKind" = "reveal_work"
     """The duties by which a checker commits to its verdict, and reveals it."""
@@ -39,6 +37,11 @@ class Checking:
     opening_phases = 1
     """Fetching and comparing results may take so many times `delivery_phase_ms`."""
     reruns = takes_packs = returns_files = may_pay_part = False
+
+    def __init__(self) -> None:
+        named = (each for each in get_args(SpotChecks) if each == self.name)
+        self.checks: SpotChecks | UnsetType = next(named, UNSET)
+        """`TaskTerms.checks` of an open task."""
 
     def check_terms(self, terms: TaskTerms) -> None:
         """Raises Refused for terms that contradict this way."""

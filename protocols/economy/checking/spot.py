@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class SpotByMembers(Exact):
-    name = checks = "spot"
+    name = "spot"
     sealing, opening = "sample", "open_sample"
     delivers_first = hides_output = True
 
@@ -62,7 +62,7 @@ class SpotByMembers(Exact):
 class SpotByWorkers(SpotByMembers):
     """Where too few members offer the work. The requester decides an item that differs."""
 
-    name = checks = "spot_by_workers"
+    name = "spot_by_workers"
     draws_members, draws_workers, needs_members = False, True, False
     compute_bond, compute_withholding = Checking.compute_bond, Checking.compute_withholding
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class SpotWithinTolerance(SpotByWorkers):
-    name = checks = "spot_within_tolerance"
+    name = "spot_within_tolerance"
     draws_members = admits_any_pair = compares_values = returns_files = True
     opening_phases = 2
     is_recheck = Checking.is_recheck
@@ -84,7 +84,7 @@ class SpotWithinTolerance(SpotByWorkers):
 
 
 class AllWithinTolerance(SpotWithinTolerance):
-    name = checks = "all_within_tolerance"
+    name = "all_within_tolerance"
     compute_runs_fee = Checking.compute_runs_fee
 
     def list_run(self, task: "Task", salt: bytes) -> list[int]:

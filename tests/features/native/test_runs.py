@@ -17,10 +17,10 @@ from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from econode.machine.environments import decode_lock, make_lock
 from econode.runtime.function_call import locate
 from node.native import environments
-from node.work import native_runs
 from node.work.admission import Admission
 from node.work.executor import Failed
 from node.work.health import FAILURES_MAX
+from node.work.runners import native as native_runs
 from tests.features.native.seller import BOB, SPEC, needs_landlock, read_result, selling
 from tests.features.native.wheels import write_wheel
 from tests.waiting import until

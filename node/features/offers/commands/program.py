@@ -37,7 +37,7 @@ from node.machine.programs import find_fault
 from node.problem import Problem
 from node.work.context import NO_TASK, RunContext
 from node.work.executor import Executor, Failed, Limits, Outcome, Reason, read_limits
-from node.work.file_commands import run_measured
+from node.work.runners.files import run_measured
 
 Kind = Literal["function", "command", "http", "mcp"]
 _IN_FOLDER = 'cd "$1" && shift && exec "$@"'

@@ -5,6 +5,7 @@ No outcome here counts against the capability's health: a buyer can cause each o
 
 from collections.abc import Sequence
 from dataclasses import dataclass, fields
+from itertools import takewhile
 from pathlib import Path
 from secrets import token_hex
 from typing import NamedTuple
@@ -22,14 +23,17 @@ from econode.machine.environments import LOCK_BYTES_MAX, Lock, decode_lock
 from econode.machine.package_index import MACHINE, PYTHON
 from econode.runtime.function_call import NO_GPUS, locate
 from econode.selling.calling import RunFailed, fail_in_output
+from node.home.capability import CapabilitySpec
+from node.home.folder import NATIVE_NAME
 from node.machine.beat import await_beat
 from node.native import child, folders
 from node.native.environments import Environments, Held
 from node.native.process import Bounds, Reply, Sandbox
+from node.native.promise import TARGET
 from node.work.context import RunContext
 from node.work.items import Ran
 from node.work.limits import Limits
-from node.work.run_logs import RunLog
+from node.work.runners.base import Run, Runner, Shop
 
 IDLE_SECONDS_MAX = 120.0
 SPARE_IDLE_MAX = 4
@@ -119,37 +123,53 @@ async def _gather(
     return code, calls, {locate(file): source for file, source in sources.items()}
 
 
-class NativeRuns:
-    """The environments and sandboxes in `folder`; `run` it, and `close` it after the last call."""
+class Native(Runner):
+    """Keeps the environments and the sandboxes."""
 
-    def __init__(self, folder: Path, environment_bytes_max: int, workers: int) -> None:
-        self._runs, self._idle_max = folder / "runs", workers + SPARE_IDLE_MAX
+    def __init__(self, shop: Shop) -> None:
+        super().__init__(shop)
+        folder = shop.folder / NATIVE_NAME
+        self._runs, self._idle_max = folder / "runs", shop.workers + SPARE_IDLE_MAX
         self._environments = Environments(
-            folder / "environments", environment_bytes_max, self.close
+            folder / "environments", shop.environment_bytes_max, self.close
         )
         self._idle: list[_Warm] = []
         """The oldest first."""
 
-    async def run(self) -> None:
-        """Build environments and end idle sandboxes, until cancelled."""
-        await trio.to_thread.run_sync(folders.remove, self._runs)
-        async with trio.open_nursery() as nursery:
+    def takes(self, spec: CapabilitySpec) -> bool:
+        return spec.target == TARGET
+
+    def get_wall_s(self, run: Run) -> float:
+        return float("inf")  # the sandbox times each call, without the build of its environment
+
+    def shows_health(self, ran: Ran) -> bool:
+        return False
+
+    async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
+        if specs:
+            await trio.to_thread.run_sync(folders.remove, self._runs)
             nursery.start_soon(self._environments.run)
-            while True:
-                await await_beat(IDLE_SECONDS_MAX / 4)
-                oldest_s = trio.current_time() - IDLE_SECONDS_MAX
-                while self._idle and self._idle[0].idle_since_s < oldest_s:
-                    await self._end(self._idle.pop(0))
+            nursery.start_soon(self._end_idle)
+
+    async def _end_idle(self) -> None:
+        while True:
+            await await_beat(IDLE_SECONDS_MAX / 4)
+            oldest_s = trio.current_time() - IDLE_SECONDS_MAX
+            while self._idle and self._idle[0].idle_since_s < oldest_s:
+                await self._end(self._idle.pop(0))
 
     async def close(self) -> None:
         """End all idle sandboxes."""
         while self._idle:
             await self._end(self._idle.pop(0))
 
-    async def call(
-        self, items: Sequence[bytes], limits: Limits, context: RunContext, log: RunLog
-    ) -> list[Ran]:
-        """The outcomes of the first of `items`, at least one, from one turn of a sandbox."""
+    async def call(self, run: Run, data: bytes) -> Ran:
+        return (await self.call_several(run, [data]))[0]
+
+    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran]:
+        limits, context = run.limits, run.context
+        if not (items := list(takewhile(lambda data: len(data) <= limits.input_bytes_max, items))):
+            return []
         if context.terms.needs and context.terms.needs.gpus:
             return [_reject("NoGpus", f"{NO_GPUS}; submit the task without that need")]
         chosen = {each.name: getattr(limits, each.name) for each in fields(Bounds)}
@@ -160,7 +180,7 @@ class NativeRuns:
             key = _Key(context.buyer, lock, function, bounds)
             warm = self._take(key) or await self._start(key, context)
             await warm.sandbox.share(links)
-            replies = await warm.sandbox.call(calls, log.errors.write)
+            replies = await warm.sandbox.call(calls, run.log.errors.write)
             ran = [await _wrap(each, warm, context) for each in replies]
             if warm.sandbox.is_sound:
                 await warm.sandbox.tidy()

@@ -1,6 +1,6 @@
 """Runs commands that read a file and write one, such as `ffmpeg -i {input} {output}`.
 
-The node prepares a folder and stores the output (`run_staged`). The command runs in that folder
+The node prepares a folder and stores the output (`Staged`). The command runs in that folder
 (`run_call`), perhaps in the process of `econode serve`, which is given only the folder's path.
 """
 
@@ -17,9 +17,12 @@ from econode.formats.file_calls import find_extension, find_files
 from econode.formats.file_list import decode_with_files, encode_with_files
 from econode.selling.calling import RunFailed, fail_in_output
 from econode.selling.runs import get_control
+from node.home.capability import CapabilitySpec
 from node.home.file_command import FileCommand, InvalidParameter
 from node.native.folders import Reserve
-from node.work.context import NO_FILE, RunContext
+from node.work.context import NO_FILE
+from node.work.items import Ran
+from node.work.runners.base import Run, Runner
 from node.work.worker_process import remove_tree
 
 _SOURCE = ".source"
@@ -37,16 +40,21 @@ class _Call(msgspec.Struct, frozen=True):
     params: dict[str, str]
 
 
-async def run_staged(
-    call: Callable[[bytes], Awaitable[bytes]],
-    data: bytes,
-    context: RunContext,
-    scratch: Path,
-    output_bytes_max: int,
-) -> bytes:
+class Staged(Runner):
+    """Fetches and stores the files around the call of another runner."""
+
+    def takes(self, spec: CapabilitySpec) -> bool:
+        return spec.stages_files
+
+    async def call(self, run: Run, data: bytes) -> Ran:
+        return await _run_staged(self.shop.find(run.spec, but=self), run, data)
+
+
+async def _run_staged(runner: Runner, run: Run, data: bytes) -> Ran:
     """The result for an input that names a file: it names the output. Any other input is the
     file's content, and gets the output's. Raises RunFailed or OSError."""
-    named, folder = find_files(data), scratch / token_hex(8)
+    context, output_bytes_max = run.context.pausing(run.timer), run.limits.output_bytes_max
+    named, folder = find_files(data), runner.shop.scratch / token_hex(8)
     try:
         body = decode_with_files(data)[1] if named else b""
         params = msgspec.json.decode(body or b"{}", type=dict[str, str])
@@ -63,8 +71,9 @@ async def run_staged(
         (folder / _SOURCE).chmod(0o644)
         os.utime(folder / _SOURCE, (_SOURCE_TIME_S, _SOURCE_TIME_S))
         wanted = _Call(str(folder), find_extension(named[0].name) if named else "", params)
-        name = (await call(msgspec.json.encode(wanted))).decode(errors="replace")
-        output = folder / Path(name).name
+        if isinstance(name := await runner.call(run, msgspec.json.encode(wanted)), RunFailed):
+            return name
+        output = folder / Path(name.decode(errors="replace")).name
         if output.is_symlink() or not output.is_file():
             raise _reject("NoOutput", "the command wrote no output file")
         if named:
@@ -97,7 +106,7 @@ async def run_call(
     run: Callable[[tuple[str, ...]], Awaitable[bytes]],
     data: bytes,
 ) -> bytes:
-    """Have `run` run the command for a call of `run_staged`; returns the output's name. `folder` is
+    """Have `run` run the command for a call of `Staged`; returns the output's name. `folder` is
     the owner's. Raises RunFailed or OSError."""
     call = msgspec.json.decode(data, type=_Call)
     try:
@@ -116,7 +125,7 @@ async def run_call(
 
 
 def run_measured(run: Callable[[bytes], bytes], data: bytes) -> bytes:
-    """Have `run` answer a call of `run_staged`, and give the sizes of its files to this thread's
+    """Have `run` answer a call of `Staged`, and give the sizes of its files to this thread's
     `Control`. The input is measured first, since the command may change it."""
     folder, control = Path(msgspec.json.decode(data, type=_Call).folder), get_control()
     read = _measure(folder / _SOURCE)
