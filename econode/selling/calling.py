@@ -95,8 +95,11 @@ def name_limit(what: str, limit: str, value: float) -> str:
 
 
 def fail_at_limit(reason: str, what: str, limit: str, limits: object) -> RunFailed:
-    """Make the failure of a run that exceeded `limit`, which is an attribute of `limits`."""
-    return RunFailed(reason, name_limit(what, limit, getattr(limits, limit)), limit=limit)
+    """Make the failure of a run that exceeded `limit`, which is an attribute of `limits`, or else
+    the machine's own."""
+    if not isinstance(value := getattr(limits, limit, None), int | float):
+        return RunFailed(reason, what)
+    return RunFailed(reason, name_limit(what, limit, value), limit=limit)
 
 
 def fail_in_time(seconds_max: float) -> RunFailed:

@@ -1,36 +1,32 @@
 """Runs a function that serves tasks in a pool of processes, and replaces processes that crash or
 hang.
 
-Needs only the standard library.
+The processes are those of a node (`worker.py`). Needs only the standard library.
 """
 
+import json
 import os
-import signal
+import select
+import socket
+import subprocess
 import sys
-import threading
 import time
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from multiprocessing import get_context, parent_process
-from multiprocessing.connection import Connection, wait
 from pathlib import Path
 from queue import LifoQueue
-from typing import Any
+from types import SimpleNamespace
 
-from econode.selling import rlimits
-from econode.selling.calling import classify_exit, fail_in_time, name_limit, prepare
+from econode.selling import worker as child
+from econode.selling.calling import fail_in_time
 from econode.selling.runs import Control, get_control
 from econode.selling.serving import (
     CannotServe,
     RunFailed,
-    attempt,
-    load,
-    name_capability,
-    read_specification,
-    takes_text,
 )
+from econode.selling.worker_failures import REPORT_BYTES_MAX, explain_end, read_reply, read_report
 
 START_SECONDS_MAX = 300.0
 """The time that a worker has to import the function, which may load a large model."""
@@ -38,8 +34,6 @@ END_SECONDS = 2.0
 _WAIT_SECONDS_MAX = 3_600.0
 """The longest single wait for a worker, because poll(2) rejects timeouts above 24 days."""
 _PIPE_BYTES_MAX = 1 << 16
-_COMMAND_PACKAGES = frozenset({"node", "identity", "crdt", "protocols", "devnet"})
-_SPAWN = get_context("spawn")  # a fork of a process with threads may hang
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,13 +44,6 @@ class Described:
     name: str
     specification: str
     takes_text: bool
-
-
-@dataclass(frozen=True, slots=True)
-class _Piece:
-    """A piece of the result that a function has yielded."""
-
-    data: bytes
 
 
 class Workers:
@@ -79,8 +66,8 @@ class Workers:
         seconds_max: float,
         limits: Mapping[str, int] | None = None,
     ) -> None:
-        self._limits, self._seconds_max = dict(limits or {}), seconds_max
-        self._start = partial(_Worker, target, folder, self._limits)
+        self._seconds_max = seconds_max
+        self._start = partial(_Worker, target, folder, dict(limits or {}))
         self._places: LifoQueue[_Worker | None] = LifoQueue()
         """One slot per job: an idle worker, or None if the worker is yet to be started."""
         for _ in range(jobs):
@@ -116,10 +103,6 @@ class Workers:
             self._places.put(kept)
         if isinstance(outcome, bytes):
             return outcome
-        if outcome.limit in self._limits:
-            outcome.detail = name_limit(outcome.detail, outcome.limit, self._limits[outcome.limit])
-        else:
-            outcome.limit = None  # the machine's own
         raise outcome
 
     def close(self) -> None:
@@ -136,24 +119,39 @@ class _Worker:
     """One worker process. The constructor raises CannotServe if the function cannot be loaded."""
 
     def __init__(self, target: str, folder: Path, limits: dict[str, int]) -> None:
-        self._limits = limits
-        self._connection, theirs = _SPAWN.Pipe()
-        self._errors, their_errors = _SPAWN.Pipe(duplex=False)
-        self._progress = _SPAWN.RawValue("i", 0)
-        given = (theirs, their_errors, self._progress, target, folder, limits)
-        self._process = _SPAWN.Process(target=_work, args=given)
-        self._process.start()
-        theirs.close()
-        their_errors.close()
+        self._limits, self._unread = SimpleNamespace(**limits), bytearray()
+        self._control, theirs = socket.socketpair()
+        with theirs, open(os.dup(2), "wb") as output:  # what it prints is no answer of the command
+            main = getattr(sys.modules["__main__"], "__file__", "")
+            own = {"target": target, "folder": folder, "main": main, "output": output.fileno()}
+            config = {"control": theirs.fileno(), "sys_path": sys.path, "limits": limits}
+            self._process = process = subprocess.Popen(
+                [
+                    sys.executable,
+                    "-P",
+                    child.__file__,
+                    json.dumps(config | {"attended": own}, default=str),
+                ],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                pass_fds=(theirs.fileno(), output.fileno()),
+                start_new_session=True,  # Ctrl-C is for this process, which lets the run finish
+            )
+        pipes = (process.stdin, process.stdout, process.stderr)
+        self._requests, self._replies, self._errors = filter(None, pipes)
         os.set_blocking(self._errors.fileno(), False)
+        self._poll = select.poll()
+        for pipe in (self._replies, self._errors):
+            self._poll.register(pipe, select.POLLIN)
         try:
             found = self._receive(START_SECONDS_MAX, Control())
         except RunFailed as failed:
-            found = CannotServe(f"{target} cannot be loaded: {failed}")
-        if not isinstance(found, Described):
+            found = RunFailed(failed.reason, f"{target} cannot be loaded: {failed}")
+        if isinstance(found, RunFailed):
             self.close()
-            raise found
-        self.described = found
+            raise CannotServe(found.detail)
+        self.described = Described(*json.loads(found))
 
     def run(self, data: bytes, seconds_max: float, control: Control) -> bytes | RunFailed:
         """Run the function on one input and return the outcome.
@@ -161,30 +159,38 @@ class _Worker:
         Raises RunFailed if the process died or timed out, and so cannot be reused.
         """
         self._pass_errors(Control())  # written between two runs: no business of this one's buyer
-        self._progress.value, control.read_progress = 0, lambda: int(self._progress.value)
-        try:
-            self._connection.send_bytes(data)
-        except OSError:
-            raise self._explain_end() from None
-        outcome: bytes | RunFailed = self._receive(seconds_max, control)
-        return outcome
+        with suppress(BrokenPipeError):  # its report tells why
+            self._requests.writelines((child.make_head("", len(data)), data))
+            self._requests.flush()
+        return self._receive(seconds_max, control)
 
-    def _receive(self, seconds_max: float, control: Control) -> Any:
-        until = time.monotonic() + seconds_max
-        watched = [self._connection, self._errors]
-        try:
-            while (left_s := until - time.monotonic()) > 0:
-                ready = wait(watched, min(left_s, _WAIT_SECONDS_MAX))
-                if not self._pass_errors(control):
-                    watched = [self._connection]
-                if self._connection in ready:
-                    received = self._connection.recv()
-                    if not isinstance(received, _Piece):
-                        return received
-                    control.emit(received.data)
-        except (EOFError, OSError):
-            raise self._explain_end() from None
-        raise fail_in_time(seconds_max)
+    def _receive(self, seconds_max: float, control: Control) -> bytes | RunFailed:
+        read = partial(self._read, time.monotonic() + seconds_max, seconds_max, control)
+        while True:
+            status, size = child.REPLY.unpack(read(child.REPLY.size))
+            if status == child.STATUS_PIECE:
+                control.emit(read(size))
+            elif status == child.STATUS_PROGRESS:
+                control.report(int.from_bytes(read(size)))
+            else:
+                payload = read(size)
+                self._pass_errors(control)
+                return read_reply(status, payload, self._limits)
+
+    def _read(self, until: float, seconds_max: float, control: Control, size: int) -> bytes:
+        while len(self._unread) < size:
+            if (left_s := until - time.monotonic()) <= 0:
+                raise fail_in_time(seconds_max)
+            ready = dict(self._poll.poll(1_000 * min(left_s, _WAIT_SECONDS_MAX)))
+            if self._errors.fileno() in ready and not self._pass_errors(control):
+                self._poll.unregister(self._errors)
+            if self._replies.fileno() in ready:
+                if not (more := os.read(self._replies.fileno(), _PIPE_BYTES_MAX)):
+                    raise explain_end(read_report(self._await_end(END_SECONDS)), "", self._limits)
+                self._unread += more
+        data = bytes(memoryview(self._unread)[:size])
+        del self._unread[:size]
+        return data
 
     def _pass_errors(self, control: Control) -> bool:
         """Copy the worker's pending error output to this process's standard error and to the
@@ -198,96 +204,25 @@ class _Worker:
             ours.write(data)
         return bool(data)
 
-    def _explain_end(self) -> RunFailed:
-        self._process.join(END_SECONDS)
-        code = self._process.exitcode or 0
-        if code == -signal.SIGXCPU and "cpu_s" in self._limits:
-            detail = name_limit(
-                "the program used too much CPU time", "cpu_s", self._limits["cpu_s"]
-            )
-            return RunFailed("timeout", detail, limit="cpu_s")
-        how = (
-            f"was killed by {rlimits.name_signal(-code)}"
-            if code < 0
-            else f"ended with exit code {code}"
-        )
-        return RunFailed("crashed", f"the worker process {how}", rejection=classify_exit(code)[0])
+    def _await_end(self, seconds_max: float) -> bytes:
+        self._control.settimeout(seconds_max)
+        try:
+            return self._control.recv(REPORT_BYTES_MAX)
+        except OSError:
+            return b""
 
     def kill(self) -> None:
         """Kill the worker process and its children. Safe to call from any thread."""
-        assert self._process.pid is not None
-        with suppress(ProcessLookupError, PermissionError):
-            os.killpg(self._process.pid, signal.SIGKILL)
-        self._process.kill()
+        with suppress(OSError):
+            self._control.shutdown(socket.SHUT_WR)
 
     def close(self, patience_s: float = 0.0) -> None:
         """Stop the worker, allowing it `patience_s` seconds to exit cleanly before it is killed."""
-        self._connection.close()
-        wait([self._process.sentinel], patience_s)
-        self.kill()
-        self._process.join(END_SECONDS)
-        self._pass_errors(Control())
-        self._errors.close()
-
-
-def _work(
-    connection: Connection,
-    errors: Connection,
-    progress: Any,
-    target: str,
-    folder: Path,
-    limits: dict[str, int],
-) -> None:
-    """Run the main loop of a worker process: load the function that runs tasks, send its
-    description to the parent process, then call it on each input until the parent closes the pipe.
-    """
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the parent, which lets us finish
-    os.setsid()
-    os.dup2(2, 1)  # what the function prints is no answer of the command
-    os.dup2(errors.fileno(), 2)
-    errors.close()
-    threading.Thread(target=_end_with_parent, daemon=True).start()
-    rlimits.limit_process(limits)
-    control = Control()
-    control.report = partial(setattr, progress, "value")
-    control.emit = lambda data: connection.send(_Piece(data))
-    _forget_command()
-    try:
-        function = load(target, folder)
-    except CannotServe as error:
-        connection.send(error)
-        return
-    connection.send(
-        Described(name_capability(function), read_specification(function), takes_text(function))
-    )
-    run = prepare(function)
-    while True:
-        try:
-            data = connection.recv_bytes()
-        except EOFError:
-            return
-        if "cpu_s" in limits:
-            rlimits.limit_cpu(limits["cpu_s"])
-        with control.as_current():
-            outcome = attempt(run, data)
-        rlimits.flush_errors()
-        connection.send(outcome)
-
-
-def _forget_command() -> None:
-    """Remove Econode's server modules from `sys.modules` in a new worker process, which inherits
-    them from the `econode` command that started it.
-
-    Otherwise they would shadow a user's module of the same name, such as `node.py`.
-    """
-    for name in list(sys.modules):
-        if name.partition(".")[0] in _COMMAND_PACKAGES:
-            del sys.modules[name]
-
-
-def _end_with_parent() -> None:
-    """Kill this worker and its children when the parent process exits, even during a run."""
-    parent = parent_process()
-    assert parent is not None
-    parent.join()
-    os.killpg(0, signal.SIGKILL)
+        with self._process, self._control:
+            with suppress(BrokenPipeError):
+                self._requests.close()
+            self._await_end(patience_s)
+            self.kill()
+            self._await_end(END_SECONDS)
+            self._process.kill()
+            self._pass_errors(Control())

@@ -16,13 +16,13 @@ from typing import TypeVar
 
 import trio
 
+from econode.selling import worker
 from econode.selling.calling import RunFailed, fail_at_limit, fail_in_time
 from identity.errors import EconodeError
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config import Storage
 from node.machine import open_files
 from node.text.json_text import can_be_seen
-from node.work import worker
 from node.work.admission import Admission
 from node.work.context import NO_TASK, RunContext
 from node.work.health import Health

@@ -93,7 +93,7 @@ def test_what_cannot_be_loaded_is_named(folder, target, cause):
 def test_a_worker_that_dies_or_hangs_is_replaced(folder):
     path, name = folder
     for function, reason, detail in (
-        ("die", "crashed", "the worker process ended with exit code 3"),
+        ("die", "crashed", "exit code 3"),
         ("hang", "timeout", "limit wall_s = 0.5"),
         ("fail", "crashed", rf"KeyError: 'a' \({name}.py:\d+\)"),
         ("leave", "crashed", "SystemExit"),

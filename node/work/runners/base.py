@@ -12,8 +12,8 @@ import trio
 
 import node
 from econode.machine.machine_size import count_cores
+from econode.selling import worker
 from node.home.capability import CapabilitySpec
-from node.work import worker
 from node.work.context import RunContext
 from node.work.items import Ran
 from node.work.limits import Limits

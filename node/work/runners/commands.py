@@ -5,12 +5,12 @@ from collections.abc import Sequence
 from functools import partial
 
 from econode.selling.calling import RunFailed, fail_in_output
+from econode.selling.worker_failures import explain_end
 from node.home.capability import CapabilitySpec
 from node.machine.programs import resolve_program
 from node.work.items import Ran
 from node.work.runners.base import Run, Runner
 from node.work.runners.files import run_call
-from node.work.worker_failures import explain_end
 from node.work.worker_process import OutputFlood
 
 

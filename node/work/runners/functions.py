@@ -7,13 +7,13 @@ from collections.abc import Sequence
 
 import trio
 
+from econode.selling import worker
+from econode.selling.worker_failures import explain_end, read_reply
 from node.home.capability import CapabilitySpec
 from node.machine.beat import await_beat
 from node.machine.gpus import GIVEN_GPUS
-from node.work import worker
 from node.work.items import Ran
 from node.work.runners.base import Run, Runner, Shop
-from node.work.worker_failures import explain_end, read_reply
 from node.work.worker_process import WorkerEnded, WorkerProcess
 
 IDLE_SECONDS_MAX = 60.0

@@ -1,8 +1,7 @@
 """The child side of a capability: a supervisor, and under it the process that runs user code.
 
-Started by `node/work/worker_process.py` as `python -I worker.py CONFIG`; it imports only the
-standard library and small modules of `econode`, so it starts quickly and runs whatever the
-user's module does to the environment.
+Started as `python worker.py CONFIG`, by the node (`node/work/worker_process.py`) and by `Workers`.
+It imports only the standard library and small modules of `econode`, so it starts quickly.
 
 The supervisor is single-threaded and forks once. Its child is a session of its own with resource
 limits; it either becomes the user's command (stdin and stdout are the capability's) or serves
@@ -15,14 +14,14 @@ that ends; nor would it reach grandchildren.
 
 CONFIG (JSON): control (file descriptor), argv (null: serve Python), sys_path, limits
 (memory_bytes, cpu_s, files_max, file_bytes_max, processes_max, output_bytes_max, input_bytes_max),
-bounds_addresses (a Python worker's memory_bytes counts reserved address space, too).
+bounds_addresses (a Python worker's memory_bytes counts reserved address space, too), attended (see
+`_attend`).
 When the child has ended one JSON line goes out on `control`:
 {"code": exit code, negative for a signal, "strays": processes that outlived it}.
 
 A Python request is  u16 length, "module:function", u64 length, input.
 A reply is           u8 status, u32 length, output (status `o`) or a reason in UTF-8.
-The reason of status `r` begins with a line that holds the rejection's code, that of `l` with a line
-that holds the limit's key.
+The reasons of `r` and `l` begin with four lines: RunFailed's reason, is_passing, rejection, limit.
 A target that begins with `*` has several inputs: u32 count, and a pack of them. Its output is the
 replies to the first of them, as many as took `SEVERAL_S`, and none after a failure of the machine.
 """
@@ -38,6 +37,7 @@ import select
 import signal
 import struct
 import sys
+import threading
 import time
 from collections.abc import Callable
 from typing import Any, NoReturn
@@ -51,12 +51,13 @@ from econode.selling.runs import Control
 
 STATUS_OUTPUT = b"o"  # the call returned bytes
 STATUS_RAISED = b"x"  # the call failed; the process is sound and stays
-STATUS_REJECTED = b"r"  # the call raised, and its input is at fault
+STATUS_REJECTED = b"r"  # the call raised, and says whether its input is at fault
 STATUS_UNREACHABLE = b"u"  # no such module or function
 STATUS_MEMORY = b"m"  # these and below: the process is to be replaced
 STATUS_LIMIT = b"l"
 STATUS_FLOOD = b"f"
 STATUS_STRAYS = b"s"
+STATUS_PIECE, STATUS_PROGRESS = b"p", b"%"  # before the reply of an attended worker
 SOUND = (STATUS_OUTPUT, STATUS_RAISED, STATUS_REJECTED, STATUS_UNREACHABLE)
 
 REQUEST_TARGET = struct.Struct(">H")
@@ -119,13 +120,14 @@ def _wait(child: int, control: int) -> int | None:
     signal.set_wakeup_fd(wake_write)
     signal.signal(signal.SIGCHLD, lambda *_: None)
     while True:
-        pid, status = os.waitpid(child, os.WNOHANG)
+        pid, status = os.waitpid(-1, os.WNOHANG)
         if pid == child:
             return status
-        ready, _, _ = select.select([control, wake_read], [], [])
+        ready, _, _ = select.select([control, wake_read], [], [], 0 if pid else None)
         if control in ready:
             return None
-        os.read(wake_read, 4096)
+        if ready:
+            os.read(wake_read, 4096)
 
 
 def stray_count(grace_s: float) -> int:
@@ -197,6 +199,11 @@ def _become_child(config: dict[str, Any], supervisor: int) -> NoReturn:
         # When the machine's memory runs out, the kernel kills a run and not the node.
         with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
             file.write("1000")
+        if "attended" in config:
+            sys.path[:] = config["sys_path"]
+            rlimits.limit_process(limits)
+            _attend(limits, **config["attended"])
+            sys.exit()  # with the function's `atexit`, and its files flushed
         argv = config["argv"]
         if argv is None:
             # sys.path ends with the user's folders: a file of theirs named like a dependency's
@@ -211,29 +218,90 @@ def _become_child(config: dict[str, Any], supervisor: int) -> NoReturn:
         for ignored in (signal.SIGPIPE, signal.SIGXFSZ):  # Python's choice, not the command's
             signal.signal(ignored, signal.SIG_DFL)
         os.execvp(argv[0], argv)
+    except SystemExit:
+        raise
     except BaseException as error:  # a forked process must never run on into its parent's code
-        os.write(2, f"{type(error).__name__}: {error}".encode()[:DETAIL_BYTES_MAX])
-    finally:
-        os._exit(_EXEC_FAILED)
+        try:
+            os.write(2, _encode(f"{type(error).__name__}: {error}"))
+        finally:
+            os._exit(_EXEC_FAILED)
 
 
 # --- Python capabilities --------------------------------------------------------------------
 
 
+class _Pipes:
+    """Takes descriptors 0 and 1. User code reads /dev/null, and prints there or to `output`."""
+
+    def __init__(self, output: int | None = None) -> None:
+        self._requests, self._replies = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
+        self._lock = threading.RLock()
+        null = os.open(os.devnull, os.O_RDWR)
+        os.dup2(null, 0)
+        os.dup2(output or null, 1)
+
+    def read(self, limits: dict[str, Any]) -> tuple[str, bytes] | None:
+        """The next target and input, whose CPU time then begins; None at the end of the pipe."""
+        read = self._requests.read
+        try:
+            target = read(*REQUEST_TARGET.unpack(read(REQUEST_TARGET.size)))
+            (size,) = REQUEST_INPUT.unpack(read(REQUEST_INPUT.size))
+        except struct.error:
+            return None
+        if size > limits.get("input_bytes_max", size) or len(data := read(size)) < size:
+            return None
+        if "cpu_s" in limits:
+            rlimits.limit_cpu(limits["cpu_s"])
+        return target.decode(), data
+
+    def reply(self, status: bytes, payload: bytes) -> None:
+        rlimits.flush_errors()
+        with self._lock:
+            self._replies.writelines((REPLY.pack(status, len(payload)), payload))
+            self._replies.flush()
+
+
+def make_head(target: str, size: int) -> bytes:
+    """A request, up to its input."""
+    name = target.encode()
+    return REQUEST_TARGET.pack(len(name)) + name + REQUEST_INPUT.pack(size)
+
+
+def _attend(limits: dict[str, Any], target: str, folder: str, main: str, output: int) -> None:
+    """`serve` one function as its owner's own program: it may print, stream, and keep processes.
+    The first reply describes the function. `main` is the file that `__main__` stands for."""
+    from multiprocessing.spawn import import_main_path
+    from pathlib import Path
+
+    from econode.selling import calling, serving
+
+    pipes, control = _Pipes(output), Control()
+    control.emit = functools.partial(pipes.reply, STATUS_PIECE)
+    control.report = lambda ppm: pipes.reply(STATUS_PROGRESS, COUNT.pack(ppm))
+    try:
+        if main and target.startswith("__main__:"):
+            import_main_path(main)
+        function = serving.load(target, Path(folder))
+    except serving.CannotServe as error:
+        pipes.reply(STATUS_UNREACHABLE, _encode(str(error)))
+        return
+    readers = (serving.name_capability, serving.read_specification, calling.takes_text)
+    pipes.reply(STATUS_OUTPUT, json.dumps([read(function) for read in readers]).encode())
+    functions = {"": calling.prepare(function)}
+    with control.as_current():
+        while (request := pipes.read(limits)) is not None:
+            pipes.reply(*_call(functions, "", (1 << 32) - 1, request[1]))
+
+
 def serve(limits: dict[str, Any]) -> None:
-    """Answer requests until the node closes the pipe. User code sees /dev/null as 0 and 1."""
-    requests, replies = os.dup(0), os.dup(1)
-    null = os.open(os.devnull, os.O_RDWR)
-    for descriptor in (0, 1):
-        os.dup2(null, descriptor)
-    folder = os.getcwd()
+    """Answer requests until the node closes the pipe."""
+    pipes, folder = _Pipes(), os.getcwd()
     functions: dict[str, Callable[[bytes], bytes]] = {}
     control = Control()
     control.report = functools.partial(_write_progress, os.path.join(folder, PROGRESS_NAME))
-    while (request := _read_request(requests, limits["input_bytes_max"])) is not None:
+    while (request := pipes.read(limits)) is not None:
         target, data = request
         os.chdir(folder)
-        rlimits.limit_cpu(limits["cpu_s"])
         run = functools.partial(
             _call, functions, target.lstrip(SEVERAL), limits["output_bytes_max"]
         )
@@ -241,12 +309,9 @@ def serve(limits: dict[str, Any]) -> None:
             is_several = target.startswith(SEVERAL)
             status, payload = _call_several(run, data, folder) if is_several else run(data)
         del data, request
-        rlimits.flush_errors()
         if stray_count(STRAY_GRACE_S):
             status, payload = STATUS_STRAYS, b"left a child process running"
-        # The beginning goes with the head: the node wakes up once for a short reply.
-        _write_all(replies, REPLY.pack(status, len(payload)) + payload[:4096])
-        _write_all(replies, memoryview(payload)[4096:])
+        pipes.reply(status, payload)
 
 
 def _write_progress(path: str, progress_ppm: int) -> None:
@@ -291,47 +356,17 @@ def _call(
             flood = calling.fail_in_output(len(outcome), output_bytes_max)
             return STATUS_FLOOD, _encode(flood.detail)
         return STATUS_OUTPUT, outcome
-    if outcome.reason == "memory":
+    if outcome.reason == "memory" and outcome.limit == "memory_bytes":
         return STATUS_MEMORY, _encode(outcome.detail)
-    if outcome.limit:
-        return STATUS_LIMIT, _encode(f"{outcome.limit}\n{outcome.detail}")
-    if outcome.rejection:
-        return STATUS_REJECTED, _encode(f"{outcome.rejection}\n{outcome.detail}")
-    return STATUS_RAISED, _encode(outcome.detail)
+    said = (outcome.reason, "1" * outcome.is_passing, outcome.rejection or "", outcome.limit or "")
+    if said == ("crashed", "", "", ""):
+        return STATUS_RAISED, _encode(outcome.detail)
+    status = STATUS_LIMIT if outcome.limit else STATUS_REJECTED
+    return status, _encode("\n".join((*(x.replace("\n", "_") for x in said), outcome.detail)))
 
 
 def _encode(text: str) -> bytes:
     return text.encode(errors="replace")[:DETAIL_BYTES_MAX]
-
-
-def _read_request(descriptor: int, input_bytes_max: int) -> tuple[str, bytes] | None:
-    head = _read_exactly(descriptor, REQUEST_TARGET.size)
-    if head is None:
-        return None
-    target = _read_exactly(descriptor, REQUEST_TARGET.unpack(head)[0])
-    size = _read_exactly(descriptor, REQUEST_INPUT.size)
-    if target is None or size is None or REQUEST_INPUT.unpack(size)[0] > input_bytes_max:
-        return None
-    data = _read_exactly(descriptor, REQUEST_INPUT.unpack(size)[0])
-    return None if data is None else (target.decode(), data)
-
-
-def _read_exactly(descriptor: int, size: int) -> bytes | None:
-    """`size` bytes, or None at the end of the pipe."""
-    parts: list[bytes] = []
-    while size:
-        part = os.read(descriptor, min(size, 1 << 20))
-        if not part:
-            return None
-        parts.append(part)
-        size -= len(part)
-    return b"".join(parts)
-
-
-def _write_all(descriptor: int, data: bytes | memoryview) -> None:
-    view = memoryview(data)
-    while view:
-        view = view[os.write(descriptor, view) :]
 
 
 if __name__ == "__main__":
