@@ -1,8 +1,4 @@
-"""Replicated data as authenticated logs, and the views that are pure folds over them.
-
-a committee's facts/ -> log -> stake, reputation, tasks, auctions -> document
-a peer's items -> log -> replica (kept equal by antientropy) -> directory
-"""
+"""Replicated data as authenticated logs, and the views that are pure folds over them."""
 
 from identity import legacy
 

@@ -1,7 +1,4 @@
-"""Sans-I/O protocol cores: messages and time come in, `Step`s go out.
-
-frame -> router -> a core such as pbft/ -> committed batch -> economy/ -> duties -> agents/
-"""
+"""Sans-I/O protocol cores: messages and time come in, `Step`s go out."""
 
 from identity import legacy
 

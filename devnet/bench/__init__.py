@@ -1,1 +1,0 @@
-"""Benchmarks: `cli` calls a module's `measure_*`, which records its figures in a `report`."""

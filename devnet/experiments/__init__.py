@@ -1,1 +1,0 @@
-"""Seeded experiments on the real rules, without nodes: collusion, votes, learning and `ask`."""

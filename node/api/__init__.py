@@ -1,8 +1,4 @@
-"""The local API over HTTP: access checks, routes, OpenAPI document, event streams.
-
-`server` passes each request through `guard` and `idempotency` to a handler, which calls a service.
-`bodies` encodes the answer, `problems` a failure, and `event_stream` what `feeds` read.
-"""
+"""The local API over HTTP: access checks, routes, OpenAPI document, event streams."""
 
 from identity.legacy import find_former
 

@@ -11,7 +11,6 @@ from types import ModuleType
 FEATURES = (
     "files",
     "forecasts",
-    "jobs",
     "tasks",
     "offers",
     "auctions",
@@ -22,6 +21,7 @@ FEATURES = (
     "ask",
     "evidence",
     "crossings",
+    "graphs",
     "hooks",
     "invitations",
     "history",
@@ -29,7 +29,6 @@ FEATURES = (
     "rules",
     "light",
     "growth",
-    "graphs",
     "calls",
     "models",
     "memory",

@@ -1,9 +1,4 @@
-"""The ledger file while a node runs: written by one task, read by all.
-
-    executed batch -> rows, projections -> ledger -> SQLite -> reader, history, served
-
-At the start, `opening` checks the file and `replay` rebuilds each committee's state.
-"""
+"""The ledger file while a node runs: written by one task, read by all."""
 
 from identity.legacy import find_former
 

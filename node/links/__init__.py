@@ -1,8 +1,4 @@
-"""Links to peers over libp2p: frames, gossip, and who may connect.
-
-out: transport -> link's queue -> framing -> yamux -> wire -> TCP, websocket or relay
-in:  poller -> wire -> yamux -> framing -> turns -> the node
-"""
+"""Links to peers over libp2p: frames, gossip, and who may connect."""
 
 from identity.legacy import find_former
 from node.links import _optional

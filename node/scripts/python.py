@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from econode.formats.fuel import RATES
+from econode.fuel import RATES
 
 NAME = "python"
 VERSION = "3.14-2"

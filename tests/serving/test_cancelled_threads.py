@@ -8,12 +8,11 @@ from contextlib import suppress
 import pytest
 
 from econode.offering import RunCancelled, _call_until_cancelled
-from econode.selling.runs import Control
+from econode.runs import Control
 
 TRACED = """
 import contextlib, sys
-from econode import offering
-from econode.selling import runs
+from econode import offering, runs
 def work(data):
     if sys.argv[1] == "cancelled":
         runs.get_control().cancel()

@@ -20,11 +20,9 @@ from typing import IO, Any
 
 import msgspec
 
-from devnet.founding import found, generate_keys, write_home
-from devnet.manifest import choose_addresses
-from devnet.processes import NodeProcess, build_environment
+from devnet.manifest import choose_ports
 from devnet.warm import WarmProcess, can_start
-from identity import schema
+from identity import keys, schema
 from identity.keys import PrivateKey
 from node.client import client
 from node.client.client import NodeClient
@@ -35,7 +33,7 @@ from node.ledger.rows import decode_list
 from node.machine.files import write_atomic
 from node.problem import Problem
 from protocols.economy.semantics import SUPPORTED
-from protocols.genesis import Parameters
+from protocols.genesis import Allotment, Genesis, Member, Parameters
 from protocols.invitation import Contact, Invitation, write_line
 from tests.placing import require_networks_marker
 
@@ -70,7 +68,8 @@ def wait_reached(node: "RealNode", position: int, committee: str | None = None) 
 
 def make_environment(root: Path = ROOT) -> dict[str, str]:
     """`root`: the folder of the program's packages."""
-    return build_environment(os.environ) | {"PYTHONPATH": str(root)}
+    kept = {key: value for key, value in os.environ.items() if not key.startswith("ECONODE_")}
+    return kept | {"PYTHONPATH": str(root)}
 
 
 class Done:
@@ -139,11 +138,10 @@ def start_process(
     )
 
 
-class RealNode(NodeProcess):
+class RealNode:
     """One home and, while it runs, its process; the log of all its starts is one file."""
 
     def __init__(self, path: Path) -> None:
-        super().__init__(path.name, (), path.with_suffix(".log"))
         self.home = Home(path)
         self.root = ROOT
         """The folder of the program that `start` starts."""
@@ -151,6 +149,8 @@ class RealNode(NodeProcess):
         """What its processes are given beside the usual."""
         self.prefix: tuple[str, ...] = ()
         """The command that runs its own, such as `ip netns exec NAME`."""
+        self.log_path = path.with_suffix(".log")
+        self.process: subprocess.Popen[bytes] | WarmProcess | None = None
         self._client: NodeClient | None = None
 
     @property
@@ -160,6 +160,11 @@ class RealNode(NodeProcess):
     @property
     def peer_id(self) -> str:
         return self.home.load_peer_id()
+
+    @property
+    def pid(self) -> int:
+        assert self.process is not None
+        return self.process.pid
 
     def start(self, *flags: str) -> None:
         self.run("start", *flags)
@@ -177,7 +182,7 @@ class RealNode(NodeProcess):
         """A client of the running process. Raises Problem while there is none."""
         if self._client is None:
             info = self.home.load_info()
-            if info is None or info.pid != self.pid:
+            if info is None or self.process is None or info.pid != self.process.pid:
                 raise client.not_running(self.home)
             self._client = client.connect(self.home)
         return self._client
@@ -192,10 +197,15 @@ class RealNode(NodeProcess):
             self._client.close()
             self._client = None
 
+    def is_running(self) -> bool:
+        return self.process is not None and self.process.poll() is None
+
     def kill(self) -> None:
         """kill -9."""
+        assert self.process is not None
         self.forget()
-        super().kill()
+        os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait(10)
 
     def stop(self) -> int:
         """SIGTERM; the exit code."""
@@ -206,7 +216,9 @@ class RealNode(NodeProcess):
 
     def end(self) -> None:
         """However it stands: no process is left."""
-        self.kill()
+        self.forget()
+        if self.is_running():
+            self.kill()
 
     def read_log(self) -> str:
         return self.log_path.read_text(errors="replace")
@@ -260,34 +272,39 @@ class Network:
         semantics: int | msgspec.UnsetType = SUPPORTED,
         addresses: Sequence[str] = (),
     ) -> None:
-        secrets = generate_keys(nodes)
-        addresses = addresses or choose_addresses(nodes)
-        rules = {"parameters": parameters or Parameters(), "semantics": semantics}
-        members = [*secrets, *outsiders]
-        self.genesis = found("village", members, addresses, BOND, FREE, accounts, **rules)
+        secrets = sorted((PrivateKey.generate() for _ in range(nodes)), key=lambda k: k.public)
+        self.nodes = [RealNode(folder / f"node-{number}") for number in range(nodes)]
+        self.addresses = list(addresses) or [
+            f"/ip4/127.0.0.1/tcp/{port}" for port in choose_ports(nodes)
+        ]
+        members = [
+            Member(keys.compute_peer_id(secret.public), address, BOND, FREE)
+            for secret, address in zip(secrets, self.addresses, strict=True)
+        ]
+        members += [Member(keys.compute_peer_id(key.public), "", BOND, FREE) for key in outsiders]
+        self.genesis = Genesis(
+            name="village",
+            created_ms=time.time_ns() // 1_000_000,
+            members=tuple(members),
+            accounts=tuple(Allotment(keys.compute_peer_id(k.public), FREE) for k in accounts),
+            parameters=parameters or Parameters(),
+            semantics=semantics,
+        )
         self.id = self.genesis.compute_network_id()
-        self._folder = folder
-        self.nodes: list[RealNode] = []
-        self.addresses: list[str] = []
-        for number, (secret, address) in enumerate(zip(secrets, addresses, strict=True)):
-            self.add(f"node-{number}", secret, address)
-
-    def add(self, name: str, key: PrivateKey, address: str = "") -> RealNode:
-        """One more of `nodes`, whose home has nothing but the genesis."""
-        node = RealNode(self._folder / name)
-        self.nodes.append(node)
-        self.addresses.append(address or choose_addresses(1)[0])
-        write_home(node.home, key, self.genesis)
-        self.configure(node, {("network", "listen"): (self.addresses[-1],)})
-        return node
+        for node, secret, address in zip(self.nodes, secrets, self.addresses, strict=True):
+            node.home.make_folder()
+            node.home.write_key(secret, None)
+            node.home.write_token()
+            node.home.write_genesis(self.genesis)
+            self.configure(node, {("network", "listen"): (address,)})
 
     def invite(self, guest: PrivateKey) -> str:
         """The line that gives away the account `guest`, which the genesis gave FREE credits. The
         running nodes, which it names, hold the genesis for whoever comes."""
         for node in self.nodes:
             node.client.put_blob(schema.encode(self.genesis))
-        pairs = zip(self.nodes, self.addresses, strict=True)
-        contacts = tuple(Contact(node.key.public, address) for node, address in pairs)
+        found = zip(self.nodes, self.addresses, strict=True)
+        contacts = tuple(Contact(node.key.public, address) for node, address in found)
         expires_ms = time.time_ns() // 1_000_000 + 3_600_000
         name = self.genesis.name
         return write_line(Invitation(self.id, name, contacts, guest.seed, FREE, expires_ms))

@@ -6,7 +6,10 @@ The ledger file is only read.
 
 from pathlib import Path
 
-from node.audit.prove import ProofReader, open_snapshot
+from identity.errors import EconodeError
+from node.audit.prove import ProofReader
+from node.ledger.file import damaged, open_readonly
+from node.problem import Problem
 from protocols.auction.result_file import ResultFile, encode_result
 from protocols.genesis import Genesis
 
@@ -21,7 +24,14 @@ def make_result_file(path: Path, genesis: Genesis, prefix: str) -> bytes:
     Raises Problem when there is no such result in the ledger at `path`, or none certified yet.
     """
     committee = genesis.make_committee()
-    with open_snapshot(path) as connection:
+    with open_readonly(path) as connection:
+        connection.execute("BEGIN")  # one state of the file for all the questions
         reader = ProofReader(connection, path, committee.id)
-        proof = reader.prove_item(committee.network, *reader.find_last(prefix, KINDS))
+        try:
+            position, item = reader.find_last(prefix, KINDS)
+            proof = reader.prove_item(committee.network, position, item)
+        except (EconodeError, TypeError) as error:
+            if isinstance(error, Problem):
+                raise
+            raise damaged(path, str(error)) from None
     return encode_result(ResultFile(genesis, proof))

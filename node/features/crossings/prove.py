@@ -10,14 +10,15 @@ with a part of them come first. Writes nothing.
 
 import sqlite3
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
 from crdt.facts import Exported, decode_fact
 from identity.certificate import Certificate
-from node.audit.prove import ProofReader, open_snapshot
+from identity.errors import EconodeError
+from node.audit.prove import ProofReader
+from node.ledger.file import damaged, open_readonly
 from node.problem import Problem
 from protocols.economy.model import Border
 from protocols.economy.operations.operation import (
@@ -42,21 +43,29 @@ def prove_import(
     A renewal where that must come first. None when nothing is there to carry, or not certified
     yet, or the ledger does not hold it. Raises Problem for a damaged ledger.
     """
-    with open_snapshot(path) as connection:
+    with open_readonly(path) as connection:
+        connection.execute("BEGIN")  # one state of the file for all the questions
         prover = _Prover(connection, path, network, source, border)
-        with suppress(Problem):
+        try:
             return prover.carry(target)
-    return None
+        except (EconodeError, TypeError) as error:
+            if isinstance(error, Problem):
+                return None
+            raise damaged(path, str(error)) from None
 
 
 def prove_renewal(path: Path, network: bytes, source: bytes, border: Border) -> Import | None:
     """An import without transfers, that shows `source` as of its newest certificate. None and
     Problem as in `prove_import`."""
-    with open_snapshot(path) as connection:
+    with open_readonly(path) as connection:
+        connection.execute("BEGIN")
         prover = _Prover(connection, path, network, source, border)
-        with suppress(Problem):
+        try:
             return prover.renew()
-    return None
+        except (EconodeError, TypeError) as error:
+            if isinstance(error, Problem):
+                return None
+            raise damaged(path, str(error)) from None
 
 
 class _Prover:

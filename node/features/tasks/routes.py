@@ -12,7 +12,6 @@ SUBMIT = Route(
     right="trade",
     repeat="adds",
     body=TaskBatch,
-    body_bytes_max=1 << 20,
     light="market",
 )
 LIST = Route("GET", "/v1/tasks", TaskPage, right="read")

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
 
 import trio
 
@@ -11,8 +10,6 @@ from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.audit.proven import ProvenItem
 from node.features.files.service import spread_files
-from node.features.jobs.service import Jobs
-from node.features.jobs.store import Job
 from node.features.tasks.descriptions import describe_task, explain_no_result
 from node.features.tasks.disputes import Doubt, add_tolerance, read_doubt
 from node.features.tasks.failures import Failures
@@ -62,7 +59,7 @@ class TaskService:
 
     def __init__(self, place: Place) -> None:
         self._node, self._place, self._committee = place.node, place, place.id
-        self._failures, self._jobs = place.services[Failures], place.services[Jobs]
+        self._failures = place.services[Failures]
         self._waits = Waits(place.chain, place.node.logs.directory, self._failures.recall)
         self._items = Items(place, self._fetch_output)
         self._promises: list[Promise] = []
@@ -78,30 +75,20 @@ class TaskService:
     async def submit_tasks(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
         """Open tasks. Problems: unknown-capability, not-found (a blob), too-few-verifiers,
         too-dear, insufficient-credits, must-wait; then none of them was opened."""
-        async with self._jobs.admit(wanted.run or None) as job:
-            return await self._submit(wanted, job)
-
-    async def _submit(self, wanted: service.TaskBatch, job: Job | None) -> service.TasksSubmitted:
         notes = list_notes(self._place, wanted)
         specs = await make_specs(self._place, wanted)
         if wanted.reserve_max is not None:
-            specs = take_reservable(self._place, specs, wanted, wanted.reserve_max)
+            specs = take_reservable(self._place, specs, wanted)
         if not once.is_repeated():
-            if job is not None and job.left is not None:
-                specs = take_reservable(self._place, specs, wanted, job.left, job.held)
             if wanted.paced and not wanted.options.pool:
                 specs = take_affordable(self._place, specs, self._promises)
             else:
                 check_key_fees(self._place, specs, wanted.options.pool, self._promises)
         with promising(self._place, specs, self._promises):
-            return await self._open_tasks(specs, wanted, notes + list_cuts(wanted, specs), job)
+            return await self._open_tasks(specs, wanted, notes + list_cuts(wanted, specs))
 
     async def _open_tasks(
-        self,
-        specs: Sequence[TaskSpec],
-        wanted: service.TaskBatch,
-        notes: tuple[str, ...],
-        job: Job | None,
+        self, specs: Sequence[TaskSpec], wanted: service.TaskBatch, notes: tuple[str, ...]
     ) -> service.TasksSubmitted:
         node, place = self._node, self._place
         others = [key for key in place.committee.members if key != node.key.public]
@@ -118,9 +105,7 @@ class TaskService:
                 status=503,
             ) from None
         body = OpenTasks(tuple(specs), tuple(receipts), wanted.options.pool)
-        marks = [task.marks or b"" for task in wanted.tasks]
-        keep = partial(self._jobs.settling.record, job, place, marks) if job else None
-        ordered = await order(place, body, is_last=True, keep=keep)
+        ordered = await order(place, body, is_last=True)
         nonce = ordered.request.operation.nonce
         ids = [
             compute_task_id(node.network, place.id, node.key.public, nonce, i).hex()
@@ -317,7 +302,6 @@ class TaskService:
     async def cancel_task(self, prefix: str) -> service.Task:
         """Take a task back, and return it. Raises Problem."""
         row, _ = await self._find_own_task(prefix)
-        self._jobs.note_fee(self._place, row.task)
         await order(self._place, CancelTask(row.task))
         return await self.task(row.task.hex())
 

@@ -16,6 +16,7 @@ from crdt.facts.tasks import PackRoot
 from crdt.reputation import compute_allowance
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.model import Task, compute_share, get_result
+from protocols.economy.sampling import compute_spot_fine
 from protocols.economy.task_terms import compute_bonus, compute_check_fee
 from protocols.economy.tasks import packs, strikes
 from protocols.economy.tasks.bidding import retry_task
@@ -88,15 +89,21 @@ def settle_unopened(books: Books, task: Task) -> Grade:
 
 
 def settle_undelivered(books: Books, task: Task) -> None:
-    """The executor did not deliver a result that verifiers have sampled."""
-    executor = task.executor
+    """The executor did not deliver a result that verifiers have sampled. It pays the fine of a lie:
+    otherwise it could lie, and deliver only while the verifiers seem to have missed that. With a
+    tolerance nothing burns: the requester's code may have made the output too large to deliver."""
+    if task.has_tolerance:
+        settle_poor(books, task, 0)
+        return
+    executor, due = task.executor, compute_spot_fine(task.price, task.items)
     assert executor is not None
-    due, slash_ppm = task.checking.compute_withholding(books.parameters, task)
+    due = 0 if task.is_checked_by_workers else due
     locked = min(due, task.deposit)
     task.deposit -= locked
     moves = compute_moves((executor, "locked", COMMON, "burned", locked))
     moves += compute_fine_moves(books, executor, due - locked)
-    _pay(books, task, Verdict("poor", paid_ppm=0, slash_ppm=slash_ppm), moves)
+    verdict = Verdict("poor", paid_ppm=0, slash_ppm=books.parameters.timeout_slash_ppm)
+    _pay(books, task, verdict, moves)
 
 
 def settle_wrong(books: Books, task: Task, *, is_liar: bool) -> Grade:
@@ -163,7 +170,8 @@ def end_undecided(
     executor = _end_agreement(books, task)
     moves = compute_moves((executor, "locked", executor, "free", task.deposit))
     books.emit(Undecided(task=task.id, round=task.round, executor=executor, moves=moves))
-    differ = is_disputed or task.checking.has_rival_outputs(task)
+    results = {(w.output, w.output_bytes) for w in task.works.values() if w.output is not None}
+    differ = is_disputed if task.is_spot else len(results) > 1
     is_excluded = differ or is_unable or is_unreadable(task, executor)
     retry_task(books, task, executor if is_excluded else None)
 
