@@ -113,6 +113,7 @@ def test_unknown_keys_are_refused_with_the_nearest_known_one(
 def test_check_and_show_what_was_changed(founder: Person) -> None:
     changed = [
         "network.listen",
+        "agent.price_per_run_second",
         "storage.file_retention_hours",
         "storage.blob_retention_hours",
         "ledger.retention_hours",
