@@ -5,7 +5,7 @@ import pytest
 from devnet.bench.recovery import WAYS, measure_recovery
 from protocols.genesis import Parameters
 from protocols.messages import BATCHES_MAX
-from tests.system.network import Network, RealNode, wait_reached
+from tests.system.network import Network, RealNode, wait_reached, wait_until
 
 CHECKPOINT_BATCHES = 10
 FAR = 8 * CHECKPOINT_BATCHES
@@ -45,6 +45,9 @@ def test_a_node_that_was_down_fetches_the_state_and_serves_on(network):
     order(network, 1, 0, 5)
     network.wait_equal()
     left = sleeper.client.status().position
+    # The status is ahead of the ledger's file, and a kill loses the batches between them.
+    in_file = ("ledger", "log", "--from", left, "--json")
+    wait_until(lambda: sleeper.econode(*in_file).document["entries"], "the batch in the file")
     sleeper.kill()
     # A peer's status of before may bring one answer with batches first: go beyond that.
     order(network, 1, 0, BATCHES_MAX + FAR + 6 * CHECKPOINT_BATCHES)
