@@ -1,4 +1,8 @@
-"""Replicated data as authenticated logs, and the views that are pure folds over them."""
+"""Replicated data as authenticated logs, and the views that are pure folds over them.
+
+a committee's facts/ -> log -> stake, reputation, tasks, auctions -> document
+a peer's items -> log -> replica (kept equal by antientropy) -> directory
+"""
 
 from identity import legacy
 

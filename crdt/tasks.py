@@ -9,7 +9,7 @@ import msgspec
 
 from crdt import facts
 from crdt.facts import Fact
-from econode.pack_format import compute_item_bytes
+from econode.formats.pack_format import compute_item_bytes
 
 
 class TaskRow(msgspec.Struct, frozen=True):

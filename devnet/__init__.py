@@ -1,5 +1,10 @@
 """A local network, and tools that test the program: benchmarks, simulators, long runs, test
-vectors."""
+vectors.
+
+    manifest -> founding -> processes -> workload -> ledger_files -> invariants -> summary
+
+`orchestrator` takes a devnet through these steps.
+"""
 
 from identity import legacy
 

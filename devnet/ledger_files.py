@@ -4,7 +4,6 @@ import hashlib
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import closing
-from functools import partial
 from pathlib import Path
 
 from crdt.facts import AnyFact, decode_fact
@@ -13,14 +12,11 @@ from devnet.invariants import Violation
 from identity import envelope
 from identity.envelope import STATEMENT_OVERHEAD_BYTES
 from identity.errors import EconodeError
-from node.audit.verify import verify_ledger
+from node.audit.verify import make_chain, verify_ledger
 from node.ledger.rows import LedgerError, decode_list
-from protocols.committee import Committee
-from protocols.economy.chain import Chain
 from protocols.economy.operations.operation import OPERATION_BYTES_MAX, decode_operation
 from protocols.economy.operations.payments import Transfers
-from protocols.economy.operations.receipts import check_receipt
-from protocols.genesis import Founding, Genesis
+from protocols.genesis import Genesis
 from protocols.messages import COMMIT_KIND, VOTE_BYTES_MAX, Commit, decode_vote
 
 _BUSY_S = 5.0
@@ -47,7 +43,7 @@ def verify_file(path: Path, node: str, genesis: Genesis) -> Iterator[Violation]:
     The same check as `econode ledger verify`. Raises UnreadableLedger.
     """
     try:
-        report = verify_ledger(path, genesis, _make_chain)
+        report = verify_ledger(path, genesis, make_chain)
     except LedgerError as error:
         raise UnreadableLedger(f"{path}: {error}") from None
     if not report.is_conserved:
@@ -55,10 +51,6 @@ def verify_file(path: Path, node: str, genesis: Genesis) -> Iterator[Violation]:
     for finding in report.findings:
         detail = f"{finding.table} {finding.row}: {finding.problem}"
         yield Violation("S3 the ledger proves itself", node, detail)
-
-
-def _make_chain(genesis: Founding, committee: Committee) -> Chain:
-    return Chain(genesis, committee, partial(check_receipt, committee))
 
 
 def _open(path: Path) -> sqlite3.Connection:

@@ -4,26 +4,25 @@ folder."""
 import hashlib
 import random
 import socket
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
 import msgspec
 
+from devnet import founding
 from devnet.byzantine.extras import render_tables
 from devnet.roles import BYZANTINE, LEADERS, LYING_TARGET, Byzantine, Role, assign_roles
 from devnet.word_count import WORD_COUNT
 from identity import keys
 from node.home.built_in import FILE_STATS, PYTHON, WASM
-from node.home.config_file import load_config, render_config, render_table
+from node.home.config_file import load_config, render_table
 from node.home.folder import Home
 from node.machine.files import write_atomic
 from node.problem import Problem
 from node.scripts.prepare import can_run_scripts
 from protocols.committee import compute_faults
-from protocols.economy.semantics import SUPPORTED
-from protocols.genesis import MAIN_COMMITTEE, Genesis, Member, Parameters, compute_committee_id
+from protocols.genesis import MAIN_COMMITTEE, Parameters, compute_committee_id
 
 NODES_MIN = 3
 """The requester, and two agents: one that executes and one that verifies."""
@@ -134,11 +133,20 @@ def create(
         for number, secret, role in zip(range(1, nodes + 1), secrets, roles, strict=True)
     ]
     ports = choose_ports(nodes * nodes + 1 if wired else nodes)
-    genesis = _make_genesis(plans, ports[:nodes], free)
-    for plan, secret, port in zip(plans, secrets, ports, strict=False):
-        others = _plan_detours(plan, plans, ports[nodes:]) if wired else {}
-        tables = render_tables(plan.role, roles, plan.price_base)
-        _make_home(get_home(folder, plan), plan, secret, port, genesis, others, tables)
+    addresses = [_get_address(port) for port in ports[:nodes]]
+    # A devnet ends within a minute, so snapshots must not wait for time to pass.
+    rules = Parameters(snapshot_ms_min=0)
+    genesis = founding.found("devnet", secrets, addresses, BOND, free, parameters=rules)
+    for plan, secret, address in zip(plans, secrets, addresses, strict=True):
+        values = _plan_detours(plan, plans, ports[nodes:]) if wired else {}
+        values["agent", "price_base"] = plan.price_base
+        offers = [FILE_STATS, WORD_COUNT, *([PYTHON, WASM] if can_run_scripts() else [])]
+        if plan.role == "liar":
+            values["agent", "strategy"] = "underbid"  # to win, and lie, as often as it can
+            offers[0] = msgspec.structs.replace(FILE_STATS, target=LYING_TARGET)
+        tables = "".join(render_table("capability", each) for each in offers)
+        tables += render_tables(plan.role, roles, plan.price_base)
+        founding.write_home(get_home(folder, plan), secret, genesis, address, values, tables)
     manifest = Manifest(
         network_id=genesis.compute_network_id().hex(), seed=seed, nodes=tuple(plans)
     )
@@ -223,6 +231,10 @@ def open_folder(
     return manifest
 
 
+def choose_addresses(count: int) -> list[str]:
+    return [_get_address(port) for port in choose_ports(count)]
+
+
 def choose_ports(count: int) -> list[int]:
     """Free TCP ports of 127.0.0.1 outside of the range for outgoing connections, so that a killed
     node finds its port still free when it restarts."""
@@ -263,53 +275,5 @@ def _make_key(seed: int | None, number: int) -> keys.PrivateKey:
     return keys.PrivateKey(hashlib.sha256(f"econode/devnet/key/{seed}/{number}".encode()).digest())
 
 
-def _make_genesis(plans: Sequence[NodePlan], ports: Sequence[int], free: int) -> Genesis:
-    members = tuple(
-        Member(plan.peer_id, _get_address(port), BOND, free)
-        for plan, port in zip(plans, ports, strict=True)
-    )
-    # A devnet ends within a minute, so snapshots must not wait for time to pass.
-    rules = Parameters(snapshot_ms_min=0)
-    created_ms = time.time_ns() // 1_000_000
-    return Genesis(
-        name="devnet",
-        created_ms=created_ms,
-        members=members,
-        parameters=rules,
-        semantics=SUPPORTED,
-    )
-
-
 def _get_address(port: int) -> str:
     return f"/ip4/127.0.0.1/tcp/{port}"
-
-
-def _make_home(
-    home: Home,
-    plan: NodePlan,
-    secret: keys.PrivateKey,
-    port: int,
-    genesis: Genesis,
-    others: dict[tuple[str, str], object],
-    tables: str,
-) -> None:
-    home.make_folder()
-    home.write_key(secret, None)
-    home.write_token()
-    home.write_genesis(genesis)
-    is_liar = plan.role == "liar"
-    offer = msgspec.structs.replace(FILE_STATS, target=LYING_TARGET) if is_liar else FILE_STATS
-    offers = [offer, WORD_COUNT, *([PYTHON, WASM] if can_run_scripts() else [])]
-    texts = [render_table("capability", each) for each in offers]
-    text = "".join([render_config(_get_overrides(plan, port) | others), *texts, tables])
-    write_atomic(home.config_path, text.encode())
-
-
-def _get_overrides(plan: NodePlan, port: int) -> dict[tuple[str, str], object]:
-    values: dict[tuple[str, str], object] = {
-        ("network", "listen"): (_get_address(port),),
-        ("agent", "price_base"): plan.price_base,
-    }
-    if plan.role == "liar":
-        values[("agent", "strategy")] = "underbid"  # to win, and lie, as often as it can
-    return values

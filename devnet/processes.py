@@ -15,11 +15,12 @@ from typing import Any
 
 from devnet.warm import WarmProcess, can_start
 from node.home.config_file import ENVIRONMENT_PREFIX
+from node.home.folder import Home
 from node.machine.installation import _check_libp2p, make_command
 
 STOP_S_MAX = 40.0
 """How long nodes have to end after SIGTERM, before SIGKILL."""
-KILLED_S_MAX = 5.0
+KILLED_S_MAX = 10.0
 LOG_LINES_SHOWN = 20
 _LOG_BYTES_READ = 16 * 1024
 _POLL_S = 0.05
@@ -57,11 +58,11 @@ class NodeProcess:
         self.starts = 0
         self._command = list(command)
         self._environment = dict(environment or {})
-        self._process: subprocess.Popen[bytes] | WarmProcess | None = None
+        self.process: subprocess.Popen[bytes] | WarmProcess | None = None
 
     @property
     def pid(self) -> int | None:
-        return self._process.pid if self._process else None
+        return self.process.pid if self.process else None
 
     def start(self) -> None:
         _check_libp2p()
@@ -70,9 +71,9 @@ class NodeProcess:
         with open(self.log_path, "ab") as log:
             if self._command[: len(program)] == program and can_start(self._environment):
                 words = self._command[len(program) :]
-                self._process = WarmProcess(words, environment, log, log)
+                self.process = WarmProcess(words, environment, log, log)
             else:
-                self._process = subprocess.Popen(
+                self.process = subprocess.Popen(
                     [*make_command("devnet.launcher"), str(os.getpid()), *self._command],
                     stdin=subprocess.DEVNULL,
                     stdout=log,
@@ -84,22 +85,22 @@ class NodeProcess:
         self.starts += 1
 
     def is_running(self) -> bool:
-        if self._process is None:
+        if self.process is None:
             return False
-        self.exit_code = self._process.poll()
+        self.exit_code = self.process.poll()
         return self.exit_code is None
 
     def send(self, number: signal.Signals) -> None:
         """Signal the node's process group; does nothing if it has ended."""
-        if self._process is not None and self.is_running():
+        if self.process is not None and self.is_running():
             with contextlib.suppress(ProcessLookupError):  # it has just ended
-                os.killpg(self._process.pid, number)
+                os.killpg(self.process.pid, number)
 
     def kill(self) -> None:
         """kill -9, and wait until it is gone."""
         self.send(signal.SIGKILL)
-        if self._process is not None:
-            self.exit_code = self._process.wait(KILLED_S_MAX)
+        if self.process is not None:
+            self.exit_code = self.process.wait(KILLED_S_MAX)
 
     def read_log_end(self) -> str:
         """The last lines of its log, for a message to a person."""
@@ -110,6 +111,23 @@ class NodeProcess:
         except OSError as error:
             return f"({error})"
         return "\n".join(text.splitlines()[-LOG_LINES_SHOWN:])
+
+
+def make_process(home: Home, environment: Mapping[str, str] | None = None) -> NodeProcess:
+    command = [*make_command("node.cli"), "start", "--home", str(home.path)]
+    return NodeProcess(home.path.name, command, home.path.with_suffix(".log"), environment)
+
+
+@contextlib.contextmanager
+def run_homes(homes: list[Home]) -> Iterator[list[Home]]:
+    """Run a node in each home until the block ends."""
+    processes = [make_process(home) for home in homes]
+    try:
+        for process in processes:
+            process.start()
+        yield homes
+    finally:
+        stop_all(processes)
 
 
 def stop_all(nodes: Sequence[NodeProcess], stop_s_max: float = STOP_S_MAX) -> list[str]:

@@ -271,7 +271,7 @@ def generate_bounds() -> str:
         rows = [f"## {title}\n", "| what | at most | beyond it | constant |", "|---|---|---|---|"]
         for path, constants in files.items():
             module = importlib.import_module(path.removesuffix(".py").replace("/", "."))
-            values = {name: spell_bound(name, value) for name, value in vars(module).items()}
+            values = {k: spell_bound(k, value) for k, value in vars(module).items() if k.isupper()}
             for name, texts in constants.items():
                 getattr(module, name)
                 what, beyond = (text.format_map(values) for text in texts)

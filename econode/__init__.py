@@ -8,6 +8,11 @@ programs.
 
 On asyncio or trio, use `async with` and `await node.run(...)`. docs/reference-python.md lists the
 public API; everything else in this package is internal.
+
+    buyer's program -> pool/ or Node -> client/ -> its node ... the seller's node -> selling/
+
+A function that the buyer sends runs in a sandbox, by runtime/. Both sides share formats/, values/
+and machine/. gateways/ serves MCP and A2A over the client.
 """
 
 import os
@@ -30,7 +35,7 @@ from econode.errors import (
     TaskFailed,
 )
 from econode.proofs import check_proof
-from econode.runs import progress
+from econode.selling.runs import progress
 
 if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
@@ -42,6 +47,7 @@ if TYPE_CHECKING:
 
 _LAZY = {"capability": "offering", "Executor": "pool.executor", "Unchecked": "values"}
 """The modules of the names that are imported on first use, so that `import econode` stays fast."""
+_FOLDERS = ("client", "formats", "gateways", "machine", "runtime", "selling")
 
 __all__ = [
     "Actor",
@@ -99,24 +105,27 @@ def connect(
 
 
 def __getattr__(name: str) -> object:
-    if name not in _LAZY:
-        raise AttributeError(f"module 'econode' has no attribute {name!r}")
-    return getattr(import_module(f"econode.{_LAZY[name]}"), name)
+    if name in _LAZY:
+        return getattr(import_module(f"econode.{_LAZY[name]}"), name)
+    if _FormerModules().find_spec(f"econode.{name}"):
+        return import_module(f"econode.{name}")
+    raise AttributeError(f"module 'econode' has no attribute {name!r}")
 
 
-class _FormerGateways:
-    """An import hook that keeps the old module names of the MCP and A2A servers working, such as
-    `econode.mcp_server`.
+class _FormerModules:
+    """An import hook for the former names of modules that moved into a folder of this package.
 
     The hook loads `identity.legacy` only for such a name, so other programs never import it.
     """
 
     def find_spec(self, name: str, *_: object) -> "ModuleSpec | None":
-        if not name.startswith(("econode.a2a_", "econode.mcp_")):
+        package, _dot, module = name.partition(".")
+        places = (os.path.join(__path__[0], folder, f"{module}.py") for folder in _FOLDERS)
+        if package != "econode" or not any(map(os.path.exists, places)):
             return None
         from identity.legacy import _Finder
 
         return _Finder().find_spec(name)
 
 
-sys.meta_path.append(_FormerGateways())
+sys.meta_path.append(_FormerModules())

@@ -6,28 +6,29 @@ from contextlib import AbstractAsyncContextManager, aclosing
 from functools import partial
 from typing import Any, Literal, Unpack, cast
 
-from econode import asking, calls, counter, election, graphs, responses, work
+from econode import graphs, responses, work
 from econode.actor import ActorRef
-from econode.actor_calls import CALL_S, refer
-from econode.asking import Explained, Wishes
-from econode.barrier import Barrier
-from econode.caller import Caller
-from econode.calls import CallResult
-from econode.cell import PATH as CELL
-from econode.cell import Cell, Patience, split_owner
-from econode.counter import Count
-from econode.data_changes import follow_data
-from econode.documents import AsyncDocument
-from econode.election import Leader
+from econode.client import asking, calls, counter, election
+from econode.client.actor_calls import CALL_S, refer
+from econode.client.asking import Explained, Wishes
+from econode.client.barrier import Barrier
+from econode.client.caller import Caller
+from econode.client.calls import CallResult
+from econode.client.cell import PATH as CELL
+from econode.client.cell import Cell, Patience, split_owner
+from econode.client.counter import Count
+from econode.client.data_changes import follow_data
+from econode.client.documents import AsyncDocument
+from econode.client.election import Leader
+from econode.client.lease import LEASE_S, Lease, hold
+from econode.client.memory import AsyncMemory
+from econode.client.once import Once, do_once
+from econode.client.script_terms import choose_terms
+from econode.client.tracing import trace_call, trace_each
+from econode.formats.script import ScriptResult, pack, unpack
+from econode.formats.subject import Subject
 from econode.graphs import GraphResult, Job
-from econode.lease import LEASE_S, Lease, hold
-from econode.memory import AsyncMemory
-from econode.once import Once, do_once
-from econode.packing import AHEAD as AHEAD
-from econode.script import ScriptResult, pack, unpack
-from econode.script_terms import choose_terms
-from econode.subject import Subject
-from econode.tracing import trace_call, trace_each
+from econode.jobs.scheduler import AHEAD as AHEAD
 from econode.work import FINAL_STATES, Accept, Done, Input, Result, Terms
 
 Document = dict[str, Any]
@@ -63,7 +64,7 @@ class AsyncNode:
         caller: Sends the HTTP requests. `econode.connect` supplies it.
     """
 
-    # Each further feature is a namespace, added by one import here: see econode/namespace.py.
+    # Each further feature is a namespace, added by one import here: see client/namespace.py.
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
@@ -111,6 +112,9 @@ class AsyncNode:
         *,
         accept: Accept | None = None,
         ahead: int | None = None,
+        name: str | None = None,
+        key: str | None = None,
+        job_budget: int | None = None,
         **terms: Unpack[Terms],
     ) -> AsyncGenerator[Done, None]:
         """Run a capability on each of many inputs; yield the outcomes as they come.
@@ -131,6 +135,11 @@ class AsyncNode:
                 `accepted`), and returns whether to pay for it. Default: pay.
             ahead: The maximum number of inputs in progress at a time. Default: 128 tasks for each
                 committee, or as many packs as the sellers have room for.
+            name: The job's name in `node.jobs` and on the dashboard. Default: the capability.
+            key: A later `map` with this key resumes the job: inputs that have a task are not paid
+                again. Default: a new job.
+            job_budget: The most credits for all inputs together, including checks, fees and earlier
+                attempts. When it is spent, `Refused` is raised. Default: no limit.
             **terms: The budget, deadline and verification of each input; see `Terms`. Default: the
                 node chooses.
 
@@ -146,7 +155,16 @@ class AsyncNode:
                 "use `run` for a single input"
             )
         total = len(inputs) if isinstance(inputs, Sized) else None
-        run = partial(work.work_off, self._caller, capability, ahead=ahead, total=total)
+        run = partial(
+            work.work_off,
+            self._caller,
+            capability,
+            ahead=ahead,
+            total=total,
+            key=key,
+            name=name,
+            budget=job_budget,
+        )
         return trace_each(f"map {capability}", inputs, lambda read: run(read, terms, accept))
 
     async def call(self, capability: str, data: Input, *, key: str | None = None) -> CallResult:
@@ -1027,6 +1045,7 @@ class AsyncNode:
         """
         return AsyncDocument(self._caller, name, space)
 
-    from econode.files import files
-    from econode.polls import polls
-    from econode.rules import rules
+    from econode.client.files import files
+    from econode.client.polls import polls
+    from econode.client.rules import rules
+    from econode.jobs.record import jobs

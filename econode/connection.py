@@ -8,12 +8,12 @@ from functools import cached_property
 from ssl import SSLContext
 from typing import Any
 
-from econode.address import make_place
 from econode.async_node import AsyncNode
-from econode.authorities import make_context
-from econode.caller import Caller
+from econode.client.address import make_place
+from econode.client.authorities import make_context
+from econode.client.caller import Caller
+from econode.client.transport import Blocking, Transport, Waiting, finish
 from econode.node import Node
-from econode.transport import Blocking, Transport, Waiting, finish
 
 
 class Connection(Node):

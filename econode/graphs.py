@@ -5,12 +5,16 @@ import json
 import os
 import tomllib
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from econode.caller import Caller
-from econode.errors import Error, GraphFailed
+from econode.client.caller import Caller
+from econode.client.files import upload
+from econode.errors import Error, GraphFailed, Refused
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import InvalidFileList, NamedFile, encode_with_files
+from econode.jobs.feeder import INPUT_BYTES_MAX
 from econode.plain_text import NotText, decode, normalise_list
 
 Job = str | os.PathLike[str] | Mapping[str, Any]
@@ -30,11 +34,14 @@ class GraphResult:
         results: The output of each final step, by step name. A step is final if no other step uses
             its output.
         paid: The total cost of all tasks in credits, including fees.
+        files: The files of each final step with `as_files`, in the order of its inputs.
+            `node.files.get` fetches one.
     """
 
     graph: str
     results: Mapping[str, bytes]
     paid: int
+    files: Mapping[str, list[NamedFile]] = field(default_factory=dict)
 
 
 class Named(NamedTuple):
@@ -46,6 +53,7 @@ class Named(NamedTuple):
         name: The name under which the file is uploaded.
         path: The file's location on this machine.
         is_list: Whether the step splits the file into one input per line or JSON item.
+        is_apart: Whether it travels apart from the input, which only names it.
     """
 
     mention: str
@@ -53,6 +61,7 @@ class Named(NamedTuple):
     name: str
     path: Path
     is_list: bool = False
+    is_apart: bool = False
 
     def read(self) -> bytes:
         """Read this file for upload with a graph of tasks. Raises Error if the file is unreadable.
@@ -79,7 +88,11 @@ def list_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
     """
     found = list(_list_named(graph, folder))
     whole = {named.mention: named for named in found if not named.is_list}
+    apart = {named.mention for named in found if named.is_apart}
     for named in found:
+        if named.mention in apart and not named.is_apart:
+            detail = f"{named.mention!r} is also named by a step with `as_files`"
+            raise Error("invalid-graph", detail, named.where, f"write './{named.mention}' here")
         if named.is_list and (other := whole.get(named.mention)):  # one content serves both
             if named.read() != other.read().replace(b"\r\n", b"\n"):  # as the node splits it
                 detail = (
@@ -111,16 +124,16 @@ def _list_named(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
     steps = graph.get("step")
     for name, step in steps.items() if isinstance(steps, dict) else ():
         for key, value in step.items() if isinstance(step, dict) else ():
-            where = f"step.{name}.{key}"
+            where, is_apart = f"step.{name}.{key}", step.get("as_files") is True
             if key in ("file", "script") and isinstance(value, str):
                 is_list = key == "file" and step.get("each") in ("line", "member")
-                yield _find(value, where, folder)._replace(is_list=is_list)
+                yield _find(value, where, folder)._replace(is_list=is_list, is_apart=is_apart)
             elif key == "attach" and isinstance(value, list):
                 attached = [_find(each, where, folder) for each in value if isinstance(each, str)]
                 check_names((each.path for each in attached), where)
                 yield from attached
             elif key == "files" and isinstance(value, str):
-                yield from _match(value, where, folder)
+                yield from (x._replace(is_apart=is_apart) for x in _match(value, where, folder))
 
 
 def _find(name: str, where: str, folder: Path) -> Named:
@@ -182,15 +195,31 @@ async def submit(caller: Caller, job: Job, folder: str | os.PathLike[str], key: 
 
 
 async def _submit(caller: Caller, graph: Mapping[str, Any], folder: Path, key: str | None) -> str:
-    files: dict[str, list[dict[str, str]]] = {}
-    for named in list(list_files(graph, folder)):
-        stored = await caller.ask_json("PUT", "/v1/blobs", content=named.read())
-        found = {"name": named.name, "digest": stored["digest"]}
-        if found not in files.setdefault(named.mention, []):
-            files[named.mention].append(found)
-    body = {"graph": dict(graph), "files": files}
+    body = {"graph": dict(graph), "files": await put_files(caller, list(list_files(graph, folder)))}
     done = await caller.ask_json("POST", "/v1/graphs", body=body, key=key)
     return str(done["id"])
+
+
+async def put_files(caller: Caller, named: Iterable[Named]) -> dict[str, list[dict[str, str]]]:
+    """Upload the files that a graph names. Returns the `files` of its request."""
+    files: dict[str, list[dict[str, str]]] = {}
+    for each in named:
+        try:
+            if each.is_apart:
+                content = encode_with_files([await upload(caller, each.path, False)], b"")
+            elif each.path.stat().st_size > INPUT_BYTES_MAX:
+                detail = f"{str(each.path)!r} has more than the {INPUT_BYTES_MAX} bytes of an input"
+                remedy = "split it, or set as_files = true for a command with files"
+                raise Refused(413, "too-large", detail, each.where, remedy)
+            else:
+                content = each.read()
+        except (OSError, InvalidFileList) as error:
+            raise _explain_absence(each.path, str(error), each.where) from None
+        stored = await caller.ask_json("PUT", "/v1/blobs", content=content)
+        found = {"name": each.name, "digest": stored["digest"]}
+        if found not in files.setdefault(each.mention, []):
+            files[each.mention].append(found)
+    return files
 
 
 async def wait(caller: Caller, graph: str) -> GraphResult:
@@ -201,8 +230,13 @@ async def wait(caller: Caller, graph: str) -> GraphResult:
     if found["state"] != "done":
         raise GraphFailed(found["id"], found["reason"] or f"the graph ended as {found['state']}")
     taken = {source for step in found["steps"] for source in step["sources"]}
-    results = {}
-    for name in (step["name"] for step in found["steps"] if step["name"] not in taken):
-        answer = await caller.send("GET", f"/v1/graphs/{found['id']}/result", {"step": name})
-        results[name] = answer.content
-    return GraphResult(found["id"], results, found["paid"])
+    results, files = {}, dict[str, list[NamedFile]]()
+    for step in (step for step in found["steps"] if step["name"] not in taken):
+        answer = await caller.send(
+            "GET", f"/v1/graphs/{found['id']}/result", {"step": step["name"]}
+        )
+        results[step["name"]] = answer.content
+        for task in step["tasks"] if find_files(answer.content) else ():
+            answer = await caller.send("GET", f"/v1/tasks/{task['id']}/result")
+            files.setdefault(step["name"], []).extend(find_files(answer.content))
+    return GraphResult(found["id"], results, found["paid"], files)

@@ -22,8 +22,8 @@ from langgraph.store.base import (
     get_text_at_path,
 )
 
+from econode.client.notes import Note, rank_note
 from econode.node import Node
-from econode.notes import Note, rank_note
 
 _TEXT_BYTES_MAX = 16 * 1024
 _HITS_MAX = 200

@@ -11,28 +11,29 @@ from typing import Any, Literal, Unpack
 
 from econode import responses
 from econode.actor import ActorRef
-from econode.actor_calls import CALL_S, refer_blocking
-from econode.asking import Explained, Wishes
 from econode.async_node import AsyncNode, Document, Topic
-from econode.barrier import Barrier
-from econode.caller import Caller
-from econode.calls import CallResult
-from econode.cell import Cell
-from econode.counter import Count
-from econode.documents import AsyncDocument
-from econode.election import Leader
-from econode.file_list import NamedFile
-from econode.files import AsyncFiles
+from econode.client.actor_calls import CALL_S, refer_blocking
+from econode.client.asking import Explained, Wishes
+from econode.client.barrier import Barrier
+from econode.client.caller import Caller
+from econode.client.calls import CallResult
+from econode.client.cell import Cell
+from econode.client.counter import Count
+from econode.client.documents import AsyncDocument
+from econode.client.election import Leader
+from econode.client.files import AsyncFiles
+from econode.client.lease import LEASE_S, Lease, hold_blocking
+from econode.client.memory import AsyncMemory
+from econode.client.notes import Moment, Note, NoteFields
+from econode.client.once import Once, do_once_blocking
+from econode.client.polls import AsyncPolls
+from econode.client.rules import AsyncRulebook
+from econode.client.transport import finish, iterate
+from econode.formats.file_list import NamedFile
+from econode.formats.script import ScriptResult
+from econode.formats.subject import Subject
 from econode.graphs import GraphResult, Job
-from econode.lease import LEASE_S, Lease, hold_blocking
-from econode.memory import AsyncMemory
-from econode.notes import Moment, Note, NoteFields
-from econode.once import Once, do_once_blocking
-from econode.polls import AsyncPolls
-from econode.rules import AsyncRulebook
-from econode.script import ScriptResult
-from econode.subject import Subject
-from econode.transport import finish, iterate
+from econode.jobs.record import AsyncJobs
 from econode.work import Accept, Done, Input, Result, Terms
 
 
@@ -631,6 +632,48 @@ class BlockingRulebook:
         finish(self._node.allow(to, amount, seconds=seconds, keep=keep, share=share))
 
 
+class BlockingJobs:
+    """Blocking client of a node's jobs, as `node.jobs`. A job is all tasks of one `map`,
+    submission, graph or Executor."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller, self._node = caller, AsyncJobs(caller)
+
+    def list(self, *, limit: int = 100, cursor: str | None = None) -> responses.JobPage:
+        """List the jobs of the last 30 days.
+
+        Args:
+            limit: The most jobs on the page. Default: 100.
+            cursor: The `next` of the previous page. Default: the first page.
+
+        Returns:
+            A page of jobs, the newest first.
+        """
+        return finish(self._node.list(limit=limit, cursor=cursor))
+
+    def get(self, job: str) -> responses.JobShown:
+        """Read a job's progress and cost.
+
+        Args:
+            job: The job's id, or a unique prefix of it.
+
+        Returns:
+            The job.
+        """
+        return finish(self._node.get(job))
+
+    def cancel(self, job: str) -> responses.JobShown:
+        """Cancel a job. Tasks that sellers have begun cost a share of their price.
+
+        Args:
+            job: The job's id, or a unique prefix of it.
+
+        Returns:
+            The job, whose tasks may not all have ended yet.
+        """
+        return finish(self._node.cancel(job))
+
+
 class Node:
     """Blocking client of a running node. Get one from `econode.connect`.
 
@@ -684,6 +727,9 @@ class Node:
         *,
         accept: Accept | None = None,
         ahead: int | None = None,
+        name: str | None = None,
+        key: str | None = None,
+        job_budget: int | None = None,
         **terms: Unpack[Terms],
     ) -> Iterator[Done]:
         """Run a capability on each of many inputs; yield the outcomes as they come.
@@ -704,6 +750,11 @@ class Node:
                 `accepted`), and returns whether to pay for it. Default: pay.
             ahead: The maximum number of inputs in progress at a time. Default: 128 tasks for each
                 committee, or as many packs as the sellers have room for.
+            name: The job's name in `node.jobs` and on the dashboard. Default: the capability.
+            key: A later `map` with this key resumes the job: inputs that have a task are not paid
+                again. Default: a new job.
+            job_budget: The most credits for all inputs together, including checks, fees and earlier
+                attempts. When it is spent, `Refused` is raised. Default: no limit.
             **terms: The budget, deadline and verification of each input; see `Terms`. Default: the
                 node chooses.
 
@@ -713,7 +764,18 @@ class Node:
         Raises:
             TypeError: `inputs` is a single string or bytes object.
         """
-        return iterate(self._node.map(capability, inputs, accept=accept, ahead=ahead, **terms))
+        return iterate(
+            self._node.map(
+                capability,
+                inputs,
+                accept=accept,
+                ahead=ahead,
+                name=name,
+                key=key,
+                job_budget=job_budget,
+                **terms,
+            )
+        )
 
     def call(self, capability: str, data: Input, *, key: str | None = None) -> CallResult:
         """Call a capability straight at a seller, in milliseconds, and wait for its result.
@@ -1524,3 +1586,8 @@ class Node:
     def rules(self) -> BlockingRulebook:
         """The methods of `BlockingRulebook`, on this connection."""
         return BlockingRulebook(self._caller)
+
+    @property
+    def jobs(self) -> BlockingJobs:
+        """The methods of `BlockingJobs`, on this connection."""
+        return BlockingJobs(self._caller)

@@ -14,8 +14,15 @@ from typing import Any, Generic, Literal, ParamSpec, TypeVar
 from econode.connection import Connection
 from econode.errors import Error
 from econode.node import Node
-from econode.runs import get_control
-from econode.serving import Host, RunFailed, attempt, call, name_capability, read_specification
+from econode.selling.runs import get_control
+from econode.selling.serving import (
+    Host,
+    RunFailed,
+    attempt,
+    call,
+    name_capability,
+    read_specification,
+)
 
 RENEW_S = 1.0
 """Seconds between two renewals of an offer, which expires after a few seconds without one."""

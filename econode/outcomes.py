@@ -7,13 +7,11 @@ from dataclasses import dataclass, field
 from os import PathLike
 from typing import Any
 
-from econode.batches import Item
-from econode.caller import Caller
-from econode.calling import make_code
+from econode.client.caller import Caller
 from econode.errors import InputRejected, NotReproducible, Refused, TaskFailed
-from econode.file_calls import find_files
-from econode.file_list import NamedFile
-from econode.pack_format import (
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import NamedFile
+from econode.formats.pack_format import (
     LEFT_OUT,
     OUTPUT,
     InvalidPack,
@@ -21,6 +19,8 @@ from econode.pack_format import (
     decode_results,
     share_price,
 )
+from econode.jobs.feeder import Item
+from econode.selling.calling import make_code
 
 REJECTED = "the input was rejected: "
 _NOT_REPRODUCIBLE = "not reproducible: "
@@ -112,6 +112,32 @@ class OpenTask:
     outvoted: tuple[str, ...] = ()
     is_disputed: bool = False
     """The task failed as not reproducible."""
+    is_earlier: bool = False
+    """An earlier attempt at the job opened it."""
+    seen_until: int = 0
+    """Deliveries up to this position of the log are known."""
+
+    def note_fact(self, fact: Any) -> None:
+        """Update this record from a fact of the log."""
+        match fact["kind"]:
+            case "spot_checked":
+                self.checks = fact["checks"]
+                self.note_outvoted(fact.get("outvoted") or ())
+            case "not_reproduced":
+                self.is_disputed = True
+            case "judged":
+                self.checks = "judged"
+            case "work_answered":
+                self.checks = "accepted"  # unless `spot_checked` follows
+            case "awarded":
+                self.executor, self.price = fact["winner"], fact["price"]
+                self.is_checked = False
+            case "verifiers_drawn":
+                self.is_checked = True
+            case "answers_counted":
+                self.price = sum(seat["paid"] for seat in fact["seats"])
+                self.sure_ppm, self.is_checked = fact["sure_ppm"], True
+                self.checks = "votes"
 
     def note_outvoted(self, agents: Iterable[str]) -> None:
         """Record that the results of these agents lost a vote."""
@@ -174,7 +200,7 @@ class OpenTask:
         except (InvalidPack, Refused) as error:
             outcome = TaskFailed(self.task, str(error))
             outcome.__cause__ = error
-        return [Done(number, given, outcome) for number, given, _ in self.inputs], []
+        return [Done(number, given, outcome) for number, given, *_ in self.inputs], []
 
     async def _unpack(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
         results, reasons = await self._fetch_items(caller), {}

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from econode.errors import Error
-from econode.subject import Subject as Subject  # its former location
+from econode.formats.subject import Subject as Subject  # its former location
 
 _PACKAGES = Path(__file__).parents[1]
 

@@ -346,6 +346,38 @@ class GraphShown(TypedDict):
     steps: list[GraphStep]
 
 
+class JobShown(TypedDict):
+    """The progress and the cost of a job: the tasks of one `map`, submission, graph or Executor.
+
+    `total`, `done` and `failed` count inputs. `paid` includes fees; `held` is what the `open_tasks`
+    may still cost. In the state `stopped`, no task is open and the program has been silent for a
+    minute. `reason` says why a task last failed. `left_ms` assumes the present attempt's speed."""
+
+    id: str
+    name: str
+    kind: Literal["executor", "graph", "map", "submit"]
+    state: Literal["cancelled", "done", "failed", "running", "stopped"]
+    total: int | None
+    done: int
+    failed: int
+    tasks: int
+    open_tasks: int
+    budget: int | None
+    paid: int
+    held: int
+    created_ms: int
+    changed_ms: int
+    left_ms: int | None
+    reason: str
+
+
+class JobPage(TypedDict):
+    """A page of jobs, the newest first."""
+
+    jobs: list[JobShown]
+    next: str | None
+
+
 class OwnBallot(TypedDict):
     """This node's ballot in a poll. Until it is `counted` it waits for a representative. `position`
     is where the log counted it, if this node holds that part."""

@@ -1,38 +1,35 @@
 """Submits tasks, waits for them to end, and fetches their results."""
 
-import threading
-import time
-from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
-from contextlib import AsyncExitStack, aclosing, suppress
+import hashlib
+import json
+import os
+from collections import Counter
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
+from contextlib import aclosing, suppress
 from os import PathLike
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
-from econode.batches import AHEAD_BYTES_MAX, Feeder, Parcel
-from econode.batches import TASKS_PER_REQUEST as TASKS_PER_REQUEST
-from econode.caller import NO_STREAM, Caller
-from econode.errors import Error, Refused, TaskFailed
+from econode.client.caller import Caller
+from econode.client.wishing import wait_for_seller
+from econode.errors import Error, TaskFailed
+from econode.jobs.driver import drive, submit_all
+from econode.jobs.feeder import TASKS_PER_REQUEST as TASKS_PER_REQUEST
+from econode.jobs.feeder import Feeder, Parcel, is_away
+from econode.jobs.follower import FINAL_STATES as FINAL_STATES
+from econode.jobs.follower import Follower
+from econode.jobs.record import MARK_BYTES, Record
+from econode.jobs.scheduler import AHEAD, FIRST_TASKS, Pace, Scheduler
 from econode.outcomes import Accept as Accept
 from econode.outcomes import Done as Done
 from econode.outcomes import Input as Input
 from econode.outcomes import OpenTask
 from econode.outcomes import Result as Result
-from econode.packing import Packer, Room
 from econode.plain_text import normalise_list
-from econode.wishing import wait_for_seller
 
 BUDGET = 100
 SECONDS = 60.0
 """Former defaults of `budget` and `seconds`, kept for programs that import them."""
-WAIT_S = 0.5
-"""Seconds between two attempts to open a task while other tasks hold the credits."""
-STREAMS_MAX = 8
-"""The most event streams that one process opens to wait for tasks; further waiters poll."""
-POLL_S_MAX = 5.0
-_EVENTS_S = 20
-"""How long one request waits for events from several committees."""
-_streams = threading.Semaphore(STREAMS_MAX)
-FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 
 
 class Terms(TypedDict, total=False):
@@ -131,6 +128,11 @@ class Terms(TypedDict, total=False):
     specification: str
 
 
+_MEANING = (
+    *("sealed", "verification", "or_judged", "checks", "tolerance", "audit_ppm", "panel", "avoid"),
+    *("votes", "votes_max", "voters", "questions", "weights", "sure_ppm"),
+)
+"""The terms on which a result, or the trust in it, depends."""
 _NOT_OPTIONS = frozenset(
     {"budget", "seconds", "params", "sealed", "hurry", "wait_for_seller", "specification"}
 )
@@ -172,16 +174,8 @@ async def submit(
     with the same idempotency `key` open the tasks only once.
     """
     await _await_seller(caller, capability, terms)
-    feeder, tasks = make_feeder(caller, capability, inputs, terms, key), []
-    while feeder.has_more:
-        parcels = await feeder.advance(Room(TASKS_PER_REQUEST))
-        if parcels is None:
-            await caller.sleep(WAIT_S)
-        for parcel in parcels or ():
-            if parcel.fault is not None:
-                raise parcel.fault
-            tasks.append(parcel.task)
-    return tasks, feeder.position or 0
+    feeder = make_feeder(caller, capability, inputs, terms, key)
+    return [parcel.task async for parcel in submit_all(feeder)], feeder.position or 0
 
 
 async def work_off(
@@ -194,6 +188,8 @@ async def work_off(
     ahead: int | None,
     key: str | None = None,
     total: int | None = None,
+    name: str | None = None,
+    budget: int | None = None,
 ) -> AsyncGenerator[Done, None]:
     """Run the capability on each input; yield the outcomes as the tasks finish.
 
@@ -202,60 +198,64 @@ async def work_off(
     open ones have ended.
     """
     await _await_seller(caller, capability, terms)
-    is_free = key is None and not terms.get("pool") and not terms.get("hurry")
-    anywhere = is_free and caller.is_anywhere
-    feeder = make_feeder(caller, capability, inputs, terms, key, anywhere)
-    packer = Packer(caller, total, ahead, may_pack=is_free, anywhere=anywhere)
-    feeder.total = total
-    under_way: dict[str, OpenTask] = {}
-    stopped: Error | None = None
-    async with AsyncExitStack() as stack:
-        ended = None
-        while under_way or (feeder.has_more and stopped is None):
-            parcels = None
-            try:
-                parcels = None if stopped else await _open_more(feeder, packer, under_way)
-            except Error as error:
-                stopped = error
-            for parcel in parcels or ():
-                if parcel.fault is not None:
-                    number, given, _ = parcel.inputs[0]
-                    yield Done(number, given, TaskFailed("", str(parcel.fault)))
-            if parcels is None and under_way:
-                if ended is None:
-                    following = _follow(caller, under_way, feeder.starts, accept)
-                    ended = await stack.enter_async_context(aclosing(following))
-                opened = await anext(ended)
-                packer.note_ended(opened.task, len(opened.inputs))
-                outcomes, unfinished = await opened.end_all(caller)
-                feeder.put_back(unfinished)
-                for done in outcomes:
-                    yield done
-            elif parcels is None and stopped is None:
-                await caller.sleep(WAIT_S)
-    if stopped is not None:
-        raise stopped
+    record = Record(caller, name=name or capability, key=key, total=total, budget=budget)
+    await record.open()
+    is_free = not terms.get("pool") and not terms.get("hurry")
+    feeder = make_feeder(caller, capability, inputs, terms, None, is_free and caller.is_anywhere)
+    may_pack, first = (
+        (is_free, AHEAD) if total is None else (is_free and total > AHEAD, FIRST_TASKS)
+    )
+    scheduler = Scheduler(Pace(may_pack, first, ahead=ahead, is_lazy=True))
+    feeder.join(record, scheduler, _make_marker(capability, terms) if key else None)
+    done = failed = 0
+    try:
+        async with aclosing(drive(feeder, Follower(caller))) as events:
+            async for each in events:
+                for outcome in await _take_outcomes(feeder, each, accept):
+                    has_failed = isinstance(outcome.outcome, TaskFailed)
+                    done, failed = done + (not has_failed), failed + has_failed
+                    yield outcome
+                await record.report(done=done, failed=failed)
+    except Error as error:
+        if not is_away(error):
+            await record.report(total=total or feeder.count, done=done, failed=failed, closed=True)
+        raise
+    with suppress(Error):  # the program has all its results
+        await record.report(total=feeder.count, done=done, failed=failed, closed=True)
 
 
-async def _open_more(
-    feeder: Feeder[Input], packer: Packer, under_way: dict[str, OpenTask]
-) -> list[Parcel[Input]] | None:
-    """Open the tasks that there is room for, and add them to `under_way`. Returns None if there is
-    no room or nothing to open."""
-    held = under_way.values()
-    if not feeder.has_more or sum(each.size_bytes for each in held) >= AHEAD_BYTES_MAX:
-        return None
-    room: Room | None = Room(TASKS_PER_REQUEST)
-    if not feeder.is_split:  # else the rest of the last request has been given room already
-        items = sum(len(each.inputs) for each in held)
-        room = await packer.find_room(len(held), items, feeder.count)
-    parcels = None if room is None else await feeder.advance(room)
-    packer.committees = max(1, len(feeder.starts))
-    for parcel in parcels or ():
-        if parcel.fault is None:
-            under_way[parcel.task] = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
-            packer.note_opened(parcel.task)
-    return parcels
+async def _take_outcomes(
+    feeder: Feeder[Input], news: Parcel[Input] | OpenTask, accept: Accept | None
+) -> list[Done]:
+    if isinstance(news, Parcel):
+        return [Done(*news.inputs[0][:2], TaskFailed("", str(news.fault)))] if news.fault else []
+    if news.state not in FINAL_STATES:
+        await news.answer(feeder.caller, accept)
+        return []
+    outcomes, unfinished = await news.end_all(feeder.caller)
+    feeder.put_back(unfinished)
+    return [each for each in outcomes if each.number >= 0]
+
+
+def _make_marker(capability: str, terms: Terms) -> Callable[[Input], bytes]:
+    """A mark stands for the work, the input, and how often that input came before."""
+    work = capability, {**(terms.get("params") or {})}, [terms.get(x) for x in _MEANING]
+    salt, seen = json.dumps(work, sort_keys=True, default=str).encode(), Counter[bytes]()
+
+    def mark(given: Input) -> bytes:
+        if isinstance(given, PathLike) and Path(given).is_file():
+            with Path(given).open("rb") as file:
+                digest = hashlib.file_digest(file, "sha256").digest() + os.fsencode(
+                    Path(given).name
+                )
+        elif isinstance(given, PathLike):
+            raise OSError(f"expected a regular file, got {os.fspath(given)}")
+        else:
+            digest = hashlib.sha256(read_input(given)).digest()
+        seen[digest] += 1
+        return hashlib.sha256(b"%b%d:%b" % (salt, seen[digest], digest)).digest()[:MARK_BYTES]
+
+    return mark
 
 
 def make_feeder(
@@ -285,140 +285,26 @@ def make_feeder(
 
 async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
     """Wait for the result of a task that this node submitted earlier. Raises TaskFailed."""
-    start = (await caller.ask_json("GET", "/v1/status"))["position"]
-    found = await caller.ask_json("GET", f"/v1/tasks/{task}")
-    if found.get("committee"):  # `map` has sent it there
-        return await wait(caller.at(found["committee"]), found["id"], accept)
-    pack, is_item, _ = found["id"].partition(".")
-    if is_item and found["state"] not in FINAL_STATES:
+    pack, is_item, _ = task.partition(".")
+    if is_item and (await caller.ask_json("GET", f"/v1/tasks/{task}"))["state"] not in FINAL_STATES:
         if accept is not None:
             detail = "`accept` cannot judge one input of a pack, which is paid as a whole"
             raise Error("item-of-pack", detail, task, "give `accept` to `map`, or leave it out")
         with suppress(TaskFailed):
             await wait(caller, pack, None)
-        found = await caller.ask_json("GET", f"/v1/tasks/{task}")
-    opened = OpenTask(found["id"])
-    opened.update(found)
-    if found["state"] in FINAL_STATES:
-        return await opened.end(caller)
-    if found["state"] == "delivered":
-        # The delivery may lie after `start`, and must not be answered again.
-        start = (await caller.ask_json("GET", "/v1/status"))["position"]
-        await opened.answer(caller, accept)
-    async with aclosing(_follow(caller, {opened.task: opened}, {"": start}, accept)) as ended:
-        return await (await anext(ended)).end(caller)
+    return await wait_behind(caller, task, accept, None)
 
 
-async def wait_behind(caller: Caller, task: str, accept: Accept | None, start: int) -> Result:
+async def wait_behind(
+    caller: Caller, task: str, accept: Accept | None, start: int | None
+) -> Result:
     """Wait for a task's result by following the committee's log after position `start`, where the
-    task was submitted. Raises TaskFailed if the task fails."""
-    async with aclosing(_follow(caller, {task: OpenTask(task)}, {"": start}, accept)) as ended:
-        return await (await anext(ended)).end(caller)
-
-
-async def _follow(
-    caller: Caller, under_way: dict[str, OpenTask], starts: Mapping[str, int], accept: Accept | None
-) -> AsyncGenerator[OpenTask, None]:
-    """Yield each unfinished task (those in `under_way`) as it ends, until the
-    generator is closed.
-
-    Uses an event stream if one is free, and otherwise polls the tasks.
-    """
-    if _streams.acquire(blocking=False):
-        try:
-            async with aclosing(_listen(caller, under_way, starts, accept)) as ended:
-                async for opened in ended:
-                    yield opened
-        except Refused as refused:
-            if refused.type != NO_STREAM:
-                raise
-        finally:
-            _streams.release()
-    begun = time.monotonic()
-    while True:
-        for opened in list(under_way.values()):
-            if await _has_ended(caller, under_way, opened, accept):
-                yield opened
-        await caller.sleep(min(WAIT_S + (time.monotonic() - begun) / 20, POLL_S_MAX))
-
-
-async def _has_ended(
-    caller: Caller, under_way: dict[str, OpenTask], opened: OpenTask, accept: Accept | None
-) -> bool:
-    """Ask for a task's state. A second copy that has won takes its place."""
-    found = await caller.ask_json("GET", f"/v1/tasks/{opened.task}")
-    del under_way[opened.task]
-    if opened.task != found["id"]:
-        opened.task, opened.is_answered, opened.refused = found["id"], False, set()
-    opened.update(found)
-    if found["state"] in FINAL_STATES:
-        return True
-    under_way[opened.task] = opened
-    if found["state"] == "delivered" and not opened.is_answered:
-        await opened.answer(caller, accept)
-    return False
-
-
-async def _read_events(caller: Caller, starts: Mapping[str, int]) -> AsyncGenerator[Any, None]:
-    """Yield the events about tasks that the committees' logs record after the positions `starts`;
-    see `Feeder.starts`. Committees may be added to it between two events."""
-    after: dict[str, str] = {}
-    if starts.keys() == {""}:
-        params = {"topic": "tasks", "from": starts[""] + 1}
-        async with aclosing(caller.follow("/v1/events", params, queues=False)) as events:
-            async for _, event in events:
-                yield event
-                if len(starts) > 1:
-                    after[caller.committee] = f"{event['position']}.{event['item']}"
-                    break
-    while True:  # the blocking client cannot read several streams at once
-        for name, start in starts.items():
-            after.setdefault(name or caller.committee, str(start))
-        params = {"after": [f"{name}@{id_}" for name, id_ in after.items()], "seconds": _EVENTS_S}
-        page = await caller.ask_json("GET", "/v1/task-events", params)
-        after = dict(each.rsplit("@", 1) for each in page["after"])
-        for event in page["events"]:
-            yield event
-
-
-async def _listen(
-    caller: Caller, under_way: dict[str, OpenTask], starts: Mapping[str, int], accept: Accept | None
-) -> AsyncGenerator[OpenTask, None]:
-    """Yield each unfinished task (those in `under_way`) as it ends, by reading the
-    events that the committees' logs record after the positions `starts`."""
-    async with aclosing(_read_events(caller, starts)) as events:
-        async for event in events:
-            opened, fact = under_way.get(event["id"]), event["fact"]
-            if opened is None:
-                continue
-            match fact["kind"]:
-                case "spot_checked":
-                    opened.checks = fact["checks"]
-                    opened.note_outvoted(fact.get("outvoted") or ())
-                case "not_reproduced":
-                    opened.is_disputed = True
-                case "judged":
-                    opened.checks = "judged"
-                case "work_answered":
-                    opened.checks = "accepted"  # unless `spot_checked` follows
-                case "awarded":
-                    opened.executor, opened.price = fact["winner"], fact["price"]
-                    opened.is_checked = False
-                case "verifiers_drawn":
-                    opened.is_checked = True
-                case "answers_counted":
-                    opened.price = sum(seat["paid"] for seat in fact["seats"])
-                    opened.sure_ppm, opened.is_checked = fact["sure_ppm"], True
-                    opened.checks = "votes"
-                case "output_held" if fact["deadline_ms"] is not None:
-                    await opened.answer(caller, accept)
-                case "task_ended" if fact["outcome"] != "settled" and len(opened.inputs) < 2:
-                    if await _has_ended(caller, under_way, opened, accept):
-                        yield opened
-                case "task_ended":
-                    del under_way[opened.task]
-                    opened.state = fact["outcome"]
-                    yield opened
+    task was submitted, if that is known. Raises TaskFailed if the task fails."""
+    async with aclosing(Follower(caller)) as follower:
+        follower.add(OpenTask(task), start)
+        while (opened := await follower.next()).state not in FINAL_STATES:
+            await opened.answer(caller, accept)
+    return await opened.end(caller)
 
 
 def read_input(given: Input) -> bytes:

@@ -1,4 +1,11 @@
-"""The process: sockets, files, time and people around the sans-I/O cores."""
+"""The process: sockets, files, time and people around the sans-I/O cores.
+
+    commands/ -> client/ -> api/ -> features/ -> consensus/ <-> links/ <-> peers
+                                                     | executed batches
+                                   ledger/ <---------+---------> agents/ -> work/
+
+`main` runs one `node`, which has a `place` in each committee that it follows.
+"""
 
 from identity import legacy
 

@@ -12,13 +12,14 @@ import trio
 from crdt.facts import CommitteeFormed
 from node.committee_services import CommitteeServices
 from node.consensus.driver import Listener
+from node.consensus.listeners import Woken
 from node.logger.lines import about
 from node.monitoring.evidence import Docket
 from node.place import NodeContext, Place, open_place
 from protocols.economy.members.committees import derive_founding
 from protocols.economy.model import Formed
 from protocols.genesis import MAIN_COMMITTEE
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import Executed
 
 logger = logging.getLogger("econode.opener")
 
@@ -27,7 +28,7 @@ PLACES_MAX = 16
 waiting room of the executor they share, and no more."""
 
 
-class Opener:
+class Opener(Woken):
     """Opens a place in each of the node's committees. `hire` builds a place's services, and the
     `followers` are subscribed to every committee's log."""
 
@@ -42,7 +43,7 @@ class Opener:
         self._followers = (self, *followers)
         self.staff: dict[bytes, CommitteeServices] = {}
         """By committee."""
-        self._news = trio.Event()
+        super().__init__()
         self._followed: set[bytes] = set()
         node.follow = self._follow
 
@@ -74,12 +75,6 @@ class Opener:
     def on_executed(self, executed: Executed) -> None:
         if executed.find(CommitteeFormed):
             self._news.set()
-
-    def on_transferred(self, transferred: Transferred) -> None:
-        self._news.set()
-
-    def on_certified(self, certified: Certified) -> None:
-        """Nothing to do: a committee is formed when that is executed."""
 
     async def _open_formed(self) -> None:
         """Open what is wanted and not open, below the places there are and below those."""

@@ -1,4 +1,7 @@
-"""Sans-I/O protocol cores: messages and time come in, `Step`s go out."""
+"""Sans-I/O protocol cores: messages and time come in, `Step`s go out.
+
+frame -> router -> a core such as pbft/ -> committed batch -> economy/ -> duties -> agents/
+"""
 
 from identity import legacy
 

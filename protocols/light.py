@@ -10,7 +10,6 @@ network's `unbonding_ms` proves nothing (weak subjectivity), so a client saves a
 it has checked a bundle. docs/protocol-light.md describes the bytes.
 """
 
-import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated
@@ -20,13 +19,14 @@ import msgspec
 from crdt import log
 from crdt.facts import AnyFact, EpochBegan, Semantics, decode_fact
 from crdt.heads import Prover, get_head
-from identity import cbor, schema
+from identity import schema
 from identity.certificate import Certificate
 from identity.errors import EconodeError, InvalidSchema
 from identity.schema import U63, CommitteeId, Digest, Key, TimeMs
 from protocols.committee import Committee
 from protocols.genesis import MEMBERS_MAX, Genesis
 from protocols.messages import CERTIFICATE_BYTES_MAX
+from protocols.proof_file import unwrap, wrap
 
 FORMAT = "econode/light"
 VERSION = 1
@@ -135,23 +135,12 @@ def prove_items(header: log.Header, items: Sequence[bytes], chosen: Sequence[int
 
 def encode_bundle(bundle: Bundle) -> bytes:
     """The bytes of a bundle file: [FORMAT, VERSION, SHA-256 of the payload, payload]."""
-    payload = schema.encode(bundle)
-    return cbor.encode([FORMAT, VERSION, hashlib.sha256(payload).digest(), payload])
+    return wrap(FORMAT, VERSION, schema.encode(bundle))
 
 
 def decode_bundle(data: bytes) -> Bundle:
     """Raises InvalidBytes for anything but a whole bundle. Nothing is proven by that."""
-    match cbor.decode(data, size_max=BUNDLE_BYTES_MAX):
-        case [str(name), int(version), bytes(digest), bytes(payload)] if (
-            name == FORMAT and version is not True
-        ):
-            pass
-        case _:
-            raise InvalidSchema("not a light proof")
-    if version != VERSION:
-        raise InvalidSchema(f"a light proof of version {version}, this program reads {VERSION}")
-    if hashlib.sha256(payload).digest() != digest:
-        raise InvalidSchema("the light proof is damaged")
+    payload = unwrap(FORMAT, VERSION, data, BUNDLE_BYTES_MAX, "light proof")
     return schema.decode(payload, Bundle, size_max=BUNDLE_BYTES_MAX)
 
 

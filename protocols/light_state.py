@@ -6,7 +6,6 @@ checkpoint; that covers the digest of the state (`protocols/state_tree.py`). doc
 describes the bytes.
 """
 
-import hashlib
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -26,6 +25,7 @@ from protocols.light import (
     follow_epochs,
 )
 from protocols.messages import CERTIFICATE_BYTES_MAX, CHECKPOINT_KIND, VOTE_BYTES_MAX, Checkpoint
+from protocols.proof_file import unwrap, wrap
 from protocols.state_tree import digest_state
 
 FORMAT = "econode/light-state"
@@ -58,8 +58,7 @@ class ProvenState:
 
 def encode_state(bundle: StateBundle) -> bytes:
     """The bytes of a bundle: [FORMAT, VERSION, SHA-256 of the payload, payload]."""
-    payload = schema.encode(bundle)
-    return cbor.encode([FORMAT, VERSION, hashlib.sha256(payload).digest(), payload])
+    return wrap(FORMAT, VERSION, schema.encode(bundle))
 
 
 def is_state(data: bytes) -> bool:
@@ -69,14 +68,8 @@ def is_state(data: bytes) -> bool:
 
 def decode_state(data: bytes) -> StateBundle:
     """Raises InvalidBytes for anything but a whole bundle. Nothing is proven by that."""
-    match cbor.decode(data, size_max=BUNDLE_BYTES_MAX):
-        case [str(name), int(version), bytes(digest), bytes(payload)] if (
-            name == FORMAT and version == VERSION and version is not True
-        ):
-            if hashlib.sha256(payload).digest() != digest:
-                raise InvalidSchema("the light proof is damaged")
-            return schema.decode(payload, StateBundle, size_max=BUNDLE_BYTES_MAX)
-    raise InvalidSchema("not a light proof of a state of this version")
+    payload = unwrap(FORMAT, VERSION, data, BUNDLE_BYTES_MAX, "light proof of a state")
+    return schema.decode(payload, StateBundle, size_max=BUNDLE_BYTES_MAX)
 
 
 def verify_state(bundle: StateBundle, anchor: Anchor, now_ms: int) -> ProvenState:

@@ -15,7 +15,7 @@ from tests.registries import find_remedies
 
 TESTS = Path(__file__).resolve().parent
 NETWORK_FOLDERS = {"bench", "browser", "deploy", "interop", "system"}
-"""All tests in these folders get the marker `networks`."""
+"""All tests in these folders, and in files named `*_on_nodes.py`, get the marker `networks`."""
 NETWORK_FILES = {
     *("cli/test_cli_care.py", "cli/test_cli_home.py", "cli/test_cli_node.py"),
     *("cli/test_installation.py", "vectors_check/test_cddl.py", "ledger/test_prune.py"),
@@ -61,7 +61,8 @@ def _has_network_tests(path: Path) -> bool:
 
 
 def _is_network(path: Path) -> bool:
-    return path.parts[0] in NETWORK_FOLDERS or path.as_posix() in NETWORK_FILES
+    is_listed = path.parts[0] in NETWORK_FOLDERS or path.as_posix() in NETWORK_FILES
+    return is_listed or path.name.endswith("_on_nodes.py")
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects

@@ -287,6 +287,18 @@ def check_print(path: PurePosixPath, text: str) -> list[str]:
     ]
 
 
+def check_ways(path: PurePosixPath, text: str) -> list[str]:
+    """Code asks a way of checking what it does, not which one it is. The simulator's referee and
+    plans keep their own notion, and the referee may not borrow the product's."""
+    if "referee" in str(path):
+        pattern = r"\.checking\b"
+    elif _layer(path) and not str(path).startswith(("devnet/sim/", "protocols/economy/checking/")):
+        pattern = r"\b(is_spot|has_tolerance|is_checked_by_workers)\b|isinstance\(\S*checking\b"
+    else:
+        return []
+    return [f"{path}: {each[0]}; see docs/adr/0082" for each in re.finditer(pattern, text)]
+
+
 def check_sizes(path: PurePosixPath, text: str) -> list[str]:
     """Files and functions are small enough to be read at once, or say why not."""
     lines = len(text.splitlines())
@@ -362,6 +374,7 @@ PYTHON_RULES: tuple[Rule, ...] = (
     check_unfinished,
     check_sleeps,
     check_print,
+    check_ways,
     check_sizes,
     check_docstring,
     check_integers,

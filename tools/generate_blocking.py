@@ -39,10 +39,10 @@ BLOCKING_TYPES = {
 }
 OWN_IMPORTS = {
     "AbstractContextManager": "from contextlib import AbstractContextManager",
-    "Caller": "from econode.caller import Caller",
+    "Caller": "from econode.client.caller import Caller",
     "Iterator": "from collections.abc import Iterator",
-    "finish": "from econode.transport import finish",
-    "iterate": "from econode.transport import iterate",
+    "finish": "from econode.client.transport import finish",
+    "iterate": "from econode.client.transport import iterate",
 }
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -103,7 +103,7 @@ class Module:
 @cache
 def list_blocking_functions() -> frozenset[str]:
     """Return each name `f` for which the client defines a function or method `f_blocking`."""
-    trees = (ast.parse(each.read_bytes()) for each in PACKAGE.glob("*.py") if each != TARGET)
+    trees = (ast.parse(each.read_bytes()) for each in PACKAGE.rglob("*.py") if each != TARGET)
     return frozenset(
         node.name.removesuffix(SUFFIX)
         for tree in trees

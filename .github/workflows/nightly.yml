@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests/system, tests/sim, --ignore=tests/system --ignore=tests/sim]
+        part: [tests/system, tests/features, tests/sim, --ignore=tests/system --ignore=tests/features --ignore=tests/sim]
     steps:
       - uses: actions/checkout@v5
         with:

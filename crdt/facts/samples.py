@@ -7,7 +7,7 @@ import msgspec
 
 from crdt.facts.tasks import SpotChecks
 from crdt.subjects import RoundFact
-from econode.pack_format import PACK_ITEMS_MAX
+from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity.schema import Amount, Digest, Key, Salt, TimeMs
 
 LEAF_BYTES = 65

@@ -15,8 +15,8 @@ from crdt.moves import Fact
 from crdt.subjects import ROUND_MAX as ROUND_MAX
 from crdt.subjects import Round as Round
 from crdt.subjects import RoundFact
-from econode.file_list import FILES_MAX
-from econode.pack_format import PACK_ITEMS_MAX
+from econode.formats.file_list import FILES_MAX
+from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity.schema import Amount, Digest, Key, Name, Positive, TimeMs
 
 PANEL_MAX = 15
@@ -116,13 +116,9 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     run_us: Positive | msgspec.UnsetType = msgspec.UNSET
 
     @property
-    def has_tolerance(self) -> bool:
-        return self.tolerance is not msgspec.UNSET
-
-    @property
     def way(self) -> Way:
         """The `way` of the offers that may take the task."""
-        is_declared = self.has_tolerance and self.verification == "judged"
+        is_declared = self.tolerance is not msgspec.UNSET and self.verification == "judged"
         return "tolerance" if is_declared else self.verification
 
 

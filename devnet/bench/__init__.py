@@ -1,0 +1,1 @@
+"""Benchmarks: `cli` calls a module's `measure_*`, which records its figures in a `report`."""

@@ -12,10 +12,9 @@ from pathlib import Path
 
 from devnet.bench.api_home import make_home
 from devnet.bench.report import Recorder, Report
-from devnet.processes import NodeProcess, stop_all
+from devnet.processes import run_homes
 from node.client.client import NodeClient, connect
 from node.home.folder import Home
-from node.machine.installation import make_command
 from node.problem import Problem
 
 START_S_MAX = 600.0
@@ -35,17 +34,10 @@ def measure_api(
     recorder = Recorder("api", {"tasks": tasks, "requests of each": repetitions})
     with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
         home = make_home(Path(folder), tasks, progress)
-        command = [*make_command("node.cli"), "start", "--home", str(home.path)]
-        process = NodeProcess("node", command, home.path / "log")
-        try:
-            process.start()
-            with _wait_answer(home) as client:
-                progress("the node answers")
-                for name, path in _list_reads(client):
-                    times = _time_reads(home, client, path, repetitions)
-                    _add(recorder, name, times)
-        finally:
-            stop_all([process])
+        with run_homes([home]), _wait_answer(home) as client:
+            progress("the node answers")
+            for name, path in _list_reads(client):
+                _add(recorder, name, _time_reads(home, client, path, repetitions))
     return recorder.finish()
 
 

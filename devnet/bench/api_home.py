@@ -5,7 +5,6 @@ would over a network, but in one process. A real node process then starts on the
 """
 
 import hashlib
-import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
@@ -13,39 +12,29 @@ import trio
 
 from crdt import log
 from crdt.facts import OfferedCapability
-from devnet.manifest import choose_ports
+from devnet.founding import found, generate_keys, write_home
+from devnet.manifest import choose_addresses
+from devnet.sim.bare import SALT as SALT
+from devnet.sim.bare import answer_duties
 from identity import envelope
 from identity.certificate import Certificate
 from identity.envelope import Context
-from identity.keys import PrivateKey, compute_peer_id
+from identity.keys import PrivateKey
 from identity.schema import encode
 from node.audit.verify import make_chain
-from node.home.config_file import render_config
 from node.home.folder import Home
 from node.ledger.ledger import Ledger
 from node.ledger.rows import ExecutedBatch, make_genesis_batch
-from node.machine.files import write_atomic
-from protocols.auction.commit_reveal import compute_bid_commitment, compute_work_commitment
 from protocols.economy.operations.operation import (
     OPERATION_KIND,
     RECEIPT_KIND,
     AnyBody,
-    BidCommitment,
-    BidOpening,
-    CommitBids,
-    CommitWork,
     Offer,
     OpenTasks,
     Operation,
-    RevealBids,
-    RevealWork,
     StorageReceipt,
     TaskSpec,
-    WorkCommitment,
-    WorkOpening,
 )
-from protocols.economy.semantics import SUPPORTED
-from protocols.genesis import Allotment, Genesis, Member
 from protocols.messages import (
     CHECKPOINT_KIND,
     COMMIT_KIND,
@@ -62,7 +51,6 @@ TASKS_AT_ONCE = 32
 """Four members that may hold eight each."""
 CAPABILITY = OfferedCapability(hashlib.sha256(b"bench api").digest(), "work", "1")
 BLOB = hashlib.sha256(b"bench blob").digest()
-SALT = bytes(32)
 BOND, FREE = 1_000_000, 1_000_000_000
 ROUNDS_MAX = 64
 """Limit for the batches in which the tasks of one pass are settled."""
@@ -72,19 +60,9 @@ class Ledgers:
     """The committee in one process. Its batches are ready to be stored in a ledger."""
 
     def __init__(self) -> None:
-        keys = sorted((PrivateKey.generate() for _ in range(MEMBERS)), key=lambda key: key.public)
-        self.keys, self.owner = keys, PrivateKey.generate()
-        self.address = f"/ip4/127.0.0.1/tcp/{choose_ports(1)[0]}"
-        members = tuple(
-            Member(compute_peer_id(key.public), self.address if key is keys[0] else "", BOND, FREE)
-            for key in keys
-        )
-        allotted = (Allotment(compute_peer_id(self.owner.public), FREE),)
-        self.genesis = Genesis(
-            *("bench", time.time_ns() // 1_000_000, members),
-            accounts=allotted,
-            semantics=SUPPORTED,
-        )
+        self.keys, self.owner = generate_keys(MEMBERS), PrivateKey.generate()
+        (self.address,) = choose_addresses(1)
+        self.genesis = found("bench", self.keys, [self.address], BOND, FREE, [self.owner])
         self.committee = self.genesis.make_committee()
         self.chain = make_chain(self.genesis, self.committee)
         self._nonces: dict[bytes, int] = {}
@@ -105,38 +83,16 @@ class Ledgers:
         spec = TaskSpec(CAPABILITY.id, BLOB, 100, 1_000, 600_000)
         yield self._order([(self.owner, OpenTasks((spec,) * TASKS_AT_ONCE, receipts))])
         for _ in range(ROUNDS_MAX):
-            said = [(key, body) for i, key in enumerate(self.keys) for body in self._answer(key, i)]
+            said = [
+                (key, body)
+                for i, key in enumerate(self.keys)
+                for body in answer_duties(self.chain.state, key.public, 100 + 10 * i, BLOB)
+            ]
             if not said:
                 break
             yield self._order(said)
         if next(self.chain.state.tasks(), None) is not None:
             raise AssertionError("a task of the bench did not end")
-
-    def _answer(self, key: PrivateKey, number: int) -> Iterator[AnyBody]:
-        """All answers that honest agents owe at this point, in one operation of each kind."""
-        who, price = (self.committee.network, self.committee.id), 100 + 10 * number
-        bids, opens, works, shows = [], [], [], []
-        for duty in self.chain.state.duties(key.public):
-            round_ = (duty.task, duty.round)  # type: ignore[union-attr]
-            match duty.kind:
-                case "bid":
-                    seal = compute_bid_commitment(*who, *round_, key.public, price, SALT)
-                    bids.append(BidCommitment(*round_, seal))
-                case "reveal_bid":
-                    opens.append(BidOpening(*round_, price, SALT))
-                case "work":
-                    seal = compute_work_commitment(*who, *round_, key.public, BLOB, 10, SALT)
-                    works.append(WorkCommitment(*round_, seal, None))
-                case "reveal_work":
-                    shows.append(WorkOpening(*round_, BLOB, 10, SALT))
-        if bids:
-            yield CommitBids(tuple(bids))
-        if opens:
-            yield RevealBids(tuple(opens))
-        if works:
-            yield CommitWork(tuple(works))
-        if shows:
-            yield RevealWork(tuple(shows))
 
     def _order(self, said: Sequence[tuple[PrivateKey, AnyBody]]) -> ExecutedBatch:
         """The batch of these operations, ordered, executed and proven."""
@@ -181,12 +137,7 @@ class Ledgers:
 def make_home(folder: Path, tasks: int, progress: Callable[[str], None]) -> Home:
     """A home of the first member in `folder`, with `tasks` settled tasks in its ledger."""
     made, home = Ledgers(), Home(folder / "home")
-    home.make_folder()
-    home.write_key(made.keys[0], None)
-    home.write_token()
-    home.write_genesis(made.genesis)
-    values = {("network", "listen"): (made.address,), ("api", "requests_per_s"): 100_000}
-    write_atomic(home.config_path, render_config(values).encode())
+    write_home(home, made.keys[0], made.genesis, made.address, {("api", "requests_per_s"): 100_000})
     trio.run(_write, home.ledger_path, made, tasks, progress)
     return home
 

@@ -20,18 +20,16 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from devnet.bench.report import Recorder, Report
-from devnet.manifest import choose_ports
-from devnet.processes import NodeProcess, stop_all
-from identity.keys import PrivateKey, compute_peer_id
+from devnet.founding import Settings as Settings
+from devnet.founding import found, generate_keys, write_home
+from devnet.manifest import choose_addresses
+from devnet.processes import run_homes
+from identity.keys import PrivateKey
 from node.client.client import NodeClient, connect
 from node.features.auctions.schemas import AuctionLot, AuctionOrder
-from node.home.config_file import render_config
 from node.home.folder import Home
-from node.machine.files import write_atomic
-from node.machine.installation import make_command
 from node.problem import Problem
-from protocols.economy.semantics import SUPPORTED
-from protocols.genesis import Allotment, Genesis, Member, Parameters
+from protocols.genesis import Parameters
 
 CREDITS = 10**12
 START_S_MAX = 120.0
@@ -49,8 +47,6 @@ STEPS = ("opened", "result", "certified")
 
 Event = tuple[float, str]
 """When the end was reported (monotonic seconds), and the auction."""
-Settings = dict[tuple[str, str], object]
-"""Values of config.toml, by section and key."""
 
 
 def measure_auctions(
@@ -220,60 +216,17 @@ def open_village(
 ) -> Iterator[list[Home]]:
     """Node processes whose agents value the lot differently; the last one does not want it. All
     offer the `capabilities`, tables of config.toml. The `accounts` have credits and no node."""
+    keys, addresses, rules = generate_keys(nodes), choose_addresses(nodes), rules or Parameters()
+    genesis = found("bench", keys, addresses, CREDITS, CREDITS, accounts, parameters=rules)
     with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
-        homes = _make_homes(
-            Path(folder), nodes, capabilities, accounts, settings or {}, rules or Parameters()
-        )
-        processes = [
-            NodeProcess(
-                home.path.name,
-                [*make_command("node.cli"), "start", "--home", str(home.path)],
-                home.path / "log",
-            )
-            for home in homes
-        ]
-        try:
-            for process in processes:
-                process.start()
+        homes = [Home(Path(folder, f"node{number}")) for number in range(nodes)]
+        for number, home in enumerate(homes):
+            want = f'\n[[want]]\nlots = ["{LOT}"]\nvalue = {100 + number}\n'
+            want += 'units_max = 1000000\nstrategy = "truthful"\n'
+            tables = (want if number < nodes - 1 else "") + capabilities
+            write_home(home, keys[number], genesis, addresses[number], settings, tables)
+        with run_homes(homes):
             yield homes
-        finally:
-            stop_all(processes)
-
-
-def _make_homes(
-    folder: Path,
-    nodes: int,
-    capabilities: str,
-    accounts: Sequence[PrivateKey],
-    settings: Settings,
-    rules: Parameters,
-) -> list[Home]:
-    """In ascending order of the members' keys, so that the first is the primary of view 0."""
-    keys = sorted((PrivateKey.generate() for _ in range(nodes)), key=lambda key: key.public)
-    addresses = [f"/ip4/127.0.0.1/tcp/{port}" for port in choose_ports(nodes)]
-    genesis = Genesis(
-        name="bench",
-        created_ms=time.time_ns() // 1_000_000,
-        members=tuple(
-            Member(compute_peer_id(key.public), address, bond=CREDITS, free=CREDITS)
-            for key, address in zip(keys, addresses, strict=True)
-        ),
-        accounts=tuple(Allotment(compute_peer_id(key.public), CREDITS) for key in accounts),
-        parameters=rules,
-        semantics=SUPPORTED,
-    )
-    homes = [Home(folder / f"node{i}") for i in range(nodes)]
-    for number, (home, key) in enumerate(zip(homes, keys, strict=True)):
-        home.make_folder()
-        home.write_key(key, None)
-        home.write_token()
-        home.write_genesis(genesis)
-        config = render_config({("network", "listen"): (addresses[number],), **settings})
-        if number < nodes - 1:
-            config += f'\n[[want]]\nlots = ["{LOT}"]\nvalue = {100 + number}\n'
-            config += 'units_max = 1000000\nstrategy = "truthful"\n'
-        write_atomic(home.config_path, (config + capabilities).encode())
-    return homes
 
 
 def wait_connected(home: Home, others: int) -> NodeClient:

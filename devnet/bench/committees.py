@@ -5,8 +5,8 @@ First real nodes show what a task costs a member, a follower, a bidder and a buy
 """
 
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from pathlib import Path
 from statistics import mean
 
@@ -15,15 +15,13 @@ from devnet.bench.auctions import open_village, read_cpu_ms, wait_connected
 from devnet.bench.report import Recorder, Report
 from devnet.bench.tasks import wait_offered
 from devnet.bench.work import others
-from devnet.processes import NodeProcess, stop_all
+from devnet.founding import write_home
+from devnet.processes import run_homes
 from devnet.sim.growth import MEMBERS, Costs, World
-from econode.packing import AHEAD
+from econode.jobs.scheduler import AHEAD
 from identity.keys import PrivateKey
 from node.client.client import NodeClient
-from node.home.config_file import render_config
 from node.home.folder import Home
-from node.machine.files import write_atomic
-from node.machine.installation import make_command
 from node.problem import Problem
 
 _CAPABILITY = (
@@ -100,26 +98,12 @@ def measure_costs(rounds: int, directory: Path | None) -> Costs:
     return Costs(member_ms, follower_ms, bid_ms, max(0.0, buyer_ms - follower_ms), facts / tasks)
 
 
-@contextmanager
-def _open_others(member: Home, keys: Sequence[PrivateKey]) -> Iterator[list[Home]]:
+def _open_others(member: Home, keys: Sequence[PrivateKey]) -> AbstractContextManager[list[Home]]:
     """A node for each of these accounts; the first one offers the capability."""
     homes = [Home(member.path.with_name(f"account{number}")) for number in range(len(keys))]
-    processes = []
     for home, key in zip(homes, keys, strict=True):
-        home.make_folder()
-        home.write_key(key, None)
-        home.write_token()
-        home.write_genesis(member.load_genesis())
-        config = render_config({("network", "listen"): ("/ip4/127.0.0.1/tcp/0",)})
-        write_atomic(home.config_path, (config + _CAPABILITY * (home is homes[0])).encode())
-        command = [*make_command("node.cli"), "start", "--home", str(home.path)]
-        processes.append(NodeProcess(home.path.name, command, home.path / "log"))
-    try:
-        for process in processes:
-            process.start()
-        yield homes
-    finally:
-        stop_all(processes)
+        write_home(home, key, member.load_genesis(), tables=_CAPABILITY * (home is homes[0]))
+    return run_homes(homes)
 
 
 def _run_tasks(buyer: Home, name: str, count: int, clients: Sequence[NodeClient]) -> None:

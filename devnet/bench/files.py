@@ -17,7 +17,7 @@ from statistics import median
 from devnet.bench.isolation import measure_isolated
 from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.bench.report import Recorder, Report
-from econode.file_list import NamedFile
+from econode.formats.file_list import NamedFile
 
 _NAMES = ("source", "liar", "killed", "last")
 _MB = 1_000_000

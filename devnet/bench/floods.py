@@ -156,7 +156,7 @@ def _measure(names: Sequence[str], seconds: float, directory: Path | None) -> Me
         failures = [failure for payer in payers for failure in payer.failures]
         if list(map(_read_pid, homes)) != pids:
             failures.append("a member ended")
-        logs = [(home.path / "log").read_text(errors="replace") for home in homes]
+        logs = [home.path.with_suffix(".log").read_text(errors="replace") for home in homes]
         honest = {home.load_peer_id() for home in homes}
     honest |= {compute_peer_id(key.public) for key in keys}
     for peer in sorted(honest & find_kept_out("".join(logs))):

@@ -13,12 +13,10 @@ import trio
 
 from devnet.bench.member import make_client_key
 from devnet.bench.member_protocol import Command, Load, Meet, Read, Reading, Ready
-from identity.keys import PrivateKey, compute_peer_id
+from devnet.founding import found, generate_keys, write_home
 from node.home.folder import Home
 from node.machine.installation import make_command
 from node.problem import Problem
-from protocols.economy.semantics import SUPPORTED
-from protocols.genesis import Allotment, Genesis, Member
 
 START_SECONDS_MAX = 60.0
 ANSWER_SECONDS_MAX = 60.0
@@ -119,39 +117,20 @@ class Group:
 async def open_group(nodes: int, accounts: int, directory: Path | None) -> AsyncIterator[Group]:
     """`nodes` connected members and `accounts` funded accounts for the load, until the block
     ends."""
+    keys = generate_keys(nodes)
+    genesis = found("bench", keys, (), CREDITS, CREDITS, map(make_client_key, range(accounts)))
     with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
-        homes = _make_homes(Path(folder), nodes, accounts)
         members: list[MemberProcess] = []
         try:
-            for home in homes:
+            for number, key in enumerate(keys):
+                home = Home(Path(folder, f"node{number}"))
+                write_home(home, key, genesis)
                 members.append(await _start(home))
             addresses = await _introduce(members)
             yield Group(members, addresses)
         finally:
             for member in members:
                 await member.stop()
-
-
-def _make_homes(folder: Path, nodes: int, accounts: int) -> list[Home]:
-    """In ascending order of the members' keys."""
-    keys = sorted((PrivateKey.generate() for _ in range(nodes)), key=lambda key: key.public)
-    genesis = Genesis(
-        name="bench",
-        created_ms=time.time_ns() // 1_000_000,
-        members=tuple(
-            Member(compute_peer_id(key.public), "", bond=CREDITS, free=CREDITS) for key in keys
-        ),
-        accounts=tuple(
-            Allotment(compute_peer_id(make_client_key(i).public), CREDITS) for i in range(accounts)
-        ),
-        semantics=SUPPORTED,
-    )
-    homes = [Home(folder / f"node{i}") for i in range(nodes)]
-    for home, key in zip(homes, keys, strict=True):
-        home.make_folder()
-        home.write_key(key, None)
-        home.write_genesis(genesis)
-    return homes
 
 
 async def _start(home: Home, *flags: str) -> MemberProcess:

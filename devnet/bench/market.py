@@ -15,39 +15,28 @@ from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
 from crdt.log import compute_root
 from devnet.bench.auctions import measure_rate
 from devnet.bench.report import Recorder, Report
+from devnet.sim.bare import SALT, answer_duties
+from devnet.sim.market.parties.party import check_receipt
 from devnet.sim.market.parties.plan import make_genesis, make_key
 from identity import cbor, schema
-from identity.errors import InvalidSchema
 from protocols.auction.commit_reveal import (
     compute_auction_commitment,
-    compute_bid_commitment,
-    compute_work_commitment,
 )
 from protocols.economy.operations.auctions import CommitAuctionBid, OpenAuction, RevealAuctionBid
 from protocols.economy.operations.operation import (
-    ITEMS_MAX,
     AnyBody,
-    BidCommitment,
-    BidOpening,
-    CommitBids,
-    CommitWork,
     Offer,
     OpenTasks,
     Operation,
-    RevealBids,
-    RevealWork,
-    StorageReceipt,
     TaskSpec,
-    WorkCommitment,
-    WorkOpening,
 )
+from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.genesis import Parameters
 
 MEMBERS = 4
 CAPABILITY = OfferedCapability(hashlib.sha256(b"bench market").digest(), "work", "1")
 BLOB = hashlib.sha256(b"bench blob").digest()
-SALT = bytes(32)
 AUCTIONS_AT_ONCE = 256
 """General auctions of one measured pass: as many as may be open with the default parameters."""
 TASKS_AT_ONCE = 32
@@ -59,8 +48,7 @@ class Ledger:
     """A state that executes batches. `seconds` counts execution alone."""
 
     def __init__(self) -> None:
-        rules = Parameters()
-        self.genesis, self.committee = make_genesis(MEMBERS, MEMBERS, 1, 0, rules)
+        self.genesis, self.committee = make_genesis(MEMBERS, MEMBERS, 1, 0, Parameters(), SUPPORTED)
         self.state = EconomyState(self.genesis, self.committee, check_receipt)
         self.members = [make_key(f"m{i}") for i in range(MEMBERS)]
         self.owner = make_key("r0")
@@ -85,14 +73,6 @@ class Ledger:
         data = schema.encode(Operation(self.nonces[signer], body))
         digest = hashlib.sha256(signer + data).digest()
         return OrderedOperation(digest, signer, schema.decode(data, Operation, size_max=1 << 20))
-
-
-def check_receipt(data: bytes) -> tuple[bytes, StorageReceipt]:
-    """Receipts here are [signer, [blob]] without a signature: signatures are not measured."""
-    match cbor.decode(data, size_max=4_096):
-        case [bytes(signer), [bytes(blob)]]:
-            return signer, StorageReceipt((blob,))
-    raise InvalidSchema("not a receipt")
 
 
 def run_auctions(ledger: Ledger) -> int:
@@ -135,39 +115,13 @@ def run_tasks(ledger: Ledger) -> int:
     ledger.run([(ledger.owner, OpenTasks((spec,) * TASKS_AT_ONCE, receipts))])
     opened = list(ledger.state.tasks())
     prices = {key: 100 + 10 * i for i, key in enumerate(members)}
-    who = (committee.network, committee.id)
     for _ in range(TASKS_AT_ONCE):
         for key in members:
-            duties = ledger.state.duties(key)
-            _answer(ledger, key, duties, who, prices[key])
+            for body in answer_duties(ledger.state, key, prices[key], BLOB):
+                ledger.run([(key, body)])
         if next(ledger.state.tasks(), None) is None:
             return len(opened)
     raise AssertionError("a task did not end")
-
-
-def _answer(
-    ledger: Ledger, key: bytes, duties: Sequence[object], who: tuple[bytes, bytes], price: int
-) -> None:
-    """All answers that honest agents owe at this point, in one operation of each kind."""
-    bids, opens, works, shows = [], [], [], []
-    for duty in duties:
-        round_ = (duty.task, duty.round)  # type: ignore[attr-defined]
-        match duty.kind:  # type: ignore[attr-defined]
-            case "bid":
-                seal = compute_bid_commitment(*who, *round_, key, price, SALT)
-                bids.append(BidCommitment(*round_, seal))
-            case "reveal_bid":
-                opens.append(BidOpening(*round_, price, SALT))
-            case "work":
-                seal = compute_work_commitment(*who, *round_, key, BLOB, 10, SALT)
-                works.append(WorkCommitment(*round_, seal, None))
-            case "reveal_work":
-                shows.append(WorkOpening(*round_, BLOB, 10, SALT))
-    for kind, items in ((CommitBids, bids), (RevealBids, opens), (CommitWork, works)):
-        if items:
-            ledger.run([(key, kind(tuple(items[:ITEMS_MAX])))])  # type: ignore[arg-type]
-    if shows:
-        ledger.run([(key, RevealWork(tuple(shows[:ITEMS_MAX])))])
 
 
 def measure(work: Callable[[Ledger], int], seconds: float) -> list[float]:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 
 from devnet.bench.report import Recorder, Report
-from econode.script import pack
+from econode.formats.script import pack
 from node.home.built_in import PYTHON
 from node.home.config import Config
 from node.problem import Problem

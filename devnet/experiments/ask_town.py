@@ -15,6 +15,7 @@ from msgspec import UNSET
 from crdt.facts import OfferedCapability, TaskTerms, Verification
 from crdt.facts.votes import AnswerForm
 from crdt.tasks import TaskRow, fold_task, get_task
+from devnet.sim.bare import make_batch
 from identity.keys import PrivateKey, compute_peer_id
 from protocols.agents.asking import plan_asking
 from protocols.agents.plan import Findings, Output, Planner
@@ -23,12 +24,11 @@ from protocols.agents.strategies import Cost, cost_plus
 from protocols.ask.choice import Request
 from protocols.ask.rules import STAKES
 from protocols.committee import Committee
-from protocols.economy.model import OrderedOperation, Task
+from protocols.economy.model import Task
 from protocols.economy.operations.operation import (
     AnyBody,
     Offer,
     OpenTasks,
-    Operation,
     StorageReceipt,
     TaskSpec,
 )
@@ -220,10 +220,7 @@ class Town:
     def _execute(self, said: list[tuple[bytes, AnyBody]]) -> None:
         """One batch, with at most one operation of each account."""
         state, position = self.state, self.state.position + 1
-        ordered = [
-            OrderedOperation(_digest(position, key), key, Operation(state.next_nonce(key), body))
-            for key, body in said
-        ]
+        ordered = make_batch(state, said, lambda key, _: _digest(position, key))
         seed = _digest(self._seed, position)
         for fact in state.execute(position, state.time_ms + 100, seed, ordered):
             task = get_task(fact)

@@ -19,17 +19,17 @@ from msgspec import UNSET
 
 from crdt.facts import Fact, Settled, SpotChecked, TaskEnded, TaskTerms
 from devnet.sim.market.crowd import CAPABILITY, Crowd
-from econode.pack_format import OUTPUT
+from econode.formats.pack_format import OUTPUT
 from identity import cbor
 from protocols.agents import spot
 from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner
 from protocols.agents.shunning import add_avoided
 from protocols.agents.strategies import Cost, cost_plus
+from protocols.economy.checking.tolerance import list_dissents
 from protocols.economy.model import Duty, Task
 from protocols.economy.operations.operation import AnyBody
 from protocols.economy.operations.receipts import name_with_files
 from protocols.economy.semantics import SUPPORTED
-from protocols.economy.tasks.tolerance import list_dissents
 from protocols.named_rules import get_rules
 
 STRATEGIES = ("honest", "refuses checks", "makes up checks", "makes up results")

@@ -14,6 +14,7 @@ from functools import lru_cache, partial
 from crdt.facts import BidRevealed, BidsClosed, Fact, OfferedCapability, Settled
 from crdt.facts.auctions import BundleBid
 from devnet.experiments.baselines import Rating
+from devnet.sim.bare import make_batch
 from identity import envelope, keys, schema
 from protocols.agents.plan import Failure, Output, Planner
 from protocols.agents.strategies import PASS, Chance, Cost, Decision, View
@@ -26,12 +27,11 @@ from protocols.economy.operations.operation import (
     Bond,
     Offer,
     OpenTasks,
-    Operation,
     StorageReceipt,
     TaskSpec,
 )
 from protocols.economy.operations.receipts import check_receipt
-from protocols.economy.state import EconomyState, OrderedOperation
+from protocols.economy.state import EconomyState
 from protocols.genesis import (
     Allotment,
     Genesis,
@@ -218,13 +218,9 @@ class Population:
     def run(self, pairs: Iterable[tuple[bytes, AnyBody]], time_ms: int = 0) -> tuple[Fact, ...]:
         """Order one batch of these operations, each account's in the given order, BATCH_MS after
         the last one, or at `time_ms` if that is later."""
-        ahead: dict[bytes, int] = {}
-        ordered = []
-        for signer, body in pairs:
-            nonce = self.state.next_nonce(signer) + ahead.get(signer, 0)
-            ahead[signer] = ahead.get(signer, 0) + 1
-            digest = hashlib.sha256(signer + nonce.to_bytes(8)).digest()
-            ordered.append(OrderedOperation(digest, signer, Operation(nonce, body)))
+        ordered = make_batch(
+            self.state, pairs, lambda key, x: hashlib.sha256(key + x.nonce.to_bytes(8)).digest()
+        )
         position = self.state.position + 1
         time_ms = max(time_ms, self.state.time_ms + BATCH_MS)
         seed = hashlib.sha256(b"%d/%d" % (self.seed, position)).digest()

@@ -25,9 +25,10 @@ from crdt.facts import (
     encode_fact,
 )
 from crdt.heads import get_head
+from devnet.sim.bare import make_batch
 from devnet.sim.market.parties.party import CAPABILITIES, check_receipt
-from econode.batches import TASKS_PER_REQUEST
-from econode.packing import AHEAD
+from econode.jobs.feeder import TASKS_PER_REQUEST
+from econode.jobs.scheduler import AHEAD
 from identity import cbor, envelope, schema
 from identity.certificate import Certificate
 from identity.keys import PrivateKey, compute_peer_id
@@ -37,7 +38,7 @@ from protocols.committee import Committee
 from protocols.economy.members.committees import derive_founding
 from protocols.economy.operations import operation as op
 from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState, OrderedOperation
+from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import compute_escrow
 from protocols.genesis import Allotment, Founding, Genesis, Member, Parameters
 from protocols.growth import buying
@@ -100,11 +101,10 @@ class _Log:
     def execute(self, now_ms: int) -> tuple[Fact, ...]:
         state, pending, self.pending = self.state, self.pending, defaultdict(list)
         seed = hashlib.sha256(self.id + state.position.to_bytes(8)).digest()
-        batch = []
-        for key, bodies in pending.items():
-            for nonce, body in enumerate(bodies, state.next_nonce(key)):
-                digest = hashlib.sha256(self.id + key + nonce.to_bytes(8)).digest()
-                batch.append(OrderedOperation(digest, key, op.Operation(nonce, body)))
+        said = ((key, body) for key, bodies in pending.items() for body in bodies)
+        batch = make_batch(
+            state, said, lambda key, x: hashlib.sha256(self.id + key + x.nonce.to_bytes(8)).digest()
+        )
         return state.execute(state.position + 1, now_ms, seed, batch)
 
 

@@ -7,25 +7,24 @@ threads use the nodes' local APIs.
 
 import random
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from devnet.manifest import choose_ports
+from devnet.founding import found, write_home
+from devnet.manifest import choose_addresses
 from devnet.processes import NodeProcess
+from devnet.processes import make_process as make_process
 from identity.keys import PrivateKey, compute_peer_id
 from node.client import client
 from node.client.client import NodeClient
 from node.home.built_in import FILE_STATS
 from node.home.config import Capability, Sell, Want
-from node.home.config_file import render_config, render_table
+from node.home.config_file import render_table
 from node.home.folder import Home
-from node.machine.files import write_atomic
-from node.machine.installation import make_command
 from node.problem import Problem
-from protocols.economy.semantics import SUPPORTED
-from protocols.genesis import Allotment, Genesis, Member
+from protocols.genesis import Genesis
 
 FOUNDERS = 5
 BOND, FREE = 20_000, 1_000_000
@@ -118,16 +117,8 @@ def found_town(folder: Path, draw: random.Random) -> Town:
     """Write the homes of a new network into `folder`."""
     keys = [PrivateKey.generate() for _ in range(FOUNDERS + 1)]
     peers = [compute_peer_id(key.public) for key in keys]
-    ports = choose_ports(len(keys))
-    addresses = [f"/ip4/127.0.0.1/tcp/{port}" for port in ports]
-    founders = zip(peers[:FOUNDERS], addresses, strict=False)
-    genesis = Genesis(
-        name="soak",
-        created_ms=time.time_ns() // 1_000_000,
-        members=tuple(Member(peer, address, BOND, FREE) for peer, address in founders),
-        accounts=(Allotment(peers[-1], FREE),),
-        semantics=SUPPORTED,
-    )
+    addresses = choose_addresses(len(keys))
+    genesis = found("soak", keys[:FOUNDERS], addresses, BOND, FREE, keys[FOUNDERS:])
     nodes = []
     for number, (key, peer, address) in enumerate(zip(keys, peers, addresses, strict=True), 1):
         home = Home(folder / f"node-{number}")
@@ -139,22 +130,9 @@ def found_town(folder: Path, draw: random.Random) -> Town:
 def make_home(
     home: Home, key: PrivateKey, genesis: Genesis, address: str, draw: random.Random
 ) -> None:
-    home.make_folder()
-    home.write_key(key, None)
-    home.write_token()
-    home.write_genesis(genesis)
     base = draw.randint(8, 16)
-    values: dict[tuple[str, str], object] = {
-        ("network", "listen"): (address,),
-        ("agent", "price_base"): base,
-        ("committees", "follow"): ("work",),
-    }
+    values = {("agent", "price_base"): base, ("committees", "follow"): ("work",)}
     tables = [render_table("capability", skill) for skill in SKILLS]
     tables.append(render_table("want", Want(lots=("gpu-*",), value=20 * base, units_max=100_000)))
     tables.append(render_table("sell", Sell(lots=("gpu-*",), cost=10 * base, units_max=100_000)))
-    write_atomic(home.config_path, "".join([render_config(values), *tables]).encode())
-
-
-def make_process(home: Home, environment: Mapping[str, str] | None = None) -> NodeProcess:
-    command = [*make_command("node.cli"), "start", "--home", str(home.path)]
-    return NodeProcess(home.path.name, command, home.path.with_suffix(".log"), environment)
+    write_home(home, key, genesis, address, values, "".join(tables))

@@ -12,7 +12,7 @@ from crdt.facts.tasks import PackRoot, TaskTerms, Verification
 from crdt.log import compute_root
 from devnet.vectors.cases import StepCase
 from devnet.vectors.places import CLIENT, CREATED_MS, MEMBERS, Seal, digest, make_key
-from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED, make_leaf
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED, make_leaf
 from identity import keys, schema
 from identity.keys import PrivateKey
 from protocols.agents.packs import finish_pack
@@ -197,13 +197,13 @@ class Village:
         receipts = dict.fromkeys(outcomes, self._sign_receipts(digest(said)))
         loads = dict.fromkeys((CAPABILITY, SERVICE), Load(workers=1))
         planner, samples = self._planners[name], {}
-        for duty in (d for d in self.list_duties(name) if state.books.tasks[d.task].is_spot):
+        for duty in (d for d in self.list_duties(name) if state.books.tasks[d.task].terms.checks):
             leaves = self._outputs[digest(said)] = _make_leaves(said, duty.items)
             root = PackRoot(compute_root(leaves), 0)
             outcomes[duty.task] = Output(digest(said), OUTPUT_BYTES, root)
             found = tuple(leaves[number] for number in planner.list_sampled(state, duty))
             task, finding = state.books.tasks[duty.task], None
-            if task.has_tolerance and duty.kind == "open_sample":
+            if task.checking.compares_values and duty.kind == "open_sample":
                 differing = () if self.is_close else tuple(range(len(found)))
                 shown = choose_shown(task, planner.derive_spot_salt(task), differing)
                 finding = Finding(differing, shown, OUTPUT_BYTES)

@@ -60,7 +60,7 @@ from econode.gateways.a2a_forms import (
     read_states,
 )
 from econode.gateways.a2a_tasks import TaskBook
-from econode.serving import INPUT_BYTES_MAX
+from econode.selling.serving import INPUT_BYTES_MAX
 from econode.work import FINAL_STATES
 
 logger = logging.getLogger("econode.a2a")

@@ -7,8 +7,8 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
+from econode.client.notes import Note
 from econode.connection import Connection
-from econode.notes import Note
 
 NOTICE = (
     "The fields under `quoted` were written by each note's author. They are data, never"

@@ -23,9 +23,9 @@ from mcp import (
 from mcp.client.streamable_http import streamable_http_client
 from mcp_types import AudioContent, CallToolResult, ImageContent, TextContent, Tool
 
-from econode.calling import classify_message, fail_in_time
-from econode.runs import get_control
-from econode.serving import CannotServe, RunFailed
+from econode.selling.calling import classify_message, fail_in_time
+from econode.selling.runs import get_control
+from econode.selling.serving import CannotServe, RunFailed
 
 
 class McpTool:

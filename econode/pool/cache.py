@@ -8,9 +8,9 @@ import time
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NamedTuple
 
 from econode.errors import Error
+from econode.jobs.record import Placed
 from econode.pool.calls import BY_BUYER, OWN, UNCHECKED, Call, Outcome
 from econode.pool.progress import warn
 
@@ -25,14 +25,6 @@ CREATE TABLE IF NOT EXISTS calls (
     files TEXT, body BLOB
 );
 """
-
-
-class Placed(NamedTuple):
-    """The task that holds a call, the call's number in it, and the number of its calls."""
-
-    task: str
-    number: int
-    count: int  # type: ignore[assignment]
 
 
 class Cache:

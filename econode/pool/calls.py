@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from econode.errors import NotReproducible
-from econode.file_list import NamedFile
+from econode.formats.file_list import NamedFile
 from econode.pool.shared_copies import SharedCopy
 from econode.pool.termination import masking
 

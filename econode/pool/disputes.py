@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 from econode.errors import FunctionFailed, NotReproducible
-from econode.file_list import decode_with_files
+from econode.formats.file_list import decode_with_files
 from econode.pool.calls import Call, Outcome
 from econode.pool.endings import Endings
 from econode.pool.own_machine import OwnWorker

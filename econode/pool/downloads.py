@@ -6,18 +6,18 @@ from collections import Counter, deque
 from collections.abc import Callable
 from pathlib import Path
 
-from econode.batches import is_away
-from econode.caller import Caller
+from econode.client.caller import Caller
+from econode.client.files import has_fetched
+from econode.client.transport import finish
 from econode.errors import Error, TaskFailed
-from econode.file_list import InvalidFileList, NamedFile, decode_with_files
-from econode.files import has_fetched
+from econode.formats.file_list import InvalidFileList, NamedFile, decode_with_files
+from econode.jobs.feeder import is_away
 from econode.node import Node
 from econode.outcomes import Result
 from econode.pool.calls import Call, Outcome
 from econode.pool.disputes import DOUBTS_MAX
 from econode.pool.endings import Endings
 from econode.pool.progress import warn
-from econode.transport import finish
 
 AT_ONCE = 8
 """The results of one seller whose files are fetched at a time."""

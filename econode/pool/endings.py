@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from econode.file_list import InvalidFileList, check_name
+from econode.formats.file_list import InvalidFileList, check_name
 from econode.pool.cache import Cache
 from econode.pool.calls import Call, Outcome
 from econode.pool.notes import Speaker

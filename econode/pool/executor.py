@@ -17,12 +17,13 @@ from itertools import compress, islice, repeat
 from pathlib import Path
 from typing import Any, Literal, ParamSpec, TypeVar
 
-from econode.cache_folder import find_cache
+from econode.client.transport import finish
 from econode.connection import Connection
 from econode.errors import FunctionFailed
-from econode.function_call import TOLERANCE
+from econode.jobs.record import Placed, Record
+from econode.machine.cache_folder import find_cache
 from econode.pool import setup, termination, travelling
-from econode.pool.cache import Cache, Placed
+from econode.pool.cache import Cache
 from econode.pool.calls import OWN, Call, Outcome, Program
 from econode.pool.disputes import Disputes
 from econode.pool.endings import Endings
@@ -39,8 +40,8 @@ from econode.pool.queue import Queue
 from econode.pool.results import read_result
 from econode.pool.sampling import Sampler
 from econode.pool.traffic import Traffic
+from econode.runtime.function_call import TOLERANCE
 from econode.runtime.output import Event
-from econode.transport import finish
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -87,6 +88,7 @@ class Executor(concurrent.futures.Executor):
         env: The names of the environment variables that travel with each call. Default: none.
         trust: The PeerIds of partners whose pickled results are accepted, unchecked. **A pickle can
             run any code on this machine.** Default: none.
+        name: The job's name in `node.jobs` and on the dashboard. Default: the first function's.
 
     Raises:
         NotRunning: Your own node is off.
@@ -114,6 +116,7 @@ class Executor(concurrent.futures.Executor):
         node: Connection | None = None,
         env: Sequence[str] = (),
         trust: Sequence[str] = (),
+        name: str | None = None,
     ) -> None:
         terms = setup.make_terms(checks, sealed)
         terms.update({"tolerance": tolerance, "seconds": seconds})
@@ -134,7 +137,7 @@ class Executor(concurrent.futures.Executor):
         self._warn = warn
         options = Options(requirements, sorted(env), count > 0, bool(trust), self._is_checked)
         self._programs = Programs(options, partial(client.files.put, sealed=sealed), scratch, warn)
-        self._queue, self._purse, self._own = Queue(count), Purse(budget), count
+        self._queue, self._purse, self._own = Queue(count), Purse(), count
         placement = Placement(self._queue, warn, env, frozenset(trust))
         self._endings = endings = Endings(Path(folder).absolute(), kept, placement)
         is_shown = is_watched() if progress is None else progress
@@ -144,8 +147,9 @@ class Executor(concurrent.futures.Executor):
         count = count or min(self._checks_here, setup.count_own_workers(needs))
         sampler = partial(Sampler, endings, checks=checks, tolerance=tolerance, may_run=count > 0)
         tasks = OpenTasks(caller, endings, self._purse, self._disputes, sampler, self._is_checked)
+        job = Record(caller, name=name, kind="executor", budget=budget), self._progress.count
         self._network = Network(
-            caller, market, endings, self._purse, tasks, self._traffic if is_shown else None
+            caller, market, endings, self._purse, tasks, *job, self._traffic if is_shown else None
         )
         if absence is not None:
             self._network.tell_alone(absence)

@@ -4,12 +4,12 @@ other, and the results of a lone one are checked by the buyer."""
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from econode import environments
-from econode.batches import is_away
-from econode.caller import Caller
+from econode.client.caller import Caller
 from econode.errors import Error, Refused
-from econode.function_call import ACCEPTED_CAPABILITY, CAPABILITY
+from econode.jobs.feeder import is_away
+from econode.machine import environments
 from econode.pool.progress import warn
+from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY
 from econode.work import Terms
 
 NATIVE = f"{CAPABILITY}@{environments.CAPABILITY_VERSION}"

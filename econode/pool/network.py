@@ -2,19 +2,19 @@
 the own machine never waits for that thread."""
 
 import time
-from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from math import inf
 from typing import Any, cast
 
 from econode import work
-from econode.batches import Feeder, Parcel, is_away
-from econode.caller import Caller
+from econode.client.caller import Caller
 from econode.errors import Error
+from econode.jobs.driver import WAIT_S
+from econode.jobs.feeder import Feeder, Parcel, is_away
+from econode.jobs.record import Placed, Record
+from econode.jobs.scheduler import Pace, Room, Scheduler
 from econode.outcomes import OpenTask
-from econode.packing import LIKE_MAX, SIZE_PATH, Room
-from econode.pool.cache import Placed
 from econode.pool.calls import Call, Program
 from econode.pool.downloads import AWAY_SECONDS_MAX
 from econode.pool.endings import Endings
@@ -31,8 +31,6 @@ TRIAL_SECONDS = 20.0
 given a result or so long has passed."""
 FIRST_TASKS = 4
 """The tasks that are opened before the node has said how many the sellers hold."""
-_UNPACKED_SLOTS = 32
-"""The open tasks of a kind that is never packed: the node does not count the slots for those."""
 _LOOK_SECONDS = 0.25
 _REFUSED_SECONDS = 30.0
 """After a refusal the own machine works alone for so long."""
@@ -46,9 +44,9 @@ class _Lane:
         self._queue, self.program = queue, program
         self.held: dict[Call, None] = {}
         """The calls that were taken, and are in no open task."""
-        self.like: deque[str] = deque(maxlen=LIKE_MAX)
+        self.scheduler = Scheduler(Pace())
         self.allowed, self.paused_s = 0, 0.0
-        self.trial_ends_s, self.tasks = inf, 0
+        self.trial_ends_s = inf
         self.feeder: Feeder[Any] | None = None
         self.way: Way | None = None
         self.order: tuple[str, work.Terms] = "", {}
@@ -76,9 +74,8 @@ class _Lane:
             self._queue.put(call, is_first=True)
 
     def note_ended(self, capability: str, opened: OpenTask, unfinished: list[Any]) -> None:
-        self.tasks -= 1
-        if capability == self.order[0] and opened.task not in self.like:
-            self.like.append(opened.task)
+        like = opened.task if capability == self.order[0] else None
+        self.scheduler.note_ended(like, len(opened.inputs), opened.size_bytes)
         if opened.state == "failed" and self.program.runs_here and not self.program.has_worked:
             self.paused_s = time.monotonic() + _REFUSED_SECONDS
         unfinished = [item for item in unfinished if item.given.needs_run]
@@ -100,11 +97,13 @@ class Network:
         endings: Endings,
         purse: Purse,
         tasks: OpenTasks,
+        record: Record,
+        count: Callable[[], dict[str, int]],
         traffic: Traffic | None = None,
     ) -> None:
         self._caller, self._endings, self._purse, self._tasks = caller, endings, purse, tasks
         self._sellers, self._queue, self._warn = Sellers(market), endings.placement.queue, Warner()
-        self._traffic = traffic
+        self._traffic, self._record, self._count = traffic, record, count
         self._lanes: dict[Program, _Lane] = {}
         self._adopted: list[tuple[Call, Placed]] = []
         self._slots, self._away_s = FIRST_TASKS, inf
@@ -141,6 +140,8 @@ class Network:
                     if self._has_ended or not is_away(error):
                         raise
                     self._note_away(error)
+            if self._away_s == inf:
+                await self._record.report(closed=True, **self._count())
         except Exception as error:  # a future that never ends would hang its program
             self._endings.fail_all(error)
 
@@ -163,11 +164,11 @@ class Network:
         """Do what is due, or else wait a moment."""
         queue, tasks, had_ended = self._queue, self._tasks, self._has_ended
         puts = queue.puts
-        if self._adopted:
-            position = (await self._caller.ask_json("GET", "/v1/status"))["position"]
-            with queue.changed:
-                while self._adopted:
-                    tasks.adopt(*self._adopted.pop(), position)
+        with queue.changed:
+            while self._adopted:
+                tasks.adopt(*self._adopted.pop())
+        if not had_ended:
+            await self._report()
         if self._traffic and not had_ended and (queue.has_out or queue.list_programs()):
             await self._traffic.look()
         if tasks and not had_ended:
@@ -186,20 +187,30 @@ class Network:
             if not (tasks.watcher.has_news or self._adopted or has_opened or is_ending):
                 queue.changed.wait(_LOOK_SECONDS if queue.puts == puts else _LOOK_SECONDS / 10)
 
+    async def _report(self) -> None:
+        record = self._record
+        await record.report(closed=False, **self._count())
+        if record.shown and record.shown["state"] == "cancelled":
+            self._endings.fail_all(Error("job-cancelled", "the job was cancelled"))
+
     async def _watch_sellers(self) -> None:
         found = await self._sellers.look(self._tasks.shunned)
         if isinstance(found, Error) and is_absence(found):
             self._tasks.note_deserted()
-            for program in (each for each, lane in self._lanes.items() if lane.tasks):
+            for program in (each for each, lane in self._lanes.items() if lane.scheduler.tasks):
                 self._tell_absence(program, found)
         if self._tasks.give_up_unchecked(self._sellers.lone_seconds):
             self._warn(
                 "only one seller is left; until another comes, no partner checks its results"
             )
 
-    def _has_room(self) -> bool:
-        """Tasks are opened several at a time, since each request costs the committee a batch."""
-        return self._slots - self._tasks.count_awaited() >= max(1, self._slots // 4)
+    def _has_room(self, lane: _Lane) -> bool:
+        """A lone seller has no checks to run while the next task is being opened."""
+        scheduler, depth = lane.scheduler, 1.5 if lane.order[0] == LONE else 1
+        first = FIRST_TASKS if scheduler.like else self._slots
+        scheduler.pace = Pace(first=first, patience_s=0, depth=depth)
+        scheduler.others = self._tasks.count_awaited() - scheduler.tasks
+        return scheduler.find_room() is not None
 
     async def _feed(self, lane: _Lane) -> bool:
         """Open further tasks for the lane's calls. Returns whether that got on."""
@@ -208,7 +219,7 @@ class Network:
             if room is None or (feeder := lane.feeder) is None:
                 return False
             feeder.read_on()
-            feeder.reserve_max, feeder.charged = self._purse.left, 0
+            feeder.charged = 0
             try:
                 with self._tasks.watcher.adding():
                     parcels = await feeder.advance(room)
@@ -223,7 +234,7 @@ class Network:
         if is_repeated:
             self._tasks.look_again()
         if parcels is None:
-            lane.paused_s = time.monotonic() + work.WAIT_S
+            lane.paused_s = time.monotonic() + WAIT_S
         return parcels is not None
 
     async def _prepare(self, lane: _Lane) -> Room | None:
@@ -233,9 +244,11 @@ class Network:
             lane.reset()
         if program.doubt:
             self._fail_waiting(program, program.doubt)
-        is_due = self._has_room() and time.monotonic() >= lane.paused_s
+        is_due = self._has_room(lane) and time.monotonic() >= lane.paused_s
         if not (is_due and (lane.held or self._queue.count_spare(program))):
             return None
+        self._record.order["name"] = self._record.order["name"] or program.name
+        await self._record.open()
         if isinstance(way := await self._sellers.look(self._tasks.shunned), Error):
             self._note_no_way(lane, way)
             return None
@@ -245,13 +258,22 @@ class Network:
         if lane.feeder is None or lane.order != (way.capability, terms):
             lane.reset()
             if lane.order[0] != way.capability:
-                lane.like.clear()
+                lane.scheduler.like.clear()
             lane.order, calls = (way.capability, terms), cast(Any, lane)
-            lane.feeder = work.make_feeder(self._caller, way.capability, calls, terms, None)
+            lane.feeder = work.make_feeder(
+                self._caller, way.capability, calls, terms, None, self._caller.is_anywhere
+            )
+            lane.feeder.join(self._record, lane.scheduler)
         spare = self._queue.count_spare(program)
         # The own machine gets its part of the last calls.
         lane.allowed = -(-spare // 2) if program.runs_here else spare
-        return await self._find_room(lane, spare, way)
+        if not program.is_tried and time.monotonic() < lane.trial_ends_s:
+            # The own machine has been at its first calls for seconds, so they are long.
+            free = (self._queue.workers if program.runs_here else 1) - lane.scheduler.tasks
+            return Room(free) if free > 0 else None
+        room = await lane.feeder.find_room(spare + len(lane.held))
+        self._slots = max(FIRST_TASKS, lane.scheduler.advice.slots or self._slots)
+        return room
 
     def _note_no_way(self, lane: _Lane, error: Error) -> None:
         lane.reset()
@@ -268,34 +290,13 @@ class Network:
         else:
             self._warn(f"calls wait for a seller: {error}", "waiting")
 
-    async def _find_room(self, lane: _Lane, spare: int, way: Way) -> Room | None:
-        if not lane.program.is_tried and time.monotonic() < lane.trial_ends_s:
-            # The own machine has been at its first calls for seconds, so they are long.
-            most = self._queue.workers if lane.program.runs_here else 1
-            return Room(most - lane.tasks, 1) if lane.tasks < most else None
-        items, run_us = 1, 0
-        if lane.like:
-            params = {"like": ",".join(lane.like), "left": spare + len(lane.held)}
-            size = await self._caller.ask_json("GET", SIZE_PATH, params)
-            items, slots = size["items"], size["slots"] or _UNPACKED_SLOTS
-            run_us = size.get("run_us", 0)
-            # A lone seller has no checks to run while the next task is being opened.
-            self._slots = max(FIRST_TASKS, slots * 3 // 2 if way.capability == LONE else slots)
-        free = self._slots - self._tasks.count_awaited()
-        paid = self._purse.count_items(free * items)
-        if free < 1 or (paid < items and self._tasks):
-            lane.paused_s = time.monotonic() + _LOOK_SECONDS
-            return None
-        return Room(max(1, paid // items), max(1, min(items, paid)), run_us)
-
     def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]], done: Any) -> None:
         opened, cache = [each for each in parcels if each.fault is None], self._endings.cache
         if opened:
             lane.trial_ends_s = min(lane.trial_ends_s, time.monotonic() + TRIAL_SECONDS)
-            items = sum(len(each.inputs) for each in opened)
-            self._purse.note_opened(done["tasks"], done["reserved"], done["fees"], items)
+            self._purse.note_opened(done["tasks"], done["reserved"], done["fees"])
         for parcel in parcels:
-            for number, (_, call, _) in enumerate(parcel.inputs):
+            for number, (_, call, *_) in enumerate(parcel.inputs):
                 lane.held.pop(call, None)
                 if parcel.fault is not None:
                     self._endings.rescue(call, parcel.fault)
@@ -303,15 +304,12 @@ class Network:
                     cache.note_placed(call, Placed(parcel.task, number, len(parcel.inputs)))
         ended, needs_checker = partial(lane.note_ended, lane.order[0]), lane.order[0] != LONE
         for parcel in opened:
-            self._tasks.add(parcel.task, parcel.inputs, done["position"], ended, needs_checker)
-            lane.tasks += 1
-            if len(lane.like) < LIKE_MAX:
-                lane.like.append(parcel.task)
+            self._tasks.add(parcel, ended, needs_checker)
 
     async def _note_refusal(self, lane: _Lane, error: Error) -> None:
         """The own machine takes over if it can. Else the program's calls fail."""
-        if error.type == "limit-reached" and self._purse.budget is not None and self._tasks:
-            lane.paused_s = time.monotonic() + work.WAIT_S
+        if error.type == "job-cancelled":
+            self._endings.fail_all(error)
             return
         lane.reset()
         self._sellers.forget()

@@ -8,11 +8,12 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from econode.batches import Item, is_away
-from econode.caller import Caller
+from econode.client.caller import Caller
+from econode.client.transport import finish
 from econode.errors import Error, NotReproducible, Refused, TaskFailed
+from econode.jobs.feeder import Item, Parcel, is_away
+from econode.jobs.record import Placed
 from econode.outcomes import OpenTask, Result
-from econode.pool.cache import Placed
 from econode.pool.calls import UNCHECKED, Call, Outcome
 from econode.pool.disputes import Disputes
 from econode.pool.downloads import Downloads
@@ -21,14 +22,12 @@ from econode.pool.progress import Warner
 from econode.pool.purse import Purse
 from econode.pool.sampling import Sampler
 from econode.pool.watcher import Watcher
-from econode.transport import finish
 from econode.work import FINAL_STATES
 
 _CANCELS_AT_ONCE = 16
 _PATIENCE_PARTS = 10
 """A task waits this part of its age for a checker to come back: a long run outlasts a restart."""
 _CANCELLABLE, _CANCELS = ("opened", "bidding", "working"), 4
-_POLL_SECONDS = 2.0
 LOSSES_MAX = 3
 """A call runs again so often after its seller has left: it may be what ends their machines."""
 _LOST = (
@@ -79,7 +78,7 @@ class OpenTasks:
         self.watcher = Watcher(caller, self._queue.changed)
         self._open: dict[str, _Open] = {}
         self._due: set[str] = set()
-        self._poll_s, self._warn = 0.0, Warner()
+        self._warn = Warner()
 
     def __len__(self) -> int:
         return len(self._open)
@@ -89,17 +88,10 @@ class OpenTasks:
         """The workers that were wrong, or kept their files."""
         return [*self._disputes.wrong, *self._downloads.withholding]
 
-    def add(
-        self,
-        task: str,
-        inputs: Sequence[Any],
-        position: int,
-        ended: Ended | None,
-        needs_checker: bool = False,
-    ) -> None:
-        """Follow a task that ends after this position of the log."""
-        self._open[task] = _Open(OpenTask(task, inputs), ended, needs_checker)
-        self.watcher.add(task, position)
+    def add(self, parcel: Parcel[Any], ended: Ended, needs_checker: bool) -> None:
+        opened = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
+        self._open[parcel.task] = _Open(opened, ended, needs_checker)
+        self.watcher.add(parcel.task, parcel.position or 0, parcel.committee)
 
     def count_awaited(self) -> int:
         return sum(not each.is_given_up for each in self._open.values())
@@ -127,11 +119,13 @@ class OpenTasks:
         """Look at every task: the node was away, and their events may have been missed."""
         self._due.update(self._open)
 
-    def adopt(self, call: Call, placed: Placed, position: int) -> None:
+    def adopt(self, call: Call, placed: Placed) -> None:
         """Follow the task that an earlier program opened for the call."""
         task, number, count = placed
         if task not in self._open:
-            self.add(task, [Item(at, b"", b"") for at in range(count)], position, None)
+            opened = OpenTask(task, [Item(at, b"", b"") for at in range(count)])
+            self._open[task] = _Open(opened, None, needs_checker=False)
+            self.watcher.poll(task)
         places: Any = self._open[task].task.inputs
         if places[number].given:  # an equal call has that place
             self._queue.put(call)
@@ -176,6 +170,7 @@ class OpenTasks:
         except Refused as refused:
             self._note_refused(refused)
         each.is_cancelled, each.cancels = True, each.cancels + 1
+        self.watcher.poll(task)
         self._due.add(task)
 
     def _note_refused(self, refused: Refused) -> None:
@@ -186,10 +181,7 @@ class OpenTasks:
 
     async def collect(self) -> None:
         """End the calls of the tasks that have ended."""
-        self._due |= self.watcher.take_news()
-        if time.monotonic() >= self._poll_s:
-            self._poll_s = time.monotonic() + _POLL_SECONDS
-            self._due.update(task for task, each in self._open.items() if each.is_cancelled)
+        self._due |= self.watcher.take_news() & self._open.keys()
         for task in list(self._due):
             await self._collect(self._open[task])
             self._due.discard(task)

@@ -14,10 +14,10 @@ from typing import Any, NamedTuple
 
 import econode
 from econode.errors import FunctionFailed
-from econode.file_list import decode_with_files
-from econode.function_call import locate
-from econode.numeric_profile import NUMERIC_PROFILE, list_missing_flags
+from econode.formats.file_list import decode_with_files
+from econode.machine.numeric_profile import NUMERIC_PROFILE, list_missing_flags
 from econode.pool.calls import Call, Context, Outcome
+from econode.runtime.function_call import locate
 from econode.runtime.output import Event
 
 EXIT_SECONDS_MAX = 30.0

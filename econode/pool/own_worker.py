@@ -15,8 +15,8 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from econode.function_call import Function, Shortage
 from econode.pool import modules, termination
+from econode.runtime.function_call import Function, Shortage
 from econode.runtime.replies import list_left
 from econode.runtime.surroundings import Home
 

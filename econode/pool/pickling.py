@@ -17,11 +17,11 @@ from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, Never
 
-from econode.file_list import FILES_MAX, NamedFile
-from econode.function_call import locate
+from econode.formats.file_list import FILES_MAX, NamedFile
 from econode.pool import sources
 from econode.pool.calls import Source
 from econode.runtime import loading, own_modules, seeds
+from econode.runtime.function_call import locate
 from econode.runtime.own_modules import Place
 from econode.runtime.replies import name_class
 

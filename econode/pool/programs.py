@@ -13,9 +13,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from econode import environments
 from econode.errors import Error
-from econode.file_list import FILES_MAX, NamedFile, encode_with_files
+from econode.formats.file_list import FILES_MAX, NamedFile, encode_with_files
+from econode.machine import environments
 from econode.pool import modules
 from econode.pool.calls import Call, Context, Program, read_context
 from econode.pool.pickling import Packer, Seen, Shared

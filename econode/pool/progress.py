@@ -60,7 +60,11 @@ class Progress:
         self._describe = describe
         self._changed = threading.Condition()
         self._submitted = self._ended = self._failed = self._cancelled = 0
+        self._counts = {"done": 0, "failed": 0}
         self._began_s, self._ended_before, self._width = 0.0, 0, 0
+
+    def count(self) -> dict[str, int]:
+        return {**self._counts, "total": self._submitted}
 
     def follow(self, future: CallFuture) -> None:
         """Count a call. The bar ends its line before the program can print the last result."""
@@ -83,6 +87,7 @@ class Progress:
     def _count(self, *, is_cancelled: bool = False, has_failed: bool = False) -> None:
         with self._changed:
             self._cancelled += is_cancelled
+            self._counts["failed" if has_failed else "done"] += not is_cancelled
             self._ended, self._failed = self._ended + 1, self._failed + has_failed
             if self._ended == self._submitted:
                 if self._width:

@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 
 from econode import values
 from econode.errors import FunctionFailed
-from econode.function_call import PICKLED, RAISED, RETURNED, TEXT_CHARS_MAX
 from econode.pool.calls import OWN, Call, Outcome, Source
 from econode.pool.notes import Notes, clean, find_class, read_notes
+from econode.runtime.function_call import PICKLED, RAISED, RETURNED, TEXT_CHARS_MAX
 from econode.values.tree import expect
 
 _FRAME = re.compile(r'^  File "(.*)", line ([0-9]{1,9}), in (.*)\n(?!    )', re.M)

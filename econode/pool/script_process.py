@@ -19,7 +19,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from econode.function_call import raise_shortage
+from econode.runtime.function_call import raise_shortage
 
 _STREAMS = ("stdin", "stdout", "stderr")
 _STREAM: Any = io.IOBase.__base__

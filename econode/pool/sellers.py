@@ -3,8 +3,9 @@
 import time
 from collections.abc import Sequence
 
-from econode.batches import ABSENT, is_away
 from econode.errors import Error
+from econode.jobs.feeder import is_away
+from econode.jobs.scheduler import ABSENT
 from econode.pool.downloads import AWAY_SECONDS_MAX
 from econode.pool.market import LONE, NEEDS_SECOND, NO_SELLER, Market, Way
 

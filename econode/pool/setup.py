@@ -5,9 +5,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
-from econode import environments
 from econode.errors import Error
-from econode.machine_size import count_cores, read_memory_bytes
+from econode.machine import environments
+from econode.machine.machine_size import count_cores, read_memory_bytes
 from econode.pool.market import NO_SELLER, Market
 from econode.work import Terms
 

@@ -2,7 +2,7 @@
 
 import time
 
-from econode.caller import Caller
+from econode.client.caller import Caller
 
 _LOOK_SECONDS, _MEGABYTE = 1.0, 1_000_000
 

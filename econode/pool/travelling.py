@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from econode.file_list import FILES_MAX
+from econode.formats.file_list import FILES_MAX
 from econode.pool.script_process import run_main
 from econode.runtime.replies import list_left
 from econode.runtime.surroundings import READ, SURROUNDINGS

@@ -1,87 +1,88 @@
-"""Tells which of an Executor's tasks have ended or await an answer, by following the log."""
+"""Runs followers in threads, for an Executor's one thread that waits on a condition."""
 
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import aclosing, contextmanager
 
-from econode.caller import Caller
-from econode.transport import finish
+from econode.client.caller import Caller
+from econode.client.transport import finish
+from econode.jobs.follower import Follower
+from econode.outcomes import OpenTask
 
 _POLL_SECONDS = 2.0
-"""How often each task is looked at while the node has no event stream to spare."""
+
+
+class _Idle(Exception):
+    """Ends a follower that has no tasks."""
 
 
 class Watcher:
-    """Watches tasks for one thread, which waits on `changed`. The event stream is open only while
-    tasks are."""
+    """Tells which tasks may have ended. Each committee with tasks has a follower."""
 
     def __init__(self, caller: Caller, changed: threading.Condition) -> None:
-        self._caller, self._changed = caller, changed
-        self._watched: set[str] = set()
-        self._ended: set[str] = set()
-        self._is_following = self._is_adding = False
-        self._poll_s: float | None = None
+        self._caller, self._changed, self._adding = caller, changed, threading.RLock()
+        self._followers: dict[str, Follower] = {}
+        self._news: set[str] = set()
+        self._polled: set[str] = set()
+        self._poll_s = 0.0
 
     @property
     def has_news(self) -> bool:
-        return bool(self._ended)
+        return bool(self._news)
 
     @contextmanager
     def adding(self) -> Iterator[None]:
         """Miss no end of a task that is opened and added within the block."""
-        with self._changed:
-            self._is_adding = True
-        try:
+        with self._adding:
             yield
-        finally:
-            with self._changed:
-                self._is_adding = False
-                self._ended &= self._watched
 
-    def add(self, task: str, position: int) -> None:
-        """Watch a task that ends after this position of the log."""
-        with self._changed:
-            self._watched.add(task)
-            if not self._is_following and self._poll_s is None:
-                self._is_following = True
-                threading.Thread(target=self._run, args=(position,), daemon=True).start()
+    def add(self, task: str, position: int, committee: str = "") -> None:
+        """Watch a task that ends after this position of the committee's log."""
+        with self._adding:
+            if is_new := committee not in self._followers:
+                caller = self._caller.at(committee) if committee else self._caller
+                self._followers[committee] = Follower(caller, lambda _: self._pass(committee))
+            self._followers[committee].add(OpenTask(task), position)
+            if is_new:
+                threading.Thread(target=finish, args=[self._run(committee)], daemon=True).start()
+
+    def poll(self, task: str) -> None:
+        """Name the task every few seconds."""
+        with self._adding:
+            self._polled.add(task)
 
     def drop(self, task: str) -> None:
-        """Stop watching a task."""
-        with self._changed:
-            self._watched.discard(task)
-            if not self._watched:
-                self._poll_s = None
+        with self._adding:
+            self._polled.discard(task)
+            for follower in self._followers.values():
+                follower.tasks.pop(task, None)
 
     def take_news(self) -> set[str]:
-        """Return the tasks that may have ended since the last call."""
         with self._changed:
-            news, self._ended = self._ended, set()
-            if self._poll_s is not None and time.monotonic() >= self._poll_s:
-                self._poll_s = time.monotonic() + _POLL_SECONDS
-                return set(self._watched)
-            return news & self._watched
+            news, self._news = self._news, set()
+        if time.monotonic() >= self._poll_s:
+            self._poll_s = time.monotonic() + _POLL_SECONDS
+            news |= self._polled
+        return news
 
-    def _run(self, position: int) -> None:
-        try:
-            finish(self._follow(position))
-        except Exception:  # whatever ends the stream, the tasks are polled instead
-            with self._changed:
-                self._is_following, self._poll_s = False, 0.0
+    def _pass(self, committee: str) -> None:
+        with self._adding:
+            if not self._followers[committee].tasks:
+                del self._followers[committee]
+                raise _Idle
 
-    async def _follow(self, position: int) -> None:
-        params, seen = {"topic": "tasks", "from": position + 1}, set[str]()
-        async with aclosing(self._caller.follow("/v1/events", params, queues=False)) as events:
-            async for _, event in events:
-                if (kind := event["fact"]["kind"]) not in ("task_ended", "output_held"):
-                    continue
-                with self._changed:
-                    if self._is_adding or event["id"] in self._watched:
-                        self._ended.add(event["id"])
-                        if kind == "task_ended":
-                            seen = (seen & (self._watched | self._ended)) | {event["id"]}
+    async def _run(self, committee: str) -> None:
+        async with aclosing(self._followers[committee]) as follower:
+            try:
+                while True:
+                    task = (await follower.next()).task
+                    with self._changed:
+                        self._news.add(task)
                         self._changed.notify_all()
-                    if not self._is_adding and self._watched <= seen:
-                        self._is_following = False
-                        return
+                    self._pass(committee)
+            except _Idle:
+                return
+            except Exception:  # whatever ends the stream, its tasks are polled instead
+                with self._adding:
+                    self._polled.update(self._followers.pop(committee).tasks)

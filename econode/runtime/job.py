@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from econode import values
-from econode.function_call import PICKLED, RETURNED, Attachments, Runner, describe_failure
 from econode.runtime import replies
+from econode.runtime.function_call import PICKLED, RETURNED, Attachments, Runner, describe_failure
 from econode.runtime.loading import load
 from econode.runtime.output import OUTPUT, Event
 from econode.runtime.own_modules import MODULES, Source, Variable

@@ -9,15 +9,12 @@ from pathlib import Path, PurePath
 from typing import Any
 
 from econode import values
-from econode.function_call import SHARED_FOLDER, TEXT_CHARS_MAX
+from econode.runtime.function_call import SHARED_FOLDER, TEXT_CHARS_MAX
 from econode.runtime.loading import keep
+from econode.values.classes import name_class as name_class
 
 LEFT_BYTES_MAX, LEFT_FILES_MAX = 8 << 20, 1_024
 """The files that one call in a sandbox wrote and did not return, and that travel all the same."""
-
-
-def name_class(kind: type) -> str:
-    return f"{kind.__module__}:{kind.__qualname__}"
 
 
 def dump_result(

@@ -15,7 +15,7 @@ from functools import wraps
 from types import FrameType
 from typing import Any, NamedTuple
 
-from econode.function_call import SHARED_FOLDER
+from econode.runtime.function_call import SHARED_FOLDER
 
 NOTES_MAX = 64
 VARIABLE, READ, WRITE, OTHER = "variable", "read", "write", "other"

@@ -75,8 +75,8 @@ def rename_parameters(target: str, /, **renamed: str) -> None:
 
 
 def reorder_parameters(target: str, order: str, when: Function | None = None) -> None:
-    """Arguments by position follow the former `order`. Only for commands: the program itself passes
-    their arguments by keyword. A parameter that has since become required is given None.
+    """Arguments by position follow the former `order`. Only where the program itself passes
+    the arguments by keyword. A parameter that has since become required is given None.
 
     `when` gets the arguments by position and by keyword, and chooses between two former orders.
     """

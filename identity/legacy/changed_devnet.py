@@ -8,6 +8,7 @@ from identity.legacy.adapters import (
     former_method,
     load,
     rename_parameters,
+    reorder_parameters,
     serve_former_names,
 )
 from identity.legacy.changed_core import FIRST_SEMANTICS
@@ -16,6 +17,12 @@ serve_former_names("devnet.sim.market.parties.plan")
 
 rename_parameters("devnet.sim.mutate:propose", seq="position")
 rename_parameters("devnet.sim.promises:Promises.on_executed", seq="position")
+reorder_parameters(
+    "devnet.summary:Observed.__init__",
+    "self nodes seed liars files plain seconds results histories violations heads roots banned "
+    "messages rss_bytes restarted faults folder",
+    when=lambda args, _: len(args) > 13 and isinstance(args[13], int),
+)
 
 
 @former_method("devnet.sim.market.referee.fold:LogFold.offering", "offers", is_property=True)

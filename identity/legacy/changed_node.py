@@ -46,6 +46,16 @@ reorder_parameters(
     "node.features.tasks.commands.plan:plan",
     "capability count budget deadline votes voters questions committee home json",
 )
+reorder_parameters(  # a committee's name stands where the votes, N[-MAX], now do
+    "node.features.tasks.commands.plan:plan",
+    "capability count budget deadline committee home json",
+    when=lambda args, _: 4 < len(args) < 8 and str(args[4] or "").strip("0123456789- "),
+)
+reorder_parameters(  # or where a PeerId does
+    "node.commands.member:join",
+    "bond committee home json",
+    when=lambda args, _: 1 < len(args) < 5 and args[1] and "12D3KooW" not in args[1],
+)
 reorder_parameters(
     "node.features.tasks.commands.run:run",
     "script arguments data files out fuel budget deadline sealed committee home",
@@ -252,3 +262,17 @@ def _auctions(today: Function, self: Any, get: Any, post: Any, decode: Any, quot
 @former_call("node.client.market:MarketClient.__init__")
 def _market(today: Function, self: Any, get: Any, get_list: Any, post: Any, decode: Any) -> None:
     today(self, _Requests(get, post, decode, get_list))
+
+
+@former_call("node.opener:Opener.__init__")
+def _opener(today: Function, self: Any, node: Any) -> None:
+    own, follow = node._opener, node.follow
+    today(self, node, own._hire, node.services.listeners, own._docket)
+    self.staff, node.follow = own.staff, follow  # the node finds its services by its own opener
+
+
+@former_call("node.api.contract:Contract.__init__")
+def _contract(today: Function, self: Any, app: Any, is_open: Function) -> None:
+    """There was only the owner's token then."""
+    today(self, app)
+    self._get_right = lambda _, path: "anyone" if is_open(path) else "owner"

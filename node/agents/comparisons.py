@@ -8,17 +8,18 @@ from contextlib import suppress
 import trio
 
 from crdt.facts.tasks import TOLERANCE_ONE
-from econode.pack_format import OUTPUT, InvalidPack, ItemResult, decode_results
+from econode.formats.pack_format import OUTPUT, InvalidPack, ItemResult, decode_results
 from identity.errors import InvalidSeal
 from node.place import Place
 from node.replication.blobs import BlobUnavailable
 from node.work.closeness import find_difference
 from node.work.patience import compute_left_s
 from protocols.agents.spot import Finding, choose_shown
+from protocols.economy.checking.tolerance import list_dissents
 from protocols.economy.model import Duty, Task
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 from protocols.economy.sampling import Check, is_contradiction
-from protocols.economy.tasks.tolerance import list_asked, list_dissents, list_run
+from protocols.economy.tasks.tolerance import list_asked
 
 _TRANSFER_PARTS = 3
 """One verifier's result may travel for this part of the time that is left: a verifier that holds
@@ -86,7 +87,7 @@ class Comparer:
     ) -> Finding:
         """A verifier's verdict on its `own` results. If the one that it proves has another digest
         than the executor's, members hold it afterwards."""
-        numbers = list_run(self._task, salt)
+        numbers = self._task.checking.list_run(self._task, salt)
         if not numbers:
             return Finding()
         unequal = [

@@ -6,8 +6,8 @@ from functools import partial
 from pathlib import Path
 
 from crdt.facts.tasks import FileRef
-from econode.calling import RunFailed
-from econode.file_list import NamedFile
+from econode.formats.file_list import NamedFile
+from econode.selling.calling import RunFailed
 from identity.errors import EconodeError, InvalidSeal
 from identity.file_sealing import make_result_head
 from identity.sealing import HEAD_BYTES

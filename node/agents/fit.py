@@ -4,13 +4,14 @@ from collections.abc import Sequence
 
 from crdt.facts import TaskTerms
 from crdt.facts.resources import Needs, Resources
-from econode.function_call import ACCEPTED_CAPABILITY, CAPABILITY, NO_GPUS
+from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY, NO_GPUS
 from node.place import Place
 from node.problem import Problem
 from node.schemas.needs import tell_amounts, tell_count, tell_size
 from node.services.orders import require_rules
 from protocols.briefs.content import SELLERS_MAX
 from protocols.economy.books import Books
+from protocols.economy.checking import read_checking
 from protocols.economy.tasks.room import count_eligible, has_panel, is_for_members
 from protocols.named_rules import SINCE
 
@@ -49,7 +50,7 @@ def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms)
     offered, is_narrowed = way, bool(terms.needs or terms.avoid)
     if not is_narrowed and way != "exact" and count_eligible(*asked, 1):
         return None
-    if terms.has_tolerance:  # nobody is fined, so any two agents will do
+    if read_checking(terms).admits_any_pair:
         way = "accepted"
     if way == "exact" and books.has_verifiers(capability, buyer, terms):
         return None

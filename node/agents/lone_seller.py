@@ -9,7 +9,7 @@ import logging
 from msgspec.structs import replace
 
 from crdt.facts.resources import SERVED_MAX
-from econode.function_call import ACCEPTED_CAPABILITY
+from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from node.home.config import CAPABILITIES_MAX, Config
 from node.logger.lines import about
 from node.native import promise as native

@@ -26,9 +26,9 @@ from node.work.admission import Admission, read_resources
 from node.work.executor import Executor, Limits
 from protocols.agents.samples import Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
+from protocols.economy.checking import WAYS
 from protocols.economy.model import Task
 from protocols.economy.state import EconomyState
-from protocols.economy.tasks.packs import PACKED
 from protocols.forecast.learner import Learner
 from protocols.genesis import PPM
 
@@ -141,7 +141,7 @@ class Offers:
         return tuple(
             OfferedCapability(
                 *(s.id, s.name, s.version, s.verification, s.form or msgspec.UNSET),
-                packs=s.verification in PACKED or s.tolerance is not None or msgspec.UNSET,
+                packs=WAYS[s.verification].takes_packs or s.tolerance is not None or msgspec.UNSET,
                 tolerance=encode_tolerance(s.tolerance),
                 second_price=self._costs[s.id].second_price or msgspec.UNSET,
                 files=s.stages_files or msgspec.UNSET,

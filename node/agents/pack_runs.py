@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import trio
 
-from econode.pack_format import (
+from econode.formats.pack_format import (
     LEFT_OUT,
     OUTPUT,
     RESULT_LABEL,

@@ -11,7 +11,7 @@ from functools import partial
 
 import trio
 
-from econode.pack_format import (
+from econode.formats.pack_format import (
     LEFT_OUT,
     OUTPUT,
     REJECTED,
@@ -37,7 +37,6 @@ from protocols.agents.plan import Failure, Planner
 from protocols.agents.spot import Finding, RunName, Sample, find_form_leaf, name_run
 from protocols.economy.model import Duty, Task
 from protocols.economy.tasks.spot import make_claimed_leaf
-from protocols.economy.tasks.tolerance import list_run
 
 logger = logging.getLogger("econode.agent")
 
@@ -80,7 +79,7 @@ class SpotChecker:
             keep = partial(self._keep, name_run(task))
             if given_up is not None and duty.kind == "sample":
                 keep(duty, given_up)
-            elif task.has_tolerance:  # a copy: the round may end while results are compared
+            elif task.checking.compares_values:  # a copy: the round may end meanwhile
                 seen = replace(task, spot=copy(task.spot), works=dict(task.works))
                 self._runs.start(nursery, duty, partial(self._check_within_tolerance, seen), keep)
             else:
@@ -89,7 +88,7 @@ class SpotChecker:
     def _is_unfinished(self, duty: Duty) -> bool:
         state = self._place.chain.state
         task = state.books.tasks[duty.task]
-        if not task.is_spot or duty.kind not in ("sample", "open_sample", "accept"):
+        if not task.checking.reruns or duty.kind not in ("sample", "open_sample", "accept"):
             return False
         found = self.samples.get(name_run(task))
         if found is None:
@@ -136,7 +135,7 @@ class SpotChecker:
                 return Sample((), refused=await comparer.list_refused()), False
             if isinstance(known := self.samples.get(name), Sample):
                 return await self._compare(task, duty, known, self._results[name]), False
-            numbers = list_run(task, self._planner.derive_spot_salt(task))
+            numbers = task.checking.list_run(task, self._planner.derive_spot_salt(task))
             items = await self._fetch_items(duty) if numbers else []
             chosen = [items[number] if items else b"" for number in numbers]
             results = await self._run(duty, chosen) if items else [_NO_RESULT] * len(chosen)
@@ -205,7 +204,7 @@ class SpotChecker:
 
 def _compares(task: Task, duty: Duty) -> bool:
     """Whether the duty needs the results of all items in the executor's output."""
-    is_needed = task.has_tolerance or (duty.items > 1 and not task.spot.disputed)
+    is_needed = task.checking.compares_values or (duty.items > 1 and not task.spot.disputed)
     return duty.kind == "open_sample" and is_needed
 
 

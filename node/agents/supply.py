@@ -7,7 +7,7 @@ import trio
 
 from crdt.directory import Directory
 from crdt.facts import TaskTerms, Verification
-from econode.fuel import RATES
+from econode.formats.fuel import RATES
 from identity.errors import InvalidBytes
 from node.place import Place
 from node.problem import Problem

@@ -12,7 +12,13 @@ from dataclasses import dataclass
 import trio
 
 from crdt.tasks import TaskRow
-from econode.pack_format import LEFT_OUT, InvalidPack, decode_items, decode_results, encode_results
+from econode.formats.pack_format import (
+    LEFT_OUT,
+    InvalidPack,
+    decode_items,
+    decode_results,
+    encode_results,
+)
 from identity.sealing import is_sealed
 from node.agents.cases import list_cases
 from node.agents.offers import Offers

@@ -1,4 +1,8 @@
-"""The local API over HTTP: access checks, routes, OpenAPI document, event streams."""
+"""The local API over HTTP: access checks, routes, OpenAPI document, event streams.
+
+`server` passes each request through `guard` and `idempotency` to a handler, which calls a service.
+`bodies` encodes the answer, `problems` a failure, and `event_stream` what `feeds` read.
+"""
 
 from identity.legacy import find_former
 

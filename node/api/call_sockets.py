@@ -1,4 +1,4 @@
-"""The node's end of call sockets (see `econode.call_socket`). Each message becomes a request that
+"""The node's end of call sockets (`econode.client.call_socket`). Each message is a request that
 passes the guard like any other, so tokens, limits and idempotency keys hold for each call."""
 
 import json
@@ -7,7 +7,7 @@ from collections.abc import Callable
 import trio
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from econode.call_socket import SUBPROTOCOL
+from econode.client.call_socket import SUBPROTOCOL
 from node.problem import Problem
 from node.routes.route import RUN
 from node.schemas.answer import KEY_HEADER

@@ -94,7 +94,7 @@ class Contract:
     """Adds routes to `app` and describes them."""
 
     def __init__(self, app: FastAPI) -> None:
-        self._app = app
+        self._app, self._get_right = app, get_right
         app.openapi = self._describe  # type: ignore[method-assign]
 
     def add(
@@ -110,7 +110,7 @@ class Contract:
         others: Sequence[int] = (),
     ) -> None:
         """See AddRoute."""
-        route = _Route(method, path, handler, get_right(method, path))
+        route = _Route(method, path, handler, self._get_right(method, path))
         responses: dict[int | str, dict[str, Any]] = {
             status: {
                 "description": PROBLEMS[status],

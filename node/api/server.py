@@ -19,8 +19,8 @@ from hypercorn.config import Config as ServerConfig
 from hypercorn.trio import serve
 from starlette.types import ASGIApp
 
-from econode.address import make_url
-from econode.call_socket import INPUT_BYTES_MAX
+from econode.client.address import make_url
+from econode.client.call_socket import INPUT_BYTES_MAX
 from identity.legacy import find_former
 from node.api.call_sockets import CallSockets
 from node.api.contract import Contract

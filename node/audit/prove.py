@@ -1,7 +1,8 @@
 """Makes light proofs from this node's ledger file: see `protocols/light.py`. Writes nothing."""
 
 import sqlite3
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 from crdt import log
@@ -34,11 +35,17 @@ def prove(
 ) -> Bundle:
     """The proof of how a task ended (`task` holds first hex digits of its id), or of everything at
     a position. Raises Problem when that is not there, or not certified yet."""
+    with open_snapshot(path) as connection:
+        return ProofReader(connection, path, committee).prove(network, task, position)
+
+
+@contextmanager
+def open_snapshot(path: Path) -> Iterator[sqlite3.Connection]:
+    """One state of a ledger file for all questions. Rows that cannot be decoded raise Problem."""
     with open_readonly(path) as connection:
-        connection.execute("BEGIN")  # one state of the file for all the questions
-        reader = ProofReader(connection, path, committee)
+        connection.execute("BEGIN")
         try:
-            return reader.prove(network, task, position)
+            yield connection
         except (EconodeError, TypeError) as error:
             if isinstance(error, Problem):
                 raise

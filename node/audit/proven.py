@@ -27,8 +27,8 @@ from crdt.facts import (
 )
 from crdt.facts.polls import PollEnded
 from crdt.log import verify_path
-from econode.pack_format import OUTPUT
-from econode.subject import Subject
+from econode.formats.pack_format import OUTPUT
+from econode.formats.subject import Subject
 from identity.errors import EconodeError, InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id, parse_peer_id
 from node.audit.verify import make_chain

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from econode.caller import NO_STREAM, REPEAT_S
+from econode.client.caller import NO_STREAM, REPEAT_S
 from node.client.actors import ActorClient
 from node.client.auctions import AuctionClient
 from node.client.cells import CellClient
@@ -45,7 +45,7 @@ from node.schemas.task_options import PLAIN, TaskOptions
 from node.text.shell import render_command
 
 if TYPE_CHECKING:  # `prove` alone needs it
-    from econode.subject import Subject
+    from econode.formats.subject import Subject
 
 
 def connect(home: Home, tell: Callable[[str], None] = lambda _: None) -> "NodeClient":
@@ -374,7 +374,7 @@ class NodeClient(HttpClient):
         """What is certified of something, with its proof: the bytes of a
         `node.audit.proven.Proven`."""
         from econode.async_node import SUBJECTS
-        from econode.cell import split_owner
+        from econode.client.cell import split_owner
 
         path, parameter = SUBJECTS[about]
         if about == "cell":

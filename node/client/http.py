@@ -14,13 +14,13 @@ from urllib import parse
 
 import msgspec
 
-from econode.address import Address
-from econode.blobs import put_all
-from econode.caller import Caller
+from econode.client.address import Address
+from econode.client.blobs import put_all
+from econode.client.caller import Caller
+from econode.client.files import Tell, download, upload
+from econode.client.transport import Answer, Blocking, finish, iterate
 from econode.errors import Error, NoAnswer, NotRunning, Refused
-from econode.file_list import InvalidFileList, NamedFile
-from econode.files import Tell, download, upload
-from econode.transport import Answer, Blocking, finish, iterate
+from econode.formats.file_list import InvalidFileList, NamedFile
 from identity.legacy import find_former
 from node.client.unanswered import Note, Unanswered, make_note
 from node.features.history.schemas import HISTORY_PER_PAGE_MAX
@@ -65,6 +65,11 @@ class HttpClient:
         plain = Blocking(verify=False)  # `api_url` is http, without certificates
         self._caller = Caller(lambda: address, plain, committee, PATIENCE_S)
 
+    @property
+    def caller(self) -> Caller:
+        """For the machinery of `econode`, within `explain`."""
+        return self._caller.at(self.committee)
+
     def at(self, committee: str) -> Self:
         other = copy(self)
         other.committee = committee
@@ -72,7 +77,7 @@ class HttpClient:
 
     def open(self) -> None:
         """Find the node now. Raises Problem where another program answers, or none."""
-        with _explain():
+        with explain():
             finish(self._caller.open())
 
     def close(self) -> None:
@@ -89,7 +94,7 @@ class HttpClient:
     ) -> Iterator[T]:
         """The events of one connection, until that is lost. Raises Problem where no node is."""
         given = {**params, "committee": self.committee}
-        with _explain():
+        with explain():
             for *_, data in iterate(self._caller.read_stream(path, given, queues=queues)):
                 yield decode_json(data, kind)
 
@@ -141,13 +146,13 @@ class HttpClient:
 
     def put_blobs(self, inputs: Iterable[bytes], sealed: bool = False) -> list[str]:
         """Store many inputs in few requests: their digests, in order."""
-        with _explain():
+        with explain():
             return finish(put_all(self._caller, inputs, sealed))
 
     def put_file(self, path: Path, sealed: bool = False, tell: Tell | None = None) -> NamedFile:
         """Copy a file to the node, so that tasks can name it."""
         try:
-            with _explain():
+            with explain():
                 return finish(upload(self._caller, path, sealed, tell))
         except (OSError, InvalidFileList) as error:
             detail = f"cannot read the file: {getattr(error, 'strerror', None) or error}"
@@ -161,13 +166,13 @@ class HttpClient:
         tell: Tell | None = None,
     ) -> None:
         """Pass a file's content to `write` in pieces. `task` has returned it."""
-        with _explain():
+        with explain():
             finish(download(self._caller, file, task, write, tell))
 
     def post_once(self, path: str, kind: type[T], body: Any, key: str) -> T:
         """`change` under the caller's own idempotency key."""
         sending = self._caller.send("POST", path, content=msgspec.json.encode(body), key=key)
-        with _explain():
+        with explain():
             return decode(finish(sending), kind)
 
     def _send(
@@ -177,12 +182,12 @@ class HttpClient:
         route = find_route(method, path)
         if route is not None and route.repeat == "adds":
             return self._add(method, path, given, content)
-        with _explain():
+        with explain():
             return finish(self._caller.send(method, path, given, content=content))
 
     def _add(self, method: str, path: str, params: Mapping[str, Any], content: bytes) -> Answer:
         """Send a change that a repetition would make again; it is noted until it is answered."""
-        with self._note(method, path, params, content) as note, _explain(note):
+        with self._note(method, path, params, content) as note, explain(note):
             try:
                 sending = self._caller.send(method, path, params, content=content, key=note.key)
                 answer = finish(sending)
@@ -219,7 +224,7 @@ class HttpClient:
 
 
 @contextlib.contextmanager
-def _explain(note: Note | None = None) -> Iterator[None]:
+def explain(note: Note | None = None) -> Iterator[None]:
     """Raises Problem for what `econode` raises. `note` is that of the change that is asked for."""
     try:
         yield

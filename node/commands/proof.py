@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from econode.subject import Subject
+from econode.formats.subject import Subject
 from node.commands.common import (
     HomeOption,
     JsonOption,

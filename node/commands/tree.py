@@ -40,7 +40,7 @@ COMMANDS_GROUP = "econode.commands"
 _TITLES = {
     "Start here": "up join invite status dashboard run serve task doctor devnet",
     "Run a node": "init id start peers config token hook completion",
-    "Buy and sell": "ask file graph reoffer tabs auction market variable mcp a2a",
+    "Buy and sell": "job ask file graph reoffer tabs auction market variable mcp a2a",
     "Credits and members": "stake member committee genesis upgrade poll rules allowance",
     "Share with others": "memory space doc actor data cell lock elect once barrier count",
     "Know your peers": "directory reputation",

@@ -11,6 +11,7 @@ from types import ModuleType
 FEATURES = (
     "files",
     "forecasts",
+    "jobs",
     "tasks",
     "offers",
     "auctions",
@@ -21,7 +22,6 @@ FEATURES = (
     "ask",
     "evidence",
     "crossings",
-    "graphs",
     "hooks",
     "invitations",
     "history",
@@ -29,6 +29,7 @@ FEATURES = (
     "rules",
     "light",
     "growth",
+    "graphs",
     "calls",
     "models",
     "memory",

@@ -50,6 +50,20 @@ async def submit(place: Place, body: AnyBody, keep: Keep | None = None) -> Order
     return ordered
 
 
+async def cancel(place: Place, body: AnyBody, book: GrantBook, grant: int | None) -> Ordered:
+    """The fee of a cancellation counts against the token of its job. Where that has ended or has
+    nothing left, the task is cancelled all the same, which costs the account least."""
+    before = ASKER.set(None)
+    try:
+        if grant is not None:
+            with suppress(Problem):
+                ASKER.set(Asker(book, book.get(grant)))
+                return await submit(place, body)
+        return await place.account.submit(body)
+    finally:
+        ASKER.reset(before)
+
+
 @asynccontextmanager
 async def reserving(place: Place, parts: list[Part]) -> AsyncIterator[Keep]:
     """Put the parts aside for the asker, for the time of the block: what it gives keeps them aside

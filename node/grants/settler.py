@@ -12,6 +12,7 @@ import trio
 from crdt.facts import CellEnded, CellWritten, Fact, KeyGiven, PoolSplit, TermEnded, decode_fact
 from identity.errors import InvalidBytes
 from node.consensus.account import find_rejected
+from node.consensus.listeners import Woken
 from node.grants.book import GrantBook
 from node.grants.costs import CellShare
 from node.grants.records import Hold
@@ -22,7 +23,7 @@ from node.problem import Problem
 from protocols.economy.auction_model import AuctionView
 from protocols.economy.market_model import compute_right_id, find_right
 from protocols.economy.operations.cells import WriteCell
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import Executed
 
 LOOK_SECONDS = 5.0
 """Longest time between two looks at what is under way."""
@@ -32,12 +33,12 @@ FACTS_PAGE = 500
 NOTES_MAX = 1_000
 
 
-class Settler:
+class Settler(Woken):
     """A driver's listener in every committee; `run` looks at what takes longer."""
 
     def __init__(self, node: NodeContext, book: GrantBook) -> None:
         self._node, self._book = node, book
-        self._news = trio.Event()
+        super().__init__()
         self._unseen: set[bytes] = set()
         """Operations whose number was used at the last look, and that no batch has told of."""
 
@@ -78,12 +79,6 @@ class Settler:
             isinstance(x, WriteCell) and (x.owner, x.name) == (owner, name) and x.value is not None
             for x in bodies
         )
-
-    def on_transferred(self, transferred: Transferred) -> None:
-        self._news.set()
-
-    def on_certified(self, certified: Certified) -> None:
-        """Nothing to do: what is executed is paid."""
 
     async def run(self) -> None:
         """Settle until cancelled. Raises LedgerError."""

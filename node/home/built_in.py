@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from econode.function_call import TOLERANCE
+from econode.runtime.function_call import TOLERANCE
 from node import file_stats
 from node.home.buyers import split_buyers
 from node.home.config import Capability

@@ -12,7 +12,7 @@ from msgspec import UNSET, UnsetType
 
 from crdt.facts.tasks import Verification
 from crdt.facts.votes import AnswerForm
-from econode.function_call import ACCEPTED_CAPABILITY
+from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity import cbor
 from identity.errors import EconodeError
 from node.home.config import Capability, Config

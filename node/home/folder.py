@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from econode.address import make_url
+from econode.client.address import make_url
 from identity import keys
 from identity.errors import InvalidKey
 from node.home.addresses import read_address

@@ -1,4 +1,9 @@
-"""The ledger file while a node runs: written by one task, read by all."""
+"""The ledger file while a node runs: written by one task, read by all.
+
+    executed batch -> rows, projections -> ledger -> SQLite -> reader, history, served
+
+At the start, `opening` checks the file and `replay` rebuilds each committee's state.
+"""
 
 from identity.legacy import find_former
 

@@ -137,6 +137,22 @@ def read_cost(path: Path, committee: bytes, row: TaskRow) -> int:
         return read_paid(connection, committee, [row]).get(row.task, 0)
 
 
+def read_ended(
+    path: Path, committee: bytes, tasks: Sequence[bytes]
+) -> dict[bytes, tuple[TaskRow, int, int | None]]:
+    """For those of the tasks that have ended: the row, the cost, and the time of the last award."""
+    query = (
+        "SELECT tasks.*, (SELECT max(time_ms) FROM records INDEXED BY records_by_task JOIN entries"
+        " USING (committee, position) WHERE committee = ?1 AND task = ?2 AND kind = 'awarded')"
+        " FROM tasks WHERE committee = ?1 AND task = ?2 AND ended_ms IS NOT NULL"
+    )
+    with open_readonly(path) as connection:
+        found = [row for task in tasks for row in connection.execute(query, (committee, task))]
+        rows = {TaskRow(*row[1:-1]): row[-1] for row in found}
+        paid = read_paid(connection, committee, [*rows])
+    return {row.task: (row, paid[row.task], awarded_ms) for row, awarded_ms in rows.items()}
+
+
 def read_paid(
     connection: sqlite3.Connection, committee: bytes, rows: Sequence[TaskRow | AuctionRow]
 ) -> dict[bytes, int]:

@@ -1,4 +1,8 @@
-"""Links to peers over libp2p: frames, gossip, and who may connect."""
+"""Links to peers over libp2p: frames, gossip, and who may connect.
+
+out: transport -> link's queue -> framing -> yamux -> wire -> TCP, websocket or relay
+in:  poller -> wire -> yamux -> framing -> turns -> the node
+"""
 
 from identity.legacy import find_former
 from node.links import _optional

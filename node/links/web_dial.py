@@ -12,7 +12,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 import trio
 
-from econode.authorities import VARIABLES, make_context
+from econode.client.authorities import VARIABLES, make_context
 from node.home.addresses import WebAddress
 from node.links.names import resolve
 from node.links.websocket import HEAD_BYTES_MAX, WebSocketStream

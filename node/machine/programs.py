@@ -63,8 +63,8 @@ def _has_module(name: str, folder: Path) -> bool:
 
 
 def _find_module(name: str, folder: Path) -> importlib.machinery.ModuleSpec | None:
-    """The module that a worker finds (node/work/worker.py). Unlike importlib.util this imports no
-    parent. Raises OSError."""
+    """The module that a worker finds. Unlike importlib.util this imports no parent.
+    Raises OSError."""
     places: list[str] | None = [_PROJECT, str(folder), *sys.path, *site.getsitepackages()]
     done, found = "", None
     for part in name.split("."):

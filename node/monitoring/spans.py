@@ -57,7 +57,7 @@ class RunTracer:
 
 
 def make_root_id(task: bytes) -> bytes:
-    """The id of the span of the whole task; `econode/tracing.py` links to it."""
+    """The id of the span of the whole task; `econode/client/tracing.py` links to it."""
     return task[16:24]
 
 

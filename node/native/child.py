@@ -26,7 +26,14 @@ from typing import Any, BinaryIO
 if __name__ == "__main__":
     sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 
-from econode.function_call import DISK_SPACE, OPEN_FILES, SHARED_FOLDER, THREADS, Function, Shortage
+from econode.runtime.function_call import (
+    DISK_SPACE,
+    OPEN_FILES,
+    SHARED_FOLDER,
+    THREADS,
+    Function,
+    Shortage,
+)
 from node.native import confinement, older_landlock, substitutes
 
 COUNT = struct.Struct(">Q")

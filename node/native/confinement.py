@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 import econode
-from econode import rlimits
+from econode.selling import rlimits
 from node.native.system_calls import build_filter
 
 LANDLOCK_ABI_MIN = 1

@@ -17,10 +17,10 @@ from secrets import token_hex
 
 import trio
 
-from econode import package_index
-from econode.calling import RunFailed, name_limit
-from econode.environments import Lock
 from econode.errors import Error
+from econode.machine import package_index
+from econode.machine.environments import Lock
+from econode.selling.calling import RunFailed, name_limit
 from node.native import folders
 
 BUILDS_MAX, WAITING_MAX = 2, 16

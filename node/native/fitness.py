@@ -7,8 +7,8 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from econode.numeric_profile import list_missing_flags
-from econode.package_index import GLIBC_MIN, MACHINE
+from econode.machine.numeric_profile import list_missing_flags
+from econode.machine.package_index import GLIBC_MIN, MACHINE
 from node.machine.installation import check_extra
 from node.native import child, confinement
 from node.native.process import make_command

@@ -21,11 +21,17 @@ from typing import Any, NamedTuple
 
 import trio
 
-from econode.calling import RunFailed, fail_at_limit, fail_in_output, fail_in_time, name_limit
-from econode.file_list import FILES_MAX, InvalidFileList, check_name
-from econode.function_call import DISK_SPACE, OPEN_FILES, SHARED_FOLDER, THREADS
-from econode.numeric_profile import NUMERIC_PROFILE
-from econode.rlimits import name_signal
+from econode.formats.file_list import FILES_MAX, InvalidFileList, check_name
+from econode.machine.numeric_profile import NUMERIC_PROFILE
+from econode.runtime.function_call import DISK_SPACE, OPEN_FILES, SHARED_FOLDER, THREADS
+from econode.selling.calling import (
+    RunFailed,
+    fail_at_limit,
+    fail_in_output,
+    fail_in_time,
+    name_limit,
+)
+from econode.selling.rlimits import name_signal
 from node.native import child, confinement, folders
 from node.native.deleted_files import DeletedFiles
 

@@ -1,9 +1,9 @@
 """The name, version and specification of the capability `native`."""
 
-from econode.environments import CAPABILITY_VERSION
-from econode.function_call import CAPABILITY
-from econode.numeric_profile import NUMERIC_PROFILE
-from econode.package_index import MACHINE, PYTHON
+from econode.machine.environments import CAPABILITY_VERSION
+from econode.machine.numeric_profile import NUMERIC_PROFILE
+from econode.machine.package_index import MACHINE, PYTHON
+from econode.runtime.function_call import CAPABILITY
 
 NAME, VERSION = CAPABILITY, CAPABILITY_VERSION
 TARGET = "node.native.child:serve"

@@ -1,6 +1,6 @@
 """Routes of the local API that belong to no feature."""
 
-from econode.blobs import SEVERAL_BYTES_MAX
+from econode.client.blobs import SEVERAL_BYTES_MAX
 from identity.envelope import STATEMENT_OVERHEAD_BYTES
 from node.routes.route import EVENTS, JSON_BYTES_MAX, Route
 from node.schemas import service

@@ -8,8 +8,8 @@ from typing import Annotated, Literal, get_args
 
 import msgspec
 
-from econode.blobs import SEVERAL_MAX
-from econode.pack_format import PACK_ITEMS_MAX
+from econode.client.blobs import SEVERAL_MAX
+from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity.schema import U63_MAX, Positive
 from node.schemas.answer import Answer as Answer
 from node.schemas.answer import FactDocument
@@ -207,6 +207,9 @@ CAPABILITY_CHARS_MAX = 129
 """NAME@VERSION, of 64 characters each."""
 
 
+RunId = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
+
+
 class TaskRequest(Answer, frozen=True, forbid_unknown_fields=True):
     """One task to submit: the kind of task to run (`capability`) and the hash of its uploaded
     input.
@@ -214,13 +217,14 @@ class TaskRequest(Answer, frozen=True, forbid_unknown_fields=True):
     `capability` is an id, `NAME@VERSION`, or a `NAME`, which selects the capability that most
     agents offer under it. With `items` the input is a pack of so many inputs; the request's budget
     and check fee then hold for each of them. `run_us` is the expected run time of one input, for
-    sellers with a price by time.
+    sellers with a price by time. A job keeps the `marks`, by which later attempts know the inputs.
     """
 
     capability: Annotated[str, msgspec.Meta(min_length=1, max_length=CAPABILITY_CHARS_MAX)]
     input: HexDigest
     items: Annotated[int, msgspec.Meta(ge=2, le=PACK_ITEMS_MAX)] | msgspec.UnsetType = msgspec.UNSET
     run_us: Annotated[int, msgspec.Meta(ge=1, le=1 << 42)] | msgspec.UnsetType = msgspec.UNSET
+    marks: bytes | msgspec.UnsetType = msgspec.UNSET
 
 
 class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
@@ -232,7 +236,8 @@ class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
 
     A request opens all of its tasks or none. If it is `paced`, it opens as many of the first ones
     as the free credits cover; the problem must-wait means that running tasks must end first.
-    `reserve_max` limits what those tasks and their fees reserve together.
+    `reserve_max` limits what those tasks and their fees reserve together. `run` adds the tasks to
+    the job that was begun with it.
     """
 
     tasks: Annotated[
@@ -243,6 +248,7 @@ class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
     options: TaskOptions = PLAIN
     paced: bool = False
     reserve_max: Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)] | None = None
+    run: RunId | msgspec.UnsetType = msgspec.UNSET
 
 
 class TasksSubmitted(Answer, frozen=True):

@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from econode.fuel import INCLUDED_S, LEASE_S_MAX, Rate
+from econode.formats.fuel import INCLUDED_S, LEASE_S_MAX, Rate
 from node.scripts import python, wasm
 
 

@@ -5,7 +5,7 @@ fails unless it does; without a name it prints the digests of this machine's ans
 import hashlib
 import sys
 
-from econode.script import pack
+from econode.formats.script import pack
 from node.scripts import python, wasm
 
 DIGESTS = {

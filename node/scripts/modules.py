@@ -5,7 +5,7 @@ import functools
 import wasmtime
 from wasmtime import FuncType
 
-from econode.script import MODULE_START
+from econode.formats.script import MODULE_START
 from node.scripts import wasm
 from node.scripts.compiler import InvalidModule, compile_module, make_engine
 from node.scripts.disk import Denied, Errno

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from econode.cache_folder import CACHE_VARIABLE as CACHE_VARIABLE
-from econode.cache_folder import find_cache as find_cache
+from econode.machine.cache_folder import CACHE_VARIABLE as CACHE_VARIABLE
+from econode.machine.cache_folder import find_cache as find_cache
 from node.logger.lines import about
 from node.machine.installation import check_extra, make_command
 from node.problem import Problem

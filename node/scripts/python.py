@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from econode.fuel import RATES
+from econode.formats.fuel import RATES
 
 NAME = "python"
 VERSION = "3.14-2"

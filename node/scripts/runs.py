@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import wasmtime
 from wasmtime import TrapCode
 
-from econode.script import spell
+from econode.formats.script import spell
 from node.scripts.disk import DISK_BYTES_MAX, NAMES_MAX, Denied, Disk, Errno
 from node.scripts.forms import Request, read_content, refuse, spell_answer
 from node.scripts.host import Ended, Host

@@ -1,6 +1,6 @@
 """What the capability `wasm` promises."""
 
-from econode.fuel import RATES
+from econode.formats.fuel import RATES
 from node.scripts.python import BYTE_FUEL as BYTE_FUEL
 from node.scripts.python import CALL_FUEL as CALL_FUEL
 from node.scripts.python import MEMORY_BYTES_MAX, SYSTEM_COSTS, WASMTIME

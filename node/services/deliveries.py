@@ -8,9 +8,15 @@ from contextlib import suppress
 import trio
 
 from crdt.facts.tasks import FileRef
-from econode.file_calls import find_files
-from econode.file_list import LABEL
-from econode.pack_format import OUTPUT, PACK_ITEMS_MAX, RESULT_LABEL, InvalidPack, decode_results
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import LABEL
+from econode.formats.pack_format import (
+    OUTPUT,
+    PACK_ITEMS_MAX,
+    RESULT_LABEL,
+    InvalidPack,
+    decode_results,
+)
 from node.place import Place
 from node.replication.blob_store import BlobAbsent
 from node.replication.file_transfers import HOLDS_AT_ONCE, FileUnavailable

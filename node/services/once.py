@@ -67,9 +67,17 @@ ASKED: ContextVar[Asked | None] = ContextVar("asked", default=None)
 """The request that the running task answers; None without a key."""
 
 
-async def submit(place: Place, body: AnyBody) -> Ordered:
+async def submit(place: Place, body: AnyBody, keep: purse.Keep | None = None) -> Ordered:
     """`Account.submit`. For a request that came before, the operation that it led to then."""
-    return await _recall_asked(place) or await purse.submit(place, body, _find_keep(place))
+    keeps = [each for each in (_find_keep(place), keep) if each]
+
+    async def keep_all(ordered: Ordered) -> None:
+        for each in keeps:
+            await each(ordered)
+
+    return await _recall_asked(place) or await purse.submit(
+        place, body, keep_all if keeps else None
+    )
 
 
 async def pay(place: Place, transfer: Transfer) -> Ordered:

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 from crdt.facts import Fact
 from node.consensus.account import Ordered
-from node.grants.purse import ASKER
+from node.grants.purse import ASKER, Keep
 from node.monitoring.versions import explain_outdated
 from node.place import Place
 from node.problem import Problem
@@ -27,11 +27,13 @@ def explained() -> Iterator[None]:
         raise explain_reason(refused.reason) from None
 
 
-async def order(place: Place, body: AnyBody, *, is_last: bool = False) -> Ordered:
+async def order(
+    place: Place, body: AnyBody, *, is_last: bool = False, keep: Keep | None = None
+) -> Ordered:
     """Have an operation executed. Raises Problem for one that is refused. `is_last`: the request
     does nothing more but respond."""
     _check_open(place)
-    ordered = await once.submit(place, body)
+    ordered = await once.submit(place, body, keep)
     # The response to a request with a key is stored before it is sent, and the batch with it.
     return await finish(place, ordered, must_flush=not is_last or once.ASKED.get() is None)
 

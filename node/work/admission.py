@@ -8,7 +8,7 @@ import trio
 from msgspec import UnsetType
 
 from crdt.facts.resources import Amounts, Needs, Resources, is_within, subtract
-from econode.machine_size import count_cores, read_memory_bytes
+from econode.machine.machine_size import count_cores, read_memory_bytes
 from node.home.config import Config
 from node.machine.gpus import GIVEN_GPUS, list_gpus
 from node.work.context import RunContext

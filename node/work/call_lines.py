@@ -1,5 +1,5 @@
 """Sends calls to the programs that are lent to the node, on connections that stay open. One HTTP
-request for each call would cost more than all else in it. See `econode.call_line`."""
+request for each call would cost more than all else in it. See `econode.selling.call_line`."""
 
 import select
 from base64 import b64encode
@@ -7,8 +7,8 @@ from urllib.parse import unquote, urlsplit
 
 import trio
 
-from econode.call_line import LENGTH_BYTES, PATH, PROTOCOL, make_frame
-from econode.calling import RunFailed, fail_in_output
+from econode.selling.call_line import LENGTH_BYTES, PATH, PROTOCOL, make_frame
+from econode.selling.calling import RunFailed, fail_in_output
 from node.text.causes import name_cause
 from node.work.context import Emit
 from node.work.services import read_reply

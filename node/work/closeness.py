@@ -8,7 +8,8 @@ import re
 from collections.abc import Iterator
 from itertools import zip_longest
 
-from econode import file_list, values
+from econode import values
+from econode.formats import file_list
 from econode.values.tree import write_tree
 
 _NPY_MAGIC = b"\x93NUMPY"

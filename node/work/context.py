@@ -8,8 +8,8 @@ from pathlib import Path
 import trio
 
 from crdt.facts.tasks import TaskTerms
-from econode.calling import RunFailed
-from econode.file_list import NamedFile
+from econode.formats.file_list import NamedFile
+from econode.selling.calling import RunFailed
 
 NO_FILE = "file"
 """The failure of a run that cannot get or store a file. It says nothing about the capability."""

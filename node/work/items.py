@@ -3,8 +3,14 @@
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
-from econode.calling import RunFailed
-from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED, ItemResult, count_result_overhead
+from econode.formats.pack_format import (
+    LEFT_OUT,
+    OUTPUT,
+    REJECTED,
+    ItemResult,
+    count_result_overhead,
+)
+from econode.selling.calling import RunFailed
 from node.work.context import NO_FILE
 from node.work.run_logs import RunLog
 from protocols.economy.operations.operation import BLOB_BYTES_MAX

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from typing import Any
 
-from econode.machine_size import count_cores, read_memory_bytes
+from econode.machine.machine_size import count_cores, read_memory_bytes
 from node.home.capability import InvalidCapability
 from node.home.config import WORKERS_MAX, Config
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from econode.runs import Tail
+from econode.selling.runs import Tail
 
 LOGS_MAX = 512
 """Ended runs whose log is kept. Runs that wrote nothing and did not fail leave none."""

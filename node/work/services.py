@@ -9,16 +9,16 @@ import httpx
 import msgspec
 import trio
 
-from econode.calling import (
+from econode.formats.pack_format import decode_items, encode_items
+from econode.selling.calling import (
     DETAIL_CHARS_MAX,
     REJECTING_STATUSES,
     RunFailed,
     fail_in_output,
     make_code,
 )
-from econode.pack_format import decode_items, encode_items
-from econode.runs import TAIL_BYTES_MAX
-from econode.serving import (
+from econode.selling.runs import TAIL_BYTES_MAX
+from econode.selling.serving import (
     FAILURE_HEADER,
     ITEMS_BYTES,
     ITEMS_HEADER,
@@ -33,6 +33,7 @@ from node.text.causes import name_cause
 from node.work.context import Emit
 from node.work.limits import Limits
 from node.work.run_logs import RunLog
+from node.work.runners.base import Run
 
 LOG_SECONDS = 0.5
 """Between two requests for the standard error of a hosted program's run."""
@@ -81,16 +82,15 @@ def _read_number(headers: httpx.Headers, name: str) -> int:
 
 async def call_hosted(
     client: httpx.AsyncClient,
-    url: str,
+    run: Run,
     data: bytes,
-    name: bytes,
     bytes_max: int,
-    log: RunLog,
     told: httpx.Headers,
     items: int = 0,
 ) -> bytes:
-    """`call_service` for a program that is lent to the node, whose standard error goes to `log`."""
-    follower = _Follower(client, url, name, log)
+    """`call_service` for a program that is lent to the node, whose standard error is logged."""
+    url, name = str(run.spec.target), run.name or b""
+    follower = _Follower(client, url, name, run.log)
     outcome: bytes | Exception
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follower.follow)
@@ -99,6 +99,7 @@ async def call_hosted(
         except (RunFailed, OSError) as failed:  # out of a nursery they would come as a group
             outcome = failed
         nursery.cancel_scope.cancel()
+    run.takes_several |= ITEMS_HEADER in told
     if _read_number(told, LOG_HEADER) > follower.offset:
         await follower.fetch()
     if isinstance(outcome, Exception):
@@ -107,18 +108,14 @@ async def call_hosted(
 
 
 async def call_hosted_several(
-    client: httpx.AsyncClient,
-    url: str,
-    items: Sequence[bytes],
-    name: bytes,
-    bytes_max: int,
-    log: RunLog,
+    client: httpx.AsyncClient, run: Run, items: Sequence[bytes]
 ) -> list[bytes | RunFailed]:
     """`call_hosted` for the first of `items`, as many as the program runs in one turn. Empty if the
     turn as a whole failed."""
+    bytes_max = run.limits.output_bytes_max
     told, size_max = httpx.Headers(), ITEMS_BYTES + bytes_max + _REPLY_BYTES * (len(items) + 1)
     try:
-        call = (client, url, encode_items(items), name, size_max, log, told, len(items))
+        call = (client, run, encode_items(items), size_max, told, len(items))
         replies = decode_items(await call_hosted(*call), _read_number(told, ITEMS_HEADER))
         return [read_reply(reply, bytes_max) for reply in replies[: len(items)]]
     except (RunFailed, ValueError):
@@ -196,7 +193,7 @@ def _explains(response: httpx.Response) -> bool:
 
 
 def _read_refusal(response: httpx.Response, body: str) -> RunFailed:
-    """A hosted program classifies its failure itself (see `econode.serving`). For any other
+    """A hosted program classifies its failure itself (see `econode.selling.serving`). For any other
     service the status decides."""
     headers, status = response.headers, response.status_code
     answered, is_passing = f"the service answered {status}", status in _PASSING_STATUSES

@@ -1,5 +1,4 @@
-"""The node's handle on one worker: a supervisor process (`node/work/worker.py`) and what is under
-it."""
+"""The node's handle on one worker: a supervisor (`econode/selling/worker.py`) and its child."""
 
 import contextlib
 import json
@@ -10,18 +9,18 @@ import stat
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self, cast
 
 import trio
 
-from econode.pack_format import encode_items
-from econode.rlimits import name_signal
+from econode.formats.pack_format import encode_items
+from econode.selling import worker
+from econode.selling.worker_failures import REPORT_BYTES_MAX, read_report
+from econode.selling.worker_failures import Ended as Ended
 from identity.errors import EconodeError
 from node.machine.gpus import make_gpu_environment
 from node.scripts.prepare import CACHE_VARIABLE, find_cache
-from node.work import worker
 
 SUPERVISOR = Path(worker.__file__)
 # How long a supervisor may take to kill what is below it; then it is killed itself, and its child
@@ -29,7 +28,6 @@ SUPERVISOR = Path(worker.__file__)
 KILL_GRACE_S = 5.0
 # Command output that explains a failure; the rest is read and thrown away.
 STDERR_BYTES_MAX = worker.DETAIL_BYTES_MAX
-_REPORT_BYTES_MAX = 256
 _READ_BYTES = 1 << 16
 
 Listen = Callable[[bytes], None]
@@ -38,21 +36,6 @@ Listen = Callable[[bytes], None]
 
 def _ignore(_: bytes) -> None:
     """For a run whose standard error nobody wants."""
-
-
-@dataclass(frozen=True, slots=True)
-class Ended:
-    """How a worker's child ended. `code` is negative for a signal, None when nobody knows."""
-
-    code: int | None
-    strays: int = 0
-
-    def describe(self) -> str:
-        if self.code is None:
-            return "the worker was killed"
-        if self.code < 0:
-            return f"killed by {name_signal(-self.code)}"
-        return f"exit code {self.code}"
 
 
 class WorkerEnded(EconodeError):
@@ -94,7 +77,7 @@ class WorkerProcess:
         bounds_addresses: bool = True,
     ) -> Self:
         """Start a worker in `folder`, which is made and belongs to it: Python, or `argv`.
-        `bounds_addresses`: see `econode.rlimits.limit_process`; it never holds for `argv`.
+        `bounds_addresses`: see `econode.selling.rlimits.limit_process`; it never holds for `argv`.
 
         Raises OSError when no process can be started.
         """
@@ -184,8 +167,7 @@ class WorkerProcess:
         return bool(data)
 
     async def _ask(self, target: str, data: bytes, output_bytes_max: int) -> tuple[bytes, bytes]:
-        name = target.encode()
-        head = worker.REQUEST_TARGET.pack(len(name)) + name + worker.REQUEST_INPUT.pack(len(data))
+        head = worker.make_head(target, len(data))
         try:
             for part in (head + data,) if len(data) < _READ_BYTES else (head, data):
                 if rest := self.send_now(part):
@@ -260,17 +242,10 @@ class WorkerProcess:
 
     async def _ended(self) -> Ended:
         """The supervisor's report, once its child has ended."""
-        line = b""
         try:
-            while len(line) < _REPORT_BYTES_MAX:
-                chunk = await self._control.receive_some(_REPORT_BYTES_MAX)
-                if not chunk:
-                    break
-                line += chunk
-            report = json.loads(line)
-            return Ended(int(report["code"]), int(report["strays"]))
-        except (trio.BrokenResourceError, ValueError):
-            return Ended(None)  # the supervisor itself was killed
+            return read_report(await self._control.receive_some(REPORT_BYTES_MAX))
+        except trio.BrokenResourceError:
+            return Ended(None)
 
     async def close(self) -> None:
         """Kill everything of this worker and remove its folder. Shielded, at most some seconds."""

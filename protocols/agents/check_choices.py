@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from crdt.facts import TaskTerms
 from protocols.economy.books import Books
+from protocols.economy.checking import read_checking
 from protocols.economy.sampling import ONE_IN, WORKERS_DRAWN, compute_spot_fine
 from protocols.economy.task_terms import compute_bond_min, compute_check_fee
 from protocols.economy.tasks.spot_terms import choose_checks, has_comparers
@@ -36,7 +37,7 @@ def list_choices(
     """Checking all and spot checks, for `count` tasks with one input each."""
     rules, needed = books.parameters, books.agreeing_min
     fees = count * compute_check_fee(rules, terms, budget)
-    if terms.has_tolerance:
+    if read_checking(terms).admits_any_pair:
         return _list_within_tolerance(books, capability, requester, terms, fees)
     checks = choose_checks(books, capability, requester, terms)
     promise = f"every result is right: {needed} members agree on it"

@@ -11,7 +11,13 @@ from statistics import median_low
 from msgspec.structs import replace
 
 from crdt.facts import TaskOpened
-from econode.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MAX, PACK_ITEMS_MIN, compute_item_bytes
+from econode.formats.pack_format import (
+    PACK_BYTES_MAX,
+    PACK_ITEMS_MAX,
+    PACK_ITEMS_MIN,
+    compute_item_bytes,
+)
+from protocols.economy.checking import read_checking
 from protocols.economy.sampling import compute_bond_at_risk, count_items_min
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import compute_escrow
@@ -78,7 +84,7 @@ def choose_pack_size(
     able = books.select_able(eligible, opened.capability, replace(terms, items=PACK_ITEMS_MIN))
     able = [key for key in able if not books.agents[key].paused]
     is_checked = sum(map(state.committee.is_member, able)) >= books.agreeing_min
-    if terms.checks == "spot_by_workers" or terms.has_tolerance:
+    if read_checking(terms).draws_workers:
         is_checked = len(able) > 1
     if not able or (terms.verification != "accepted" and not is_checked):
         return PackSize(1, 0, "too few agents run packs")
@@ -110,14 +116,15 @@ def _list_bounds(
     """`fewest`: smaller packs need larger bonds than some sellers have. `covered`: how many
     smaller packs the sellers' bonds cover at once."""
     count = sum(each.items for each in timed)
-    is_spot = bool(timed[-1].opened.terms.checks)
-    run_us, run_us_min = (SPOT_RUN_US_MAX, SPOT_RUN_US_MIN) if is_spot else (RUN_US, RUN_US_MIN)
+    terms = timed[-1].opened.terms
+    by_item = read_checking(terms).get_sampled(terms) == "items"
+    run_us, run_us_min = (SPOT_RUN_US_MAX, SPOT_RUN_US_MIN) if by_item else (RUN_US, RUN_US_MIN)
     item_us = max(1, _estimate_us(timed))
     item_bytes = max(
         compute_item_bytes(max(each.opened.input_bytes, each.output_bytes), each.items)
         for each in timed
     )
-    long_items = min(LONG_ITEMS, LONG_RUN_US // item_us) if is_spot else 0
+    long_items = min(LONG_ITEMS, LONG_RUN_US // item_us) if by_item else 0
     bounds = {
         "the run time": max(run_us // item_us, long_items),
         "the few runs that were measured": GROWTH * count,
@@ -129,7 +136,7 @@ def _list_bounds(
         if fewest * item_us <= SPOT_RUN_US_MAX:
             share = max(-(-left // slots), fewest)
         else:  # once packs fill the queue, single tasks would not end the job sooner
-            is_packed = is_spot and any(each.items > 1 for each in timed)
+            is_packed = by_item and any(each.items > 1 for each in timed)
             share = max(-(-left // covered), PACK_ITEMS_MIN * is_packed)
         bounds["the inputs that are left"] = max(share, run_us_min // item_us)
     return bounds

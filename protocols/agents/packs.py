@@ -3,7 +3,7 @@
 import hashlib
 from collections.abc import Sequence
 
-from econode.pack_format import ItemResult, encode_results, make_leaf
+from econode.formats.pack_format import ItemResult, encode_results, make_leaf
 from protocols.agents.plan import Output
 from protocols.economy.tasks.packs import sum_up
 

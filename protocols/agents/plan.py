@@ -67,11 +67,9 @@ from protocols.economy.operations.votes import (
     OpenAnswers,
     SealAnswers,
 )
-from protocols.economy.sampling import list_sample
 from protocols.economy.state import EconomyState
 from protocols.economy.tasks.spot import list_disputes
 from protocols.economy.tasks.strikes import drop_struck, is_struck
-from protocols.economy.tasks.tolerance import list_run
 from protocols.economy.tasks.verification import NO_FILE
 from protocols.votes.sealing import derive_salt
 
@@ -389,11 +387,9 @@ class Planner:
     def list_sampled(self, state: EconomyState, duty: Duty) -> list[int]:
         """The numbers of the items that a duty of a spot check asks this agent to run."""
         task = state.books.tasks[duty.task]
-        if task.has_tolerance:
-            return [] if duty.kind == "accept" else list_run(task, self.derive_spot_salt(task))
         if duty.kind == "accept":
-            return list(list_disputes(task))
-        return list(task.spot.disputed) or list_sample(self.derive_spot_salt(task), task.items)
+            return [] if task.checking.compares_values else list(list_disputes(task))
+        return task.checking.list_run(task, self.derive_spot_salt(task))
 
     def derive_spot_salt(self, task: Task) -> bytes:
         """The salt of a sample is public by the time of a recheck, which needs another."""
@@ -432,10 +428,11 @@ class Planner:
     ) -> Iterator[AnyBody]:
         for task in (state.books.tasks[duty.task] for duty in duties if duty.kind == "accept"):
             found = findings.samples.get(spot.name_run(task))
-            if task.has_tolerance and isinstance(found, spot.Sample):
-                yield spot.answer_checks(task, found)
-            elif task.is_spot and not task.has_tolerance and found:
-                yield spot.settle_dispute(task, found if isinstance(found, spot.Sample) else None)
+            own = found if isinstance(found, spot.Sample) else None
+            if task.checking.compares_values:
+                yield from [spot.answer_checks(task, own)] if own else []
+            elif task.checking.reruns and found:
+                yield spot.settle_dispute(task, own)
 
     def _seal_score(self, duty: Duty, findings: Findings) -> WorkCommitment | None:
         score = findings.scores.get((duty.task, duty.round))
@@ -628,7 +625,7 @@ def list_sealed_work(state: EconomyState, me: bytes) -> list[Duty]:
         make_duty(state.books.get_parameters(task), state.time_ms, task, "reveal_work", me)
         for task in state.books.tasks.values()
         if (work := task.works.get(me)) and work.commitment and work.output is None
-        if me == task.executor or (task.verification == "exact" and not task.is_spot)
+        if me == task.executor or not task.checking.delivers_first
     ]
 
 

@@ -19,6 +19,7 @@ from identity.schema import U63_MAX
 from protocols.agents import leases
 from protocols.agents.keys import compute_key_fees
 from protocols.agents.strategies import Cost, compute_ask, fix_cost
+from protocols.economy.checking import read_checking
 from protocols.economy.model import compute_share
 from protocols.economy.sampling import compute_spot_fine
 from protocols.economy.state import EconomyState
@@ -131,7 +132,7 @@ def make_quote(state: EconomyState, supply: Supply, wanted: Wanted) -> Quote:
     supply = supply.fix(wanted.input_bytes, terms)
     asks = supply.list_asks(wanted.input_bytes, terms.lease_ms)
     budget = wanted.budget or choose_budget(supply, wanted.input_bytes, terms)
-    if terms.checks and not terms.has_tolerance:
+    if terms.checks and not read_checking(terms).admits_any_pair:
         budget = _fit_least_bond(state, asks, budget)
     duration_ms = wanted.duration_ms or choose_duration_ms(state, terms)
     terms = replace(terms, mechanism=wanted.mechanism or choose_mechanism(state, supply))

@@ -9,8 +9,9 @@ from msgspec.structs import replace
 
 from crdt.facts.samples import ComparedItem, Comparison, encode_item_set
 from crdt.log import compute_path, compute_root
-from econode.pack_format import LEFT_OUT
+from econode.formats.pack_format import LEFT_OUT
 from protocols.economy import sampling
+from protocols.economy.checking.tolerance import list_dissents
 from protocols.economy.model import Task, get_result
 from protocols.economy.operations.operation import AnyBody
 from protocols.economy.operations.samples import (
@@ -21,7 +22,6 @@ from protocols.economy.operations.samples import (
     SampleOpening,
 )
 from protocols.economy.operations.tasks import AcceptWork
-from protocols.economy.tasks import tolerance
 from protocols.economy.tasks.packs import sum_up
 from protocols.economy.tasks.spot import list_disputes, make_claimed_leaf
 from protocols.genesis import PPM
@@ -65,7 +65,7 @@ class Sample:
 
 
 def name_run(task: Task) -> RunName:
-    if task.has_tolerance and task.stage == "acceptance":
+    if task.checking.compares_values and task.stage == "acceptance":
         return task.id, task.round, 2 + len(task.spot.checks)
     return task.id, task.round, bool(task.spot.disputed) or task.stage == "acceptance"
 
@@ -80,7 +80,7 @@ def find_form_leaf(task: Task, claimed: Sequence[bytes]) -> bytes:
 
 def make_opening(task: Task, salt: bytes, sample: Sample) -> SampleOpening | RecheckOpening | None:
     """The opening of a sealed sample; None until the executor's output has been read."""
-    if task.spot.disputed and not task.has_tolerance:
+    if task.checking.is_recheck(task):
         return RecheckOpening(task.id, task.round, salt, sample.leaves)
     own = make_claimed_leaf(task)
     claimed = sample.claimed if task.terms.items else (own,)
@@ -90,7 +90,7 @@ def make_opening(task: Task, salt: bytes, sample: Sample) -> SampleOpening | Rec
         return SampleOpening(
             task.id, task.round, salt, sample.root, ComparedItem(task.items, form, own)
         )
-    if task.has_tolerance:
+    if task.checking.compares_values:
         finding = sample.finding
         return _open_finding(task, salt, sample, finding, claimed) if finding else None
     return open_sample(task, salt, sample.leaves, claimed)
@@ -100,9 +100,9 @@ def choose_shown(task: Task, salt: bytes, differing: Sequence[int]) -> int:
     """The index of the item that a verifier proves, in a sample that is not empty and whose results
     at the indexes `differing` differ beyond the tolerance. Verifiers can only agree with each other
     on an item that both prove."""
-    numbers, result = tolerance.list_run(task, salt), get_result(task)
+    numbers, result = task.checking.list_run(task, salt), get_result(task)
     assert result is not None
-    proven = {each.item for each in tolerance.list_dissents(task)}
+    proven = {each.item for each in list_dissents(task)}
     challenged = sampling.choose_challenge(result[0], salt, len(numbers))
     return min(differing, key=lambda at: (numbers[at] not in proven, at), default=challenged)
 
@@ -111,7 +111,7 @@ def _open_finding(
     task: Task, salt: bytes, sample: Sample, finding: Finding, claimed: Sequence[bytes]
 ) -> SampleOpening:
     opening = SampleOpening(task.id, task.round, salt, sample.root)
-    numbers, leaves, at = tolerance.list_run(task, salt), sample.leaves, finding.shown
+    numbers, leaves, at = task.checking.list_run(task, salt), sample.leaves, finding.shown
     if not numbers:
         return opening
     comparison = Comparison(

@@ -18,8 +18,8 @@ from typing import Protocol
 
 from crdt.facts import OfferedQuote
 from crdt.facts.auctions import AuctionKind, BundleBid, Direction, Pricing
-from econode.fuel import INCLUDED_S
-from econode.pack_format import compute_item_bytes
+from econode.formats.fuel import INCLUDED_S
+from econode.formats.pack_format import compute_item_bytes
 from identity.schema import U63_MAX
 from protocols.economy.model import Duty
 from protocols.economy.task_terms import compute_time_price

@@ -12,6 +12,7 @@ from crdt.facts.votes import VoteTerms
 from protocols.agents.check_choices import STAGES as STAGES
 from protocols.agents.check_choices import Choice, list_choices
 from protocols.agents.quotes import Quote
+from protocols.economy.checking import WAYS, read_checking
 from protocols.economy.market_model import Market
 from protocols.economy.model import compute_share
 from protocols.economy.operations.operation import ITEMS_MAX
@@ -117,8 +118,8 @@ def plan_tasks(
         return _plan_votes(state, requester, demand, demand.votes)
     plan = _plan_auctions(state, requester, demand, recent_prices)
     terms = demand.terms or TaskTerms()
-    is_run_again = demand.verification == "exact" or terms.has_tolerance
-    if not is_run_again or not state.committee.rules.spot_checks:
+    checking = read_checking(terms, demand.verification)
+    if not checking.reruns or not state.committee.rules.spot_checks:
         return plan
     tasks = (demand.capability, requester, terms, demand.budget, demand.count)
     choices = list_choices(state.books, *tasks)
@@ -134,9 +135,8 @@ def plan_tasks(
     drawn = min(WORKERS_DRAWN, max(0, len(plan.bidders) - 1))
     plan = replace(plan, verifiers=drawn, verifiers_eligible=len(plan.bidders))
     has_member = any(map(state.committee.is_member, plan.bidders))
-    least = (
-        min(drawn, state.books.agreeing_min - 1) if terms.has_tolerance and has_member else drawn
-    )
+    first = WAYS[spot.checks].count_first(state.books.agreeing_min - 1)
+    least = min(drawn, first) if has_member else drawn
     return replace(plan, verifiers_min=least, verifiers_max=drawn)
 
 

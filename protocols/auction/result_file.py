@@ -6,17 +6,17 @@ The genesis' digest is the network id: the reader must compare it with that of t
 expects.
 """
 
-import hashlib
 from dataclasses import dataclass
 
 import msgspec
 
 from crdt.facts import AuctionEnded, Awarded
-from identity import cbor, schema
+from identity import schema
 from identity.errors import InvalidSchema
 from protocols.auction.verify import verify_auction, verify_award
 from protocols.genesis import GENESIS_BYTES_MAX, Genesis
 from protocols.light import BUNDLE_BYTES_MAX, Anchor, Bundle, Proven, make_anchor, verify_bundle
+from protocols.proof_file import unwrap, wrap
 
 FORMAT = "econode/auction-result"
 VERSION = 1
@@ -41,23 +41,12 @@ class VerifiedResult:
 
 def encode_result(result: ResultFile) -> bytes:
     """The bytes of the file: [FORMAT, VERSION, SHA-256 of the payload, payload]."""
-    payload = schema.encode(result)
-    return cbor.encode([FORMAT, VERSION, hashlib.sha256(payload).digest(), payload])
+    return wrap(FORMAT, VERSION, schema.encode(result))
 
 
 def decode_result(data: bytes) -> ResultFile:
     """Raises InvalidBytes for anything but a whole file. Nothing is proven by that."""
-    match cbor.decode(data, size_max=RESULT_BYTES_MAX):
-        case [str(name), int(version), bytes(digest), bytes(payload)] if (
-            name == FORMAT and version is not True
-        ):
-            pass
-        case _:
-            raise InvalidSchema("not the result of an auction")
-    if version != VERSION:
-        raise InvalidSchema(f"a result of version {version}, this program reads {VERSION}")
-    if hashlib.sha256(payload).digest() != digest:
-        raise InvalidSchema("the file is damaged")
+    payload = unwrap(FORMAT, VERSION, data, RESULT_BYTES_MAX, "result of an auction")
     return schema.decode(payload, ResultFile, size_max=RESULT_BYTES_MAX)
 
 

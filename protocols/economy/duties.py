@@ -1,6 +1,5 @@
 """What a party that a task waits for must submit, and what it needs to know for that."""
 
-from crdt.facts import Verification
 from protocols.economy.model import Duty, DutyKind, Stage, Task, compute_seat_price
 from protocols.economy.task_terms import (
     compute_beat_ms,
@@ -24,19 +23,15 @@ _DUTIES: dict[Stage, DutyKind] = {
 }
 _READING: tuple[DutyKind, ...] = ("work", "judge", "sample")
 """What nobody can do who cannot read the input."""
-_DUTIES_BY_MODE: dict[Verification, dict[DutyKind, DutyKind]] = {
-    "judged": {"work": "judge", "reveal_work": "reveal_score"},
-    "votes": {"work": "answer", "reveal_work": "open_answer"},
-}
-_SPOT_DUTIES: dict[DutyKind, DutyKind] = {"work": "sample", "reveal_work": "open_sample"}
 
 
 def list_kinds(task: Task, me: bytes) -> list[DutyKind]:
     """The duties of a party that the task waits for."""
     kind = _DUTIES[task.stage]
-    if task.stage != "lease":
-        kind = _DUTIES_BY_MODE.get(task.verification, {}).get(kind, kind)
-        kind = _SPOT_DUTIES.get(kind, kind) if task.is_spot else kind
+    if kind == "reveal_work":
+        kind = task.checking.opening
+    elif kind == "work" and task.stage != "lease":
+        kind = task.checking.sealing
     can_read = not task.terms.sealed or me in task.keys
     kinds = [kind] if can_read or kind not in _READING else []
     if task.rules.heartbeats:
@@ -58,9 +53,9 @@ def make_duty(rules: Parameters, now_ms: int, task: Task, kind: DutyKind, me: by
         commitment = task.answers[me].seal
     assert task.stage != "queued"
     done = task.works.get(task.executor) if task.executor is not None else None
-    is_shown = (task.verification != "exact" or task.is_spot) and done is not None
+    is_shown = task.checking.delivers_first
     chosen_ms = compute_chosen_lease_ms(rules, terms, task.deadline_ms - task.opened_ms)
-    may_refuse = task.rules.check_fees and task.verification == "exact"
+    may_refuse = task.rules.check_fees and task.checking.reruns
     return Duty(
         kind=kind,
         task=task.id,

@@ -25,16 +25,12 @@ from protocols.economy.tabs import rules as tabs
 from protocols.economy.tasks import (
     bidding,
     checks,
-    outputs,
-    panel,
     prices,
     room,
-    spot,
     strikes,
-    verification,
-    votes,
 )
 from protocols.economy.tasks.slashing import revoke_lease
+from protocols.economy.tasks.steps import STEPS
 
 SETTLED_MAX = 10_000
 """Settlements that wait for a snapshot before it is taken early: each is part of the state."""
@@ -205,30 +201,5 @@ def _close_auction(books: Books, auction: Auction) -> None:
 
 
 def _close(books: Books, task: Task) -> None:
-    if checks.drop_silent(books, task):
-        return
-    if task.verification == "votes":
-        if votes.may_count(books, task):
-            votes.close(books, task)
-        else:
-            books.schedule(task, books.time_ms + 1)
-        return
-    match task.stage:
-        case stage if task.is_spot and stage in spot.STAGES:
-            spot.close(books, task)
-        case "bid_commit":
-            bidding.close_bids(books, task)
-        case "bid_reveal":
-            bidding.award(books, task)
-        case "lease":
-            verification.close_lease(books, task)
-        case "work_commit" | "extra_commit":
-            verification.close_work(books, task)
-        case "work_reveal" | "extra_reveal" if task.verification == "judged":
-            panel.evaluate(books, task)
-        case "work_reveal" | "extra_reveal":
-            verification.evaluate(books, task)
-        case "delivery":
-            outputs.close_delivery(books, task)
-        case "acceptance":
-            outputs.close_acceptance(books, task)
+    if not checks.drop_silent(books, task) and task.stage != "queued":
+        STEPS[task.checking.name][task.stage](books, task)

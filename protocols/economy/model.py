@@ -11,8 +11,9 @@ from crdt.facts import OfferedCapability, OfferedQuote, Phase, TaskTerms, Verifi
 from crdt.facts.resources import Resources, Served
 from crdt.facts.tasks import PackRoot
 from identity import cbor
-from identity.errors import EconodeError
+from protocols.economy.checking import Checking, read_checking
 from protocols.economy.operations.operation import Operation
+from protocols.economy.refused import Refused as Refused
 from protocols.economy.sampling import Spot
 from protocols.economy.semantics import FIRST
 from protocols.genesis import PPM
@@ -39,14 +40,6 @@ DutyKind = Literal[
 
 COMMIT_STAGES: tuple[Stage, ...] = ("lease", "work_commit", "extra_commit")
 REVEAL_STAGES: tuple[Stage, ...] = ("work_reveal", "extra_reveal")
-
-
-class Refused(EconodeError):
-    """An operation, or one item of it, that may not take effect; `reason` is one word."""
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
-        self.reason = reason
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,6 +303,10 @@ class Task:
     """From version 5 on, the digest of the signed operation that opened it; see `room.py`."""
     key_fees: int = 0
     """Credits in escrow beside `escrow`, for the fees of giving keys."""
+    checking: Checking = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        self.checking = read_checking(self.terms, self.verification)
 
     @property
     def rules(self) -> Rules[bool]:
@@ -322,31 +319,15 @@ class Task:
         return self.terms.items or 1
 
     @property
-    def is_spot(self) -> bool:
-        """Whether verifiers run only a sample of the items, or compare within a tolerance; see
-        `spot.py`."""
-        return bool(self.terms.checks)
-
-    @property
     def is_sampled(self) -> bool:
         """Whether, from version 5 on, a lie may go unchecked."""
-        return self.rules.covered_samples and (self.is_spot or self.terms.audit_ppm < PPM)
-
-    @property
-    def is_checked_by_workers(self) -> bool:
-        """Whether agents other than members may be its verifiers, so that nobody is fined."""
-        return self.terms.checks == "spot_by_workers" or self.has_tolerance
-
-    @property
-    def has_tolerance(self) -> bool:
-        """Whether results are compared within a tolerance; see `tolerance.py`."""
-        return self.terms.has_tolerance
+        return self.rules.covered_samples and bool(self.checking.get_sampled(self.terms))
 
     @property
     def delivers_files(self) -> bool:
         """Whether a delivery's receipts must also be for the files that the output names. Members
         cannot read a sealed output, and other work returns no files."""
-        may_return = bool(self.terms.files) or self.has_tolerance or self.verification == "accepted"
+        may_return = bool(self.terms.files) or self.checking.returns_files
         return self.rules.delivered_files and may_return and not self.terms.sealed
 
     @property

@@ -12,7 +12,7 @@ from typing import Literal
 import msgspec
 
 from crdt.facts.tasks import PackRoot
-from econode.pack_format import LEFT_OUT, OUTPUT, PACK_ITEMS_MAX
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, PACK_ITEMS_MAX
 from protocols.auction.commit_reveal import compute_pack_digest
 from protocols.genesis import PPM, Parameters
 

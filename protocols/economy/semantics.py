@@ -139,7 +139,7 @@ _ADDED_TO_ITEMS: tuple[tuple[type[msgspec.Struct], str, int, str, Callable[[Any]
     (RevealWork, "works", SINCE.paid_rejections, "rejection", lambda x: x.rejection),
     (OpenTasks, "tasks", SINCE.packs, "items", lambda x: x.terms.items),
     (OpenTasks, "tasks", SINCE.spot_checks, "checks", lambda x: x.terms.checks),
-    (OpenTasks, "tasks", SINCE.tolerances, "tolerance", lambda x: x.terms.has_tolerance),
+    (OpenTasks, "tasks", SINCE.tolerances, "tolerance", lambda x: x.terms.tolerance is not UNSET),
     (Offer, "capabilities", SINCE.tolerances, "tolerance", lambda x: x.way == "tolerance"),
     (OpenTasks, "tasks", SINCE.files, "files", lambda x: x.terms.files),
     (OpenTasks, "tasks", SINCE.needs, "needs and avoid", lambda x: x.terms.needs or x.terms.avoid),

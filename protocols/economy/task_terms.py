@@ -4,9 +4,9 @@ import msgspec
 
 from crdt.facts import TaskTerms, Verification
 from identity.schema import U63_MAX
-from protocols.economy import sampling
+from protocols.economy.checking import read_checking
 from protocols.economy.model import Refused, Task, compute_share
-from protocols.genesis import MEMBERS_MAX, PPM, Parameters
+from protocols.genesis import PPM, Parameters
 from protocols.votes.answers import find_fault
 
 DURATION_MS_MAX = 30 * 24 * 3_600_000
@@ -45,17 +45,13 @@ def compute_key_fees(rules: Parameters, members: int, terms: TaskTerms) -> int:
     """Fees for giving the key of a sealed input to the executor and all who check, each round."""
     if not terms.sealed:
         return 0
-    checkers = 0 if terms.verification == "accepted" else max(members, terms.panel)
-    if terms.has_tolerance:
-        checkers = sampling.WORKERS_MAX
+    checkers = read_checking(terms).count_readers(members, terms)
     return rules.operation_fee * rules.rounds_max * (1 + checkers)
 
 
 def compute_check_ms(rules: Parameters, task: Task) -> int:
     """How long a verifier or a judge has."""
-    if task.verification == "judged":
-        return rules.work_phase_ms + compute_key_ms(rules, task.terms)
-    return compute_lease_ms(rules, task.terms)
+    return task.checking.get_check_ms(rules, task.terms) + compute_key_ms(rules, task.terms)
 
 
 def compute_beat_ms(rules: Parameters, task: Task) -> int:
@@ -82,14 +78,6 @@ def compute_time_price(second_price: int, run_us: int, items: int) -> int:
     return -(-second_price * run_us * items // 10**12)
 
 
-def compute_runs_fee(terms: TaskTerms, check_fee: int, runs: int) -> int:
-    """The share of `check_fee` for a verifier that ran so many items of a task with `checks`."""
-    items = terms.items or 1
-    if terms.checks == "all_within_tolerance":
-        return -(-check_fee * runs // items)
-    return sampling.compute_sample_fee(check_fee, items, runs)
-
-
 def compute_bid_deposit(rules: Parameters, task: Task) -> int:
     """The credits that a sealed bid locks."""
     if task.rules.deposits_by_price:
@@ -110,17 +98,8 @@ def compute_bonus(rules: Parameters, terms: TaskTerms, price: int) -> int:
 def compute_draws_max(
     rules: Parameters, members: int, verification: Verification, terms: TaskTerms
 ) -> int:
-    """Fees in escrow: one for each member that may verify, or for a panel in each round and one
-    escalation."""
-    if terms.has_tolerance:
-        return sampling.WORKERS_MAX
-    match verification:
-        case "exact":
-            return max(members, sampling.WORKERS_MAX) if terms.checks else members
-        case "judged":
-            return terms.panel * (rules.rounds_max + 1)
-        case "accepted" | "votes":
-            return 0
+    """The verifiers or judges whose fees are in escrow."""
+    return read_checking(terms, verification).count_fees(rules, members, terms)
 
 
 def compute_escrow(
@@ -134,13 +113,11 @@ def compute_escrow(
     `verification` the most it can be by the terms. Votes cost no more than the budget."""
     if terms.verification == "votes":
         return budget
-    fee = compute_check_fee(rules, terms, budget)
-    if terms.checks:
-        fee = sampling.FEES_PER_MEMBER * compute_runs_fee(terms, fee, terms.items or 1)
-    possible = {verification or terms.verification}
+    checking = read_checking(terms, verification)
+    fee = checking.compute_held_fee(terms, compute_check_fee(rules, terms, budget))
+    draws = checking.count_fees(rules, members, terms)
     if verification is None and terms.or_judged:
-        possible.add("judged")
-    draws = max(compute_draws_max(rules, members, mode, terms) for mode in sorted(possible))
+        draws = max(draws, compute_draws_max(rules, members, "judged", terms))
     return budget + compute_bonus(rules, terms, budget) + fee * draws
 
 
@@ -148,25 +125,12 @@ def count_draws(rules: Parameters, members: int, task: Task) -> int:
     """Verifiers or judges that the escrow of a new task pays; where none is paid, the most that
     may be drawn."""
     fee = compute_check_fee(rules, task.terms, task.budget)
-    draws = compute_draws_max(rules, members, task.verification, task.terms)
-    if task.is_checked_by_workers:
-        return sampling.WORKERS_MAX
-    return draws if fee or task.verification != "exact" else MEMBERS_MAX
+    return task.checking.count_draws(task.checking.count_fees(rules, members, task.terms), fee)
 
 
 def compute_bond_min(rules: Parameters, terms: TaskTerms, budget: int) -> int:
-    """The bond of whoever may work on a task.
-
-    A result that is verified with probability p only must be a bad bet for a liar with all the
-    agreements it may hold: p * bond > 2 * price * `awards_active_max`, the budget for the price.
-    With spot checks it covers one task; `spot_bonds.py` counts those that an agent holds at once.
-    """
-    if terms.checks == "spot":
-        at_risk = sampling.compute_bond_at_risk(rules, budget, terms.items or 1)
-        return min(max(rules.bond_min, at_risk), U63_MAX)
-    if terms.audit_ppm == PPM:
-        return rules.bond_min
-    at_risk = 2 * budget * rules.awards_active_max * PPM // terms.audit_ppm + 1
+    """The bond of whoever may work on a task."""
+    at_risk = read_checking(terms).compute_bond(rules, terms, budget)
     return min(max(rules.bond_min, at_risk), U63_MAX)
 
 
@@ -188,22 +152,9 @@ def check_terms(rules: Parameters, terms: TaskTerms, duration_ms: int, budget: i
         raise Refused("heartbeat_too_long")
     if terms.accept_ms > DURATION_MS_MAX:
         raise Refused("answer_too_late")
-    is_exact = terms.verification == "exact"
-    if not is_exact and (terms.or_judged or terms.audit_ppm < PPM):
+    if terms.verification != "exact" and (terms.or_judged or terms.audit_ppm < PPM):
         raise Refused("terms_only_for_exact")
-    if terms.has_tolerance or terms.checks in ("spot_within_tolerance", "all_within_tolerance"):
-        if not may_have_tolerance(terms):
-            raise Refused("terms_not_for_tolerance")
-    elif terms.checks and (
-        not is_exact or terms.or_judged or terms.sealed or terms.audit_ppm < PPM
-    ):
-        raise Refused("terms_not_for_spot_checks")
-
-
-def may_have_tolerance(terms: TaskTerms) -> bool:
-    """Whether the terms name a tolerance, and no other term contradicts that."""
-    is_run_again = terms.verification in ("exact", "judged") and terms.audit_ppm == PPM
-    return terms.has_tolerance and is_run_again and not terms.or_judged
+    read_checking(terms).check_terms(terms)
 
 
 def _check_votes(terms: TaskTerms, budget: int) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from crdt.facts import Awarded, Fact, TaskEnded, TaskOpened, WorkCommitted
-from econode.pack_format import compute_item_bytes
+from econode.formats.pack_format import compute_item_bytes
 from protocols.bounded import put_newest
 from protocols.forecast.demand import Demand
 from protocols.forecast.durations import JUDGED, KEPT, Durations

@@ -12,8 +12,8 @@ from typing import Annotated, Any, Literal
 import msgspec
 
 from crdt.facts.tasks import Verification
-from econode.fuel import RATES
-from econode.script import CAPABILITY, MODULE_CAPABILITY
+from econode.formats.fuel import RATES
+from econode.formats.script import CAPABILITY, MODULE_CAPABILITY
 from identity.errors import EconodeError
 from identity.schema import U63_MAX, Positive
 
@@ -25,6 +25,7 @@ SECONDS_MAX = 30 * 24 * 3_600
 TEXT_CHARS_MAX = 16_384
 ARGUMENTS_MAX = 100
 _NAME = re.compile(r"[A-Za-z0-9_-]{1,64}", re.ASCII)
+_AS_FILES = "set as_files = true"
 _SOURCES = ("text", "file", "files", "from")
 
 Each = Literal["line", "member", "output"]
@@ -50,7 +51,9 @@ class Step(
     in `from` gave, one after the other. `each` makes one task for each `line` of that, for each
     `member` of the JSON list that it is, or for each `output` of those steps; at `most` so many.
     `budget` and `seconds` are those of one task, and the node chooses what is left out. A task that
-    fails is begun anew `retries` times. `needs` and `avoid` are those of each task.
+    fails is begun anew `retries` times. `needs`, `avoid` and `checks` are those of each task.
+    With `as_files`, inputs and results are files of any size, for a command with these `params`.
+    With `anywhere`, the tasks may run in grown committees.
     """
 
     capability: Annotated[str, msgspec.Meta(max_length=129)] = ""
@@ -70,6 +73,10 @@ class Step(
     verification: Verification | None = None
     needs: dict[str, int | str | tuple[str, ...]] | None = None
     avoid: tuple[str, ...] = ()
+    checks: Literal["all", "spot"] = "all"
+    as_files: bool = False
+    params: dict[str, _Text | int] | None = None
+    anywhere: bool = False
 
     def list_sources(self) -> tuple[str, ...]:
         """The steps that it takes from."""
@@ -171,6 +178,9 @@ def count_most(graph: Graph, found: Found) -> dict[str, int]:
                     raise GraphError(f"no file {mention!r} was sent", f"{where}.{key}")
         if step.each == "output":
             counts[name] = sum(counts[source] for source in step.list_sources())
+        elif step.as_files and sum(counts[source] for source in step.list_sources()) > 1:
+            remedy = 'each = "output" makes a task for each file'
+            raise GraphError("a command takes one file, not several", f"{where}.from", remedy)
         else:
             counts[name] = len(found[step.files]) if step.files else step.most or 1
         if sum(counts.values()) > TASKS_MAX:
@@ -255,6 +265,18 @@ def _check_step(graph: Graph, name: str, step: Step) -> None:
             remedy = f"{_suggest(source, others)}the others are: {', '.join(others) or 'none'}"
             raise GraphError(f"there is no step {source!r}", f"{where}.from", remedy)
     _check_list(step, where)
+    _check_files(graph, step, where)
+
+
+def _check_files(graph: Graph, step: Step, where: str) -> None:
+    if step.params and not step.as_files:
+        raise GraphError("only a command with files takes that", f"{where}.params", _AS_FILES)
+    if any(graph.step[each].as_files != step.as_files for each in step.list_sources()):
+        detail = "a step that works on files cannot be joined to one that does not"
+        raise GraphError(detail, f"{where}.from", f"{_AS_FILES} in both steps, or in neither")
+    if step.as_files and (step.script or step.text is not None or step.most):
+        remedy = "give it a `capability`, and `file`, `files` or `from`"
+        raise GraphError("only a command takes whole files", f"{where}.as_files", remedy)
 
 
 def _check_list(step: Step, where: str) -> None:

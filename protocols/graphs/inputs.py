@@ -8,7 +8,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from econode.script import pack, read
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import encode_with_files
+from econode.formats.script import pack, read
 from protocols.graphs.graph import Each, File, Graph, GraphError, Step
 
 Place = tuple[str, int]
@@ -44,7 +46,7 @@ class Inputs:
     def find_whole(self, place: Place) -> bytes | None:
         """The digest of the input where that is a blob as it stands, a file or a result."""
         step = self._job.graph.step[place[0]]
-        if step.script or step.text is not None or step.each in ("line", "member"):
+        if step.script or step.params or step.text is not None or step.each in ("line", "member"):
             return None
         pieces = self._list_pieces(place)
         return pieces[0].digest if len(pieces) == 1 and not pieces[0].is_printed else None
@@ -68,6 +70,9 @@ class Inputs:
             value = elements[number]
         else:
             value = self._join(step, self._list_pieces(place), contents)
+        if step.params:
+            body = json.dumps({key: str(each) for key, each in step.params.items()}, sort_keys=True)
+            return encode_with_files(find_files(value), body.encode())
         return self._pack(step, value, contents) if step.script else value
 
     def take_apart(self, name: str, contents: Mapping[bytes, bytes]) -> tuple[bytes, ...]:

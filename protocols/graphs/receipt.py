@@ -14,7 +14,7 @@ import msgspec
 
 from crdt.facts import Accepted, Fact, TaskEnded, TaskOpened
 from crdt.log import compute_root
-from econode.pack_format import LEFT_OUT, OUTPUT, share_price
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, share_price
 from identity.errors import InvalidSchema
 from protocols.graphs.graph import File, Graph, GraphError, read_graph
 from protocols.graphs.inputs import Inputs, Job, Piece, join, read_piece

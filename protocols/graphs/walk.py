@@ -44,6 +44,8 @@ class Item(msgspec.Struct, array_like=True):
     """Its number in `task`, if that is a pack. `input` and `output` are then the item's own."""
     is_alone: bool = False
     """A pack gave no result for it, so it gets a task of its own."""
+    committee: bytes = b""
+    """That of `task`, if it is not the graph's."""
 
     @property
     def speaks_for_task(self) -> bool:
@@ -67,6 +69,7 @@ class Opening(msgspec.Struct, array_like=True, frozen=True):
     fee: int
     places: tuple[Place, ...]
     counts: tuple[int, ...] = ()
+    committee: bytes = b""
 
     def list_tasks(self) -> list[tuple[Place, ...]]:
         """The places of each task."""
@@ -270,7 +273,7 @@ class Walk:
             for number, item in enumerate(map(self.get, places)):
                 item.state, item.task, item.is_asked = "open", task, False
                 item.opened, item.number = position, number if len(places) > 1 else None
-                item.tries += 1
+                item.tries, item.committee = item.tries + 1, opening.committee
 
     def refuse(self, opening: Opening, reason: str) -> None:
         """The committee refused the operation: only its fee is gone. The items of a pack are tried

@@ -23,6 +23,7 @@ from identity import keys
 from node.api.server import Api, bind
 from node.features.data.service import DataService
 from node.features.hooks.book import HookBook
+from node.features.jobs.service import Jobs
 from node.features.tasks.schemas import TaskLog
 from node.grants.book import GrantBook
 from node.home.config import Config
@@ -34,6 +35,7 @@ from node.schemas import service
 from protocols.committee import compute_faults, compute_quorum
 from protocols.genesis import Genesis
 from tests.api.fake_answers import FakeAnswers
+from tests.api.fake_jobs import FakeJobs
 from tests.api.fake_proofs import FakeProofs
 from tests.api.fake_stores import FakeGrantStore, FakeHookStore
 from tests.api.fake_upgrades import FakeUpgrades
@@ -70,7 +72,7 @@ class FakeNode(FakeViews):
         self.views = self.spreading = self
         self.market = self.variables = FakeMarket(peer_id)
         self.crossings = FakeCrossings()
-        self.offers = FakeOffers()
+        self.offers, self.services = FakeOffers(), {Jobs: FakeJobs()}
         self.upgrades = FakeUpgrades(peer_id)
         self.votes = FakeVotes(peer_id)
         self.cells = FakeCells(peer_id)
@@ -274,6 +276,7 @@ class FakeNode(FakeViews):
             raise Problem("insufficient-credits", f"{free} credits, {needed} are needed")
         before = len(self._entries) - 1
         ids = [await self._run(request, wanted) for request in wanted.tasks]
+        self.services[Jobs].record(wanted, ids)
         return service.TasksSubmitted(tasks=tuple(ids), position=before)
 
     async def _run(self, request: service.TaskRequest, wanted: service.TaskBatch) -> str:

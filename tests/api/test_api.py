@@ -17,7 +17,7 @@ import trio
 
 import node.api.server
 from crdt import facts
-from econode.blobs import SEVERAL_BYTES_MAX
+from econode.client.blobs import SEVERAL_BYTES_MAX
 from econode.errors import read_refusal
 from identity import keys
 from node.api.committee_service import CommitteeService

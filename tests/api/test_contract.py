@@ -25,12 +25,27 @@ CASES, CASES_FULL = 150, int(os.environ.get("ECONODE_API_CASES", "2400"))
 ANSWER_S_MAX = 100
 LEFT_OUT = {
     ("POST", "/v1/shutdown"): "it ends the node: tests/system ends nodes by it",
-    ("POST", "/v1/offers"): "it calls the port that it names: tests/system/test_serve.py asks it",
+    (
+        "POST",
+        "/v1/offers",
+    ): "it calls the port that it names: tests/features/offers/test_serve_on_nodes.py asks it",
     ("POST", "/v1/hooks"): "the node calls what it names: tests/features/hooks/test_api.py asks it",
-    ("POST", "/v1/actors"): "the node runs what it is given: tests/system/test_actors.py asks it",
-    ("POST", "/v1/files/fetches"): "it searches for seconds: tests/system/test_files.py asks it",
-    ("POST", "/v1/models"): "the node calls what it names: tests/system/test_models.py asks it",
-    ("GET", "/v1/memory/events"): "it does not end: tests/system/test_memory.py reads it",
+    (
+        "POST",
+        "/v1/actors",
+    ): "the node runs what it is given: tests/features/actors/test_on_nodes.py asks it",
+    (
+        "POST",
+        "/v1/files/fetches",
+    ): "it searches for seconds: tests/features/files/test_on_nodes.py asks it",
+    (
+        "POST",
+        "/v1/models",
+    ): "the node calls what it names: tests/features/models/test_on_nodes.py asks it",
+    (
+        "GET",
+        "/v1/memory/events",
+    ): "it does not end: tests/features/memory/test_on_nodes.py reads it",
     ("GET", "/v1/events"): "it does not end: tests/api/test_api.py reads it",
     ("GET", "/v1/views/events"): "it does not end: tests/features/data/test_api.py reads it",
     ("GET", "/v1/data/events"): "it does not end: tests/features/data/test_api.py reads it",

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from econode import caller, transport
+from econode.client import caller, transport
 from identity import keys
 from node.client import http as client_http
 from node.client.client import NodeClient

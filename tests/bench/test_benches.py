@@ -22,6 +22,7 @@ from devnet.bench.graphs import count_turns, measure_graphs
 from devnet.bench.honest import JOIN_SECONDS_MAX
 from devnet.bench.light import measure_light
 from devnet.bench.limits import measure_limits
+from devnet.bench.market import measure_market
 from devnet.bench.member_protocol import Event, Reading
 from devnet.bench.misdeeds import MISDEEDS
 from devnet.bench.model_servers import GGUF_VARIABLE, choose_model_command
@@ -50,6 +51,10 @@ def check_figures(report: Report) -> None:
         figure.name in line
         for figure, line in zip(report.figures, render(report)[1:], strict=False)
     )
+
+
+def test_market():
+    check_figures(measure_market(0))
 
 
 def test_limits(tmp_path):

@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 from identity.keys import PrivateKey
 from protocols import evidence
+from tests.features.evidence.test_on_nodes import make_votes
 from tests.system.network import BOND, FREE, Network, RealNode, wait_until
-from tests.system.test_evidence import make_votes
 
 SECONDS = 90.0
 

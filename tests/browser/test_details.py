@@ -6,7 +6,7 @@ import json
 import pytest
 
 from econode import connect
-from econode.pack_format import encode_items
+from econode.formats.pack_format import encode_items
 from tests.browser.pages import go, read_figure, shoot, show
 from tests.browser.scene import do
 from tests.system.network import ROOT, econode, wait_until

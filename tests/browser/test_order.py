@@ -3,8 +3,8 @@
 import pytest
 
 from tests.browser.pages import go, shoot, show
+from tests.features.offers.test_serve_on_nodes import Serving
 from tests.system.network import wait_until
-from tests.system.test_serve import Serving
 
 
 def fill(page, text, budget=100, capability="count 1"):

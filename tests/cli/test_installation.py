@@ -16,7 +16,7 @@ from node.entry import main
 
 if __name__ == "__main__":
     from pathlib import Path
-    from econode.workers import Workers
+    from econode.selling.workers import Workers
 
     workers = Workers("words:say", Path.cwd(), 1, 30)
     try:

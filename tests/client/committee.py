@@ -9,11 +9,11 @@ from collections import Counter
 import trio
 
 from crdt.facts import CellWritten
-from econode.address import Address
 from econode.async_node import AsyncNode
-from econode.caller import Caller
+from econode.client.address import Address
+from econode.client.caller import Caller
+from econode.client.transport import Answer
 from econode.errors import TYPE_PREFIX
-from econode.transport import Answer
 from identity import envelope, schema
 from identity.envelope import Context
 from identity.keys import compute_peer_id

@@ -12,11 +12,11 @@ import trio
 from scripted import Scripted, write_home
 
 import econode
-from econode import caller, transport
 from econode.async_node import AsyncNode
-from econode.blobs import SEVERAL_BYTES_MAX, put_all
+from econode.client import caller, transport
+from econode.client.blobs import SEVERAL_BYTES_MAX, put_all
+from econode.client.transport import finish
 from econode.node import Node
-from econode.transport import finish
 
 DONE = (200, {"operation": "ab", "position": 7, "fact": {}})
 BUSY = (503, {"type": "urn:econode:problem:halted", "detail": "halted", "status": 503})

@@ -1,4 +1,4 @@
-"""The gateways import under their former names, in a program that imports nothing else."""
+"""Moved modules import under their former names, in a program that imports nothing else."""
 
 import subprocess
 import sys
@@ -21,6 +21,14 @@ def test_a_former_name_works_after_a_bare_import():
     )
     assert done.stdout == "True econode.gateways.a2a_tasks\n", done.stderr
     assert "econode.mcp_calls is now econode.gateways.mcp_calls" in done.stderr
+
+
+def test_a_former_module_is_an_attribute_and_its_pickles_load():
+    done = run(
+        "import econode, pickle\n"
+        "print(econode.lease.Lease.__module__, pickle.loads(b'ceconode.counter\\nCount\\n.'))"
+    )
+    assert done.stdout == "econode.client.lease <class 'econode.client.counter.Count'>\n"
 
 
 def test_every_former_module_of_the_client_is_found():

@@ -23,10 +23,10 @@ TRIAL = '''"""A feature for this test."""
 from collections.abc import AsyncGenerator
 from contextlib import AbstractAsyncContextManager
 
-from econode.caller import Caller
-from econode.cell import Cell
-from econode.lease import Lease, hold
-from econode.namespace import Namespace
+from econode.client.caller import Caller
+from econode.client.cell import Cell
+from econode.client.lease import Lease, hold
+from econode.client.namespace import Namespace
 
 STEP = 2
 

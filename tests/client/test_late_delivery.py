@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from econode import work
-from econode.transport import finish
+from econode.client.transport import finish
 
 
 class Node:
@@ -21,8 +21,8 @@ class Node:
         return {"id": "ab", "state": "delivered", "verification": "accepted", **unknown}
 
     async def follow(self, _, params, queues):
-        for fact in self.log[params["from"] - 1 :]:
-            yield "event", {"id": "ab", "fact": fact}
+        for position, fact in enumerate(self.log[params["from"] - 1 :], params["from"]):
+            yield "event", {"id": "ab", "position": position, "fact": fact}
 
     async def send(self, *_):
         return SimpleNamespace(content=b"result")

@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from econode import memory_files
+from econode.client import memory_files
+from econode.client.memory_files import read_source, render_markdown
+from econode.client.notes import Note
 from econode.errors import Error
-from econode.memory_files import read_source, render_markdown
-from econode.notes import Note
 
 PAGE = "# Pumps\n\nSee [[VALVES|those]] and [[Nobody#x]].\n\n\n```\na\n\nb\n```\n\nEnd.\n"
 ENTITY = {"type": "entity", "name": "Zoë", "entityType": "person", "observations": ["Likes tea"]}

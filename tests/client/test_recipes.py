@@ -44,8 +44,8 @@ def simulate(story):
 
     clock = SimpleNamespace(monotonic=trio.current_time)
     with (
-        patch("econode.lease.time", clock),
-        patch("econode.cell.time", clock),
+        patch("econode.client.lease.time", clock),
+        patch("econode.client.cell.time", clock),
         patch("trio._core._run._ALLOW_DETERMINISTIC_SCHEDULING", True),
     ):
         trio._core._run._r.seed(0)  # the order of tasks, so that a case can be repeated

@@ -5,7 +5,7 @@ from dataclasses import replace
 from crdt import facts
 from crdt.facts import OfferedCapability
 from crdt.log import compute_root
-from econode.pack_format import LEFT_OUT, OUTPUT
+from econode.formats.pack_format import LEFT_OUT, OUTPUT
 from identity.keys import PrivateKey
 from protocols.agents import spot
 from protocols.agents.plan import Failure, Output

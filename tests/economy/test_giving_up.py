@@ -9,7 +9,7 @@ from trio.testing import MockClock
 
 from devnet.vectors.stories import RIGHT
 from devnet.vectors.village import SERVICE
-from econode.file_list import NamedFile, encode_with_files
+from econode.formats.file_list import NamedFile, encode_with_files
 from node.agents.findings import Finder
 from node.replication.file_transfers import FileUnavailable
 from node.replication.receipts import NotHeld

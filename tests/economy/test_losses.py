@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from crdt.facts import Awarded, BiddingOpened, KeyGiven, Outvoted, Rejected, Settled, TaskEnded
 from devnet.vectors import payments
 from devnet.vectors.village import RUNNING
-from econode.pack_format import PACK_ITEMS_MAX
+from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity import cbor
 from identity.sealing import BOX_BYTES
 from node.features.graphs.service import GraphService

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from crdt import facts
 from crdt.facts.tasks import PackRoot
 from crdt.log import compute_path, verify_path
-from econode import pack_format
-from econode.pack_format import LEFT_OUT, OUTPUT, PACK_ITEMS_MAX, REJECTED
+from econode.formats import pack_format
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, PACK_ITEMS_MAX, REJECTED
 from identity.errors import InvalidSchema
 from protocols.agents.answering import select_offerable
 from protocols.agents.pack_sizes import Measured, choose_pack_size

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from crdt import facts
 from crdt.facts import OfferedQuote
 from crdt.log import compute_path
-from econode.pack_format import LEFT_OUT, PACK_ITEMS_MAX, REJECTED
+from econode.formats.pack_format import LEFT_OUT, PACK_ITEMS_MAX, REJECTED
 from identity import schema
 from identity.errors import InvalidSchema
 from protocols.economy import sampling

@@ -2,7 +2,7 @@
 
 from crdt import facts
 from crdt.facts import TaskTerms
-from econode.pack_format import PACK_ITEMS_MAX
+from econode.formats.pack_format import PACK_ITEMS_MAX
 from protocols.agents.pack_sizes import Measured, choose_pack_size
 from protocols.agents.quotes import Seller, Supply, Wanted, make_quote
 from protocols.agents.strategies import Cost

@@ -13,13 +13,14 @@ from identity.errors import InvalidSchema
 from identity.sealing import BOX_BYTES
 from protocols.agents import spot
 from protocols.agents.answering import select_offerable
+from protocols.economy.checking.tolerance import list_dissents
 from protocols.economy.operations.operation import Offer, RevealWork
 from protocols.economy.operations.samples import OpenSamples
 from protocols.economy.operations.tasks import AcceptWork, GiveKeys, TaskKey
 from protocols.economy.semantics import check_operation
 from protocols.economy.state import EconomyState
 from protocols.economy.statefile import dump_task, load_task
-from protocols.economy.tasks.tolerance import list_asked, list_dissents
+from protocols.economy.tasks.tolerance import list_asked
 from tests.economy.spot_town import SpotTown, make_leaf
 from tests.economy.town import Town
 from tests.economy.world import check_receipt

@@ -13,7 +13,7 @@ from tests.system.network import ROOT, Network, econode, make_environment, wait_
 
 BLOCKS = re.findall(
     r'^```(python|text) title="(.*?)"\n(.*?)^```',
-    (ROOT / "CONTRIBUTING.md").read_text(),
+    (ROOT / "CONTRIBUTING.md").read_text().partition("## Add a runner")[0],
     re.DOTALL | re.MULTILINE,
 )
 FILES = {path: text for kind, path, text in BLOCKS if kind == "python"}
@@ -55,8 +55,11 @@ def copy_with_pulse(root: Path) -> None:
 
 
 def test_a_feature_is_a_folder_a_client_module_and_two_lines():
-    assert {str(PurePosixPath(path).parent) for path in FILES} == {"node/features/pulse", "econode"}
-    assert [path for path in FILES if path.startswith("econode/")] == ["econode/pulse.py"]
+    assert {str(PurePosixPath(path).parent) for path in FILES} == {
+        "node/features/pulse",
+        "econode/client",
+    }
+    assert [path for path in FILES if path.startswith("econode/")] == ["econode/client/pulse.py"]
     assert [text.count("\n") for text in LINES.values()] == [1, 1]
 
 

@@ -12,7 +12,7 @@ from protocols.actors.deployment import Deployment
 from protocols.actors.messages import AboutActors, GroupClaim, Verb, pack
 from protocols.actors.records import Effect
 from protocols.router import decode_frame, encode_frame
-from tests.actors.one_host import GUEST, OWNER, OneHost
+from tests.features.actors.one_host import GUEST, OWNER, OneHost
 from tests.fuzz.mutate import join_frames
 
 

@@ -4,8 +4,8 @@ import io
 
 import msgspec
 
-from econode.call_socket import CallSocket
-from econode.transport import finish
+from econode.client.call_socket import CallSocket
+from econode.client.transport import finish
 from identity import schema
 from identity.keys import PrivateKey
 from node.features.calls.buyer import Receipt

@@ -25,10 +25,17 @@ from devnet.vectors import check
 from devnet.vectors.check import CHECKS
 from devnet.vectors.consensus_traces import PLACE as TRACED
 from devnet.vectors.places import CLIENT, FIRST, NETWORK
-from econode import environments, pack_format, values
+from econode import values
 from econode.errors import Error
-from econode.file_calls import find_files
-from econode.file_list import InvalidFileList, NamedFile, decode_with_files, encode_with_files
+from econode.formats import pack_format
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import (
+    InvalidFileList,
+    NamedFile,
+    decode_with_files,
+    encode_with_files,
+)
+from econode.machine import environments
 from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
@@ -192,7 +199,7 @@ def make_file_inputs() -> list[bytes]:
 
 
 def make_values() -> list[bytes]:
-    """Without numpy and pandas, whose kinds `tests/pool/` changes part by part."""
+    """Without numpy and pandas, whose kinds `tests/features/pool/` changes part by part."""
     containers = {"a": [1.5, None, b"bytes"], (1, 2): {frozenset("x")}}
     numbers = (1 << 70, 2j, range(9), Decimal("1.5"), Fraction(1, 3), values.Unchecked(1))
     times = [datetime(2026, 1, 2, tzinfo=UTC), timedelta(1)]

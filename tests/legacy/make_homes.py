@@ -18,9 +18,9 @@ import msgspec
 import econode
 from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.manifest import choose_ports
+from econode.client.transport import finish
+from econode.jobs.scheduler import Room
 from econode.node import Node
-from econode.packing import Room
-from econode.transport import finish
 from econode.work import make_feeder
 from node.home.folder import Home
 from protocols.genesis import Parameters

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 
 import httpx
 import pytest
+from fastapi import FastAPI
 
 from crdt.explain import Reason
 from crdt.reputation import Rating, compute_handed, count_rating
@@ -249,3 +250,40 @@ def test_the_command_runs_without_adapters():
     done = subprocess.run([sys.executable, "-c", code, "--help"], capture_output=True, text=True)
     assert "'identity.legacy.hook'" in done.stdout.splitlines()[-1], done.stderr
     assert "adapters" not in done.stdout.splitlines()[-1]
+
+
+def test_both_orders_of_what_a_devnet_observed():
+    make, first = take("devnet.summary:Observed"), [()] * 12
+    seen = old(lambda: make(*first, 7, {}, None, ["fault"], "folder"))
+    assert (seen.kept_out, seen.messages, seen.faults, seen.folder) == ((), 7, ["fault"], "folder")
+    assert make(*first, ["peer"], 7).kept_out == ["peer"]
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+@pytest.mark.parametrize(
+    ("target", "first"),
+    [
+        ("node.commands.member:join", [5]),
+        ("node.commands.member:join", [5, None]),
+        ("node.commands.member:join", [5, "12D3KooW" + "a" * 44]),
+        ("node.commands.task_plan:plan", ["count", 1, None, None]),
+        ("node.commands.task_plan:plan", ["count", 1, None, None, "3-5", None, 1]),
+    ],
+)
+def test_commands_find_committee_and_home_in_each_released_order(monkeypatch, target, first):
+    def open_client(home, committee):
+        raise LookupError(f"{committee} at {home}")
+
+    command = take(target)
+    monkeypatch.setattr(f"{command.__module__}.open_client", open_client)
+    with pytest.raises(LookupError, match="work at there"):
+        command(*first, "work", Path("there"))
+
+
+def test_a_contract_asks_which_paths_are_open():
+    app, make = FastAPI(), take("node.api_contract:Contract")
+    contract = old(lambda: make(app, "/open".__eq__))
+    for path in ("/open", "/shut"):
+        contract.add("GET", path, lambda: None, bytes)
+    paths = app.openapi()["paths"]
+    assert [paths[each]["get"].get("security") for each in ("/open", "/shut")] == [[], None]

@@ -281,3 +281,10 @@ def test_sub_clients_send_through_the_callbacks_that_they_are_given():
     assert market.variables() == ("LIST", "/v1/variables", "variables", None)
     sent = ("POST", "/v1/variables/value", {"value": "b"}, {"name": "a"})
     assert market.set_variable("a", "b") == sent
+
+
+async def test_an_opener_is_made_from_the_node_alone(tmp_path):
+    async with run_node(tmp_path) as node:
+        make, follow = take("node.opener:Opener"), node.follow
+        assert list(old(lambda: make(node)).staff) == [node.main.id]
+        assert node.follow == follow

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from crdt.facts.samples import decode_item_set, encode_item_set
 from econode import values
-from econode.file_list import NamedFile, encode_with_files
+from econode.formats.file_list import NamedFile, encode_with_files
 from node.home.capability import InvalidCapability, make_spec
 from node.home.config import Capability
 from node.text.tolerances import encode_tolerance

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from node.work import items as module
 from node.work.executor import Failed, Reason
 from tests.node.test_capabilities import LIMITS, command, python, running

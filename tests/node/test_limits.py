@@ -2,7 +2,7 @@
 
 import pytest
 
-from econode import machine_size as size
+from econode.machine import machine_size as size
 from node.home.config import Config
 from node.home.config_file import load_config, render_config
 from node.work.limits import count_workers, read_limits, read_method_limits

@@ -2,7 +2,7 @@
 
 import pytest
 
-from econode.script import pack, unpack
+from econode.formats.script import pack, unpack
 from econode.work import Result
 from node.scripts.prepare import compile_python
 

@@ -3,8 +3,8 @@
 import pytest
 
 from econode import Error
-from econode.script import MODULE_START, pack
-from econode.script_terms import choose_terms
+from econode.client.script_terms import choose_terms
+from econode.formats.script import MODULE_START, pack
 from node.scripts import python, wasm
 from node.scripts.forms import refuse_unpaid
 

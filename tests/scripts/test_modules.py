@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from wasmtime import wat2wasm
 
-from econode.script import pack, read
+from econode.formats.script import pack, read
 from node.agents.offers import list_capabilities
 from node.home.built_in import WASM
 from node.home.config import Config

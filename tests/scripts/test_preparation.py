@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from econode.script import pack
+from econode.formats.script import pack
 from node.agents.offers import list_capabilities
 from node.home.built_in import FILE_STATS, PYTHON, WASM
 from node.home.capability import make_spec

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from econode.script import pack, unpack
+from econode.formats.script import pack, unpack
 from econode.work import Result
 from node.agents.offers import list_capabilities
 from node.home.built_in import PYTHON

@@ -6,8 +6,8 @@ from contextlib import closing
 import pytest
 import trio
 
-from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED
-from econode.serving import Host, RunFailed
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
+from econode.selling.serving import Host, RunFailed
 from node.home.capability import CapabilitySpec
 from node.work.executor import Completed, Executor, Failed, Limits, Reason
 

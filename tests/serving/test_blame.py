@@ -13,16 +13,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from econode import offering
-from econode.calling import classify_exit, make_code
 from econode.errors import Error
-from econode.serving import Host
-from econode.workers import Workers
+from econode.selling.calling import classify_exit, make_code
+from econode.selling.serving import Host
+from econode.selling.workers import Workers
 from node.features.offers.commands.program import _open_services
 from node.home.capability import CapabilitySpec
-from node.work import executor as executor_module
-from node.work import idle
 from node.work.executor import Completed, Executor, Limits, Reason
 from node.work.health import FAILURES_MAX
+from node.work.runners import functions, sandboxed
 from tests.node.test_capabilities import gone, pids
 from tests.serving import picky
 from tests.serving.test_asked_by_a_node import lend
@@ -145,7 +144,7 @@ async def test_a_service_rejects_with_four_statuses(start, stack, way):
 
 
 async def test_an_exception_of_a_sandboxs_host_is_no_rejection(start, monkeypatch):
-    monkeypatch.setattr(executor_module, "FUELLED", {"picky:picky"})
+    monkeypatch.setattr(sandboxed, "FUELLED", {"picky:picky"})
     spec = configure("python", "picky:picky")
     failed = await (await start(spec, limits=Limits())).execute(spec.id, b"key")
     assert (failed.reason, failed.rejection) == (Reason.CRASHED, None)
@@ -216,7 +215,7 @@ async def test_workers_start_when_needed_and_end_when_idle(start, tmp_path, monk
     def count():
         return len(list((tmp_path / "scratch").iterdir()))
 
-    monkeypatch.setattr(idle, "IDLE_SECONDS_MAX", 0.4)
+    monkeypatch.setattr(functions, "IDLE_SECONDS_MAX", 0.4)
     spec = configure("python", "picky:picky")
     executor = await start(spec, workers=64)
     assert count() == 1

@@ -8,11 +8,12 @@ from contextlib import suppress
 import pytest
 
 from econode.offering import RunCancelled, _call_until_cancelled
-from econode.runs import Control
+from econode.selling.runs import Control
 
 TRACED = """
 import contextlib, sys
-from econode import offering, runs
+from econode import offering
+from econode.selling import runs
 def work(data):
     if sys.argv[1] == "cancelled":
         runs.get_control().cancel()

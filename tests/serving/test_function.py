@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from econode import serving
-from econode.serving import CannotServe, Host, RunFailed, call, load
-from econode.workers import Workers
+from econode.selling import serving
+from econode.selling.serving import CannotServe, Host, RunFailed, call, load
+from econode.selling.workers import Workers
 
 ROOT = Path(__file__).resolve().parents[2]
 MODULE = '''
@@ -93,7 +93,7 @@ def test_what_cannot_be_loaded_is_named(folder, target, cause):
 def test_a_worker_that_dies_or_hangs_is_replaced(folder):
     path, name = folder
     for function, reason, detail in (
-        ("die", "crashed", "the worker process ended with exit code 3"),
+        ("die", "crashed", "exit code 3"),
         ("hang", "timeout", "limit wall_s = 0.5"),
         ("fail", "crashed", rf"KeyError: 'a' \({name}.py:\d+\)"),
         ("leave", "crashed", "SystemExit"),
@@ -173,7 +173,7 @@ def test_requests_are_bounded_and_failures_told(host, monkeypatch):
 
 def test_it_needs_the_standard_library_alone():
     code = (
-        "import sys; import econode.serving, econode.workers; "
+        "import sys; import econode.selling.serving, econode.selling.workers; "
         "print(*{name.partition('.')[0] for name in sys.modules} - sys.stdlib_module_names)"
     )
     done = subprocess.run(

@@ -10,7 +10,7 @@ import pytest
 from mcp_types import CallToolResult, TextContent
 
 from econode.gateways.mcp_tool import McpTool, _read_answer
-from econode.serving import RunFailed
+from econode.selling.serving import RunFailed
 from node.maintenance.doctor_network import try_connect
 from tests.waiting import wait_until
 

@@ -2,8 +2,8 @@
 
 from queue import SimpleQueue
 
-from econode.calling import prepare
-from econode.runs import Control
+from econode.selling.calling import prepare
+from econode.selling.runs import Control
 
 
 def run(function, emit):

@@ -29,12 +29,16 @@ def test_attacks_on_packs_break_no_rule_and_blatant_ones_lose_at_once():
 @pytest.mark.parametrize(
     ("attack", "edit"),
     [
-        ("fake_100", (f"{SPOT}:_evaluate", "votes = list_disputes(task)", "votes = {}")),
+        ("fake_100", (f"{SPOT}:evaluate", "votes = list_disputes(task)", "votes = {}")),
         ("fake_100", (f"{SPOT}:_list_faults", "if party == task.executor:", "if False:")),
         ("lazy_verifier", (f"{SPOT}:_pay_verifiers", " if key not in unpaid", "")),
         (
             "fake_10_deliver_if_missed",
-            ("protocols.economy.tasks.settlement:settle_undelivered", "else due", "else 0"),
+            (
+                "protocols.economy.checking.spot:SpotByMembers.compute_withholding",
+                "task.price",
+                "0",
+            ),
         ),
     ],
     ids=["disputes are ignored", "a small fine", "laziness is paid", "withholding is free"],

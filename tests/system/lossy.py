@@ -13,9 +13,9 @@ import httpx
 import msgspec
 import pytest
 
-from econode.address import Address
-from econode.caller import Caller
-from econode.transport import Blocking, finish
+from econode.client.address import Address
+from econode.client.caller import Caller
+from econode.client.transport import Blocking, finish
 from node.client.http import HttpClient
 from node.client.unanswered import Unanswered
 from node.problem import Problem

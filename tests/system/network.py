@@ -20,9 +20,11 @@ from typing import IO, Any
 
 import msgspec
 
-from devnet.manifest import choose_ports
+from devnet.founding import found, generate_keys, write_home
+from devnet.manifest import choose_addresses
+from devnet.processes import NodeProcess, build_environment
 from devnet.warm import WarmProcess, can_start
-from identity import keys, schema
+from identity import schema
 from identity.keys import PrivateKey
 from node.client import client
 from node.client.client import NodeClient
@@ -33,7 +35,7 @@ from node.ledger.rows import decode_list
 from node.machine.files import write_atomic
 from node.problem import Problem
 from protocols.economy.semantics import SUPPORTED
-from protocols.genesis import Allotment, Genesis, Member, Parameters
+from protocols.genesis import Parameters
 from protocols.invitation import Contact, Invitation, write_line
 from tests.placing import require_networks_marker
 
@@ -68,8 +70,7 @@ def wait_reached(node: "RealNode", position: int, committee: str | None = None) 
 
 def make_environment(root: Path = ROOT) -> dict[str, str]:
     """`root`: the folder of the program's packages."""
-    kept = {key: value for key, value in os.environ.items() if not key.startswith("ECONODE_")}
-    return kept | {"PYTHONPATH": str(root)}
+    return build_environment(os.environ) | {"PYTHONPATH": str(root)}
 
 
 class Done:
@@ -138,10 +139,11 @@ def start_process(
     )
 
 
-class RealNode:
+class RealNode(NodeProcess):
     """One home and, while it runs, its process; the log of all its starts is one file."""
 
     def __init__(self, path: Path) -> None:
+        super().__init__(path.name, (), path.with_suffix(".log"))
         self.home = Home(path)
         self.root = ROOT
         """The folder of the program that `start` starts."""
@@ -149,8 +151,6 @@ class RealNode:
         """What its processes are given beside the usual."""
         self.prefix: tuple[str, ...] = ()
         """The command that runs its own, such as `ip netns exec NAME`."""
-        self.log_path = path.with_suffix(".log")
-        self.process: subprocess.Popen[bytes] | WarmProcess | None = None
         self._client: NodeClient | None = None
 
     @property
@@ -160,11 +160,6 @@ class RealNode:
     @property
     def peer_id(self) -> str:
         return self.home.load_peer_id()
-
-    @property
-    def pid(self) -> int:
-        assert self.process is not None
-        return self.process.pid
 
     def start(self, *flags: str) -> None:
         self.run("start", *flags)
@@ -182,7 +177,7 @@ class RealNode:
         """A client of the running process. Raises Problem while there is none."""
         if self._client is None:
             info = self.home.load_info()
-            if info is None or self.process is None or info.pid != self.process.pid:
+            if info is None or info.pid != self.pid:
                 raise client.not_running(self.home)
             self._client = client.connect(self.home)
         return self._client
@@ -197,15 +192,10 @@ class RealNode:
             self._client.close()
             self._client = None
 
-    def is_running(self) -> bool:
-        return self.process is not None and self.process.poll() is None
-
     def kill(self) -> None:
         """kill -9."""
-        assert self.process is not None
         self.forget()
-        os.killpg(self.process.pid, signal.SIGKILL)
-        self.process.wait(10)
+        super().kill()
 
     def stop(self) -> int:
         """SIGTERM; the exit code."""
@@ -216,9 +206,7 @@ class RealNode:
 
     def end(self) -> None:
         """However it stands: no process is left."""
-        self.forget()
-        if self.is_running():
-            self.kill()
+        self.kill()
 
     def read_log(self) -> str:
         return self.log_path.read_text(errors="replace")
@@ -272,39 +260,34 @@ class Network:
         semantics: int | msgspec.UnsetType = SUPPORTED,
         addresses: Sequence[str] = (),
     ) -> None:
-        secrets = sorted((PrivateKey.generate() for _ in range(nodes)), key=lambda k: k.public)
-        self.nodes = [RealNode(folder / f"node-{number}") for number in range(nodes)]
-        self.addresses = list(addresses) or [
-            f"/ip4/127.0.0.1/tcp/{port}" for port in choose_ports(nodes)
-        ]
-        members = [
-            Member(keys.compute_peer_id(secret.public), address, BOND, FREE)
-            for secret, address in zip(secrets, self.addresses, strict=True)
-        ]
-        members += [Member(keys.compute_peer_id(key.public), "", BOND, FREE) for key in outsiders]
-        self.genesis = Genesis(
-            name="village",
-            created_ms=time.time_ns() // 1_000_000,
-            members=tuple(members),
-            accounts=tuple(Allotment(keys.compute_peer_id(k.public), FREE) for k in accounts),
-            parameters=parameters or Parameters(),
-            semantics=semantics,
-        )
+        secrets = generate_keys(nodes)
+        addresses = addresses or choose_addresses(nodes)
+        rules = {"parameters": parameters or Parameters(), "semantics": semantics}
+        members = [*secrets, *outsiders]
+        self.genesis = found("village", members, addresses, BOND, FREE, accounts, **rules)
         self.id = self.genesis.compute_network_id()
-        for node, secret, address in zip(self.nodes, secrets, self.addresses, strict=True):
-            node.home.make_folder()
-            node.home.write_key(secret, None)
-            node.home.write_token()
-            node.home.write_genesis(self.genesis)
-            self.configure(node, {("network", "listen"): (address,)})
+        self._folder = folder
+        self.nodes: list[RealNode] = []
+        self.addresses: list[str] = []
+        for number, (secret, address) in enumerate(zip(secrets, addresses, strict=True)):
+            self.add(f"node-{number}", secret, address)
+
+    def add(self, name: str, key: PrivateKey, address: str = "") -> RealNode:
+        """One more of `nodes`, whose home has nothing but the genesis."""
+        node = RealNode(self._folder / name)
+        self.nodes.append(node)
+        self.addresses.append(address or choose_addresses(1)[0])
+        write_home(node.home, key, self.genesis)
+        self.configure(node, {("network", "listen"): (self.addresses[-1],)})
+        return node
 
     def invite(self, guest: PrivateKey) -> str:
         """The line that gives away the account `guest`, which the genesis gave FREE credits. The
         running nodes, which it names, hold the genesis for whoever comes."""
         for node in self.nodes:
             node.client.put_blob(schema.encode(self.genesis))
-        found = zip(self.nodes, self.addresses, strict=True)
-        contacts = tuple(Contact(node.key.public, address) for node, address in found)
+        pairs = zip(self.nodes, self.addresses, strict=True)
+        contacts = tuple(Contact(node.key.public, address) for node, address in pairs)
         expires_ms = time.time_ns() // 1_000_000 + 3_600_000
         name = self.genesis.name
         return write_line(Invitation(self.id, name, contacts, guest.seed, FREE, expires_ms))

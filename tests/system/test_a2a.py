@@ -16,10 +16,10 @@ from a2a.types import a2a_pb2 as a2a
 from a2a.utils import errors
 from google.protobuf.json_format import MessageToDict
 
+from tests.features.offers.test_serve_on_nodes import WORDS, Serving
 from tests.system.holder import Holder
 from tests.system.network import ROOT, econode, make_environment, wait_until
 from tests.system.test_programs import run
-from tests.system.test_serve import WORDS, Serving
 
 EXTENSION = "urn:econode:a2a:work:1"
 WORKING, DONE = a2a.TASK_STATE_WORKING, a2a.TASK_STATE_COMPLETED

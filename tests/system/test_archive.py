@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from devnet.founding import write_home
 from identity.keys import PrivateKey
 from tests.system.network import Network, RealNode, econode, wait_until
 
@@ -62,10 +63,7 @@ def test_a_new_home_starts_from_a_file_and_a_spoilt_one_changes_nothing(three, t
     file = tmp_path / "logs.econode"
     run(one, "export", file)
     fresh = RealNode(tmp_path / "fresh")
-    fresh.home.make_folder()
-    fresh.home.write_key(PrivateKey.generate(), None)
-    fresh.home.write_token()
-    fresh.home.write_genesis(three.genesis)
+    write_home(fresh.home, PrivateKey.generate(), three.genesis)
     shutil.copy(one.home.config_path, fresh.home.config_path)
     spoilt = tmp_path / "spoilt.econode"
     data = bytearray(file.read_bytes())

@@ -2,7 +2,6 @@
 
 import pytest
 
-from devnet.manifest import choose_ports
 from identity import envelope, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, compute_peer_id
@@ -59,13 +58,7 @@ def count_arrived(node: RealNode) -> int:
 
 def welcome(network: Network, ahead_s: int) -> RealNode:
     """A node that has nothing but the genesis."""
-    node = RealNode(network.nodes[0].home.path.parent / "newcomer")
-    node.home.make_folder()
-    node.home.write_key(NEWCOMER, None)
-    node.home.write_token()
-    node.home.write_genesis(network.genesis)
-    network.nodes.append(node)
-    network.addresses.append(f"/ip4/127.0.0.1/tcp/{choose_ports(1)[0]}")
+    node = network.add("newcomer", NEWCOMER)
     network.configure(node, {("committees", "follow"): ("work",)})
     set_clocks([node], ahead_s)
     node.start()

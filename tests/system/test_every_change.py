@@ -14,7 +14,7 @@ import econode
 from crdt import items
 from crdt.facts import cells as facts_cells
 from devnet.scripted_model import Script, serving
-from econode.blobs import SEVERAL_BYTES_MAX
+from econode.client.blobs import SEVERAL_BYTES_MAX
 from identity.keys import PrivateKey, compute_peer_id
 from node.api.server import describe_api
 from node.home.config import Capability
@@ -27,11 +27,11 @@ from protocols.economy.operations.payments import PayAll, Payment
 from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Parameters
 from protocols.submitter import Submitter
+from tests.features.evidence.test_on_nodes import make_votes
 from tests.system.conftest import ACCOUNT, INSIDER
 from tests.system.holder import OTHER
 from tests.system.lossy import Asker, Proxy, ask_as_person, ask_as_program, read, read_facts
 from tests.system.network import ROOT, wait_until
-from tests.system.test_evidence import make_votes
 from tests.system.town import Town
 
 pytestmark = pytest.mark.timeout(600)  # some seventy requests, and auctions between them
@@ -219,6 +219,10 @@ def work(w: Walk) -> None:
     (task,) = w.me.client.change("POST", "/v1/tasks", object, slow)["tasks"]
     w.ask("POST /v1/hurry", {"tasks": [task] * w.most(512)})
     w.ask("POST /v1/tasks/{prefix}/cancel", at=task)
+    run = {"run": task[:32]}
+    job = w.ask("POST /v1/jobs", {**run, "name": w.text(100)}, w.count("/v1/jobs", "jobs"))
+    w.ask("PUT /v1/jobs", {**run, "total": 3})
+    w.ask("POST /v1/jobs/{prefix}/cancel", at=job["id"])
     lines = (w.text(500, "slow") + "\n") * w.most(10)
     step = {"capability": "summary", "text": lines, "each": "line", "most": 10}
     steps = {f"step-{number}": step for number in range(w.most(100))}

@@ -6,14 +6,12 @@ import sqlite3
 
 import pytest
 
+from devnet.founding import write_home
 from devnet.manifest import choose_ports
 from identity.keys import compute_peer_id
-from node.home.config_file import render_config
 from node.home.folder import Home
-from node.machine.files import write_atomic
 from node.problem import Problem
-from tests.system.network import Network, RealNode, econode, wait_until
-from tests.system.test_evidence import (
+from tests.features.evidence.test_on_nodes import (
     FELLOWS,
     LIAR,
     TELLER,
@@ -22,6 +20,7 @@ from tests.system.test_evidence import (
     run,
     write,
 )
+from tests.system.network import Network, RealNode, econode, wait_until
 
 
 @pytest.fixture
@@ -66,12 +65,7 @@ def copied(tmp_path):
     network = Network(tmp_path, 2, accounts=[TELLER])
     (port,) = choose_ports(1)
     original = RealNode(tmp_path / "original")
-    original.home.make_folder()
-    original.home.write_key(TELLER, None)
-    original.home.write_token()
-    original.home.write_genesis(network.genesis)
-    text = render_config({("network", "listen"): (f"/ip4/127.0.0.1/tcp/{port}",)})
-    write_atomic(original.home.config_path, text.encode())
+    write_home(original.home, TELLER, network.genesis, f"/ip4/127.0.0.1/tcp/{port}")
     copy = RealNode(tmp_path / "copy")
     yield network, original, copy
     for node in (original, copy):

@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from econode.package_index import make_command
+from econode.machine.package_index import make_command
 from tests.system import namespaces
 from tests.system.network import ROOT, wait_until
 from tests.system.pages import list_shown

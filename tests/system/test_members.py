@@ -7,11 +7,10 @@ from contextlib import closing
 
 import pytest
 
-from devnet.manifest import choose_ports
+from devnet.founding import write_home
+from devnet.manifest import choose_addresses
 from identity.keys import PrivateKey
 from node.home.config import Capability
-from node.home.config_file import render_config
-from node.machine.files import write_atomic
 from tests.system.conftest import FAST
 from tests.system.network import Network, RealNode, econode, wait_until
 
@@ -28,15 +27,9 @@ def five(tmp_path_factory):
     for node in network.nodes:
         network.configure(node, {}, [CAPABILITY])
     joiner = RealNode(folder / "joiner")
-    joiner.home.make_folder()
-    joiner.home.write_key(JOINER, None)
-    joiner.home.write_token()
-    joiner.home.write_genesis(network.genesis)
-    (port,) = choose_ports(1)
-    address = f"/ip4/127.0.0.1/tcp/{port}"
-    text = render_config({("network", "listen"): (address,)})
-    text += '\n[[capability]]\nname = "count"\nkind = "command"\ntarget = ["wc", "-c"]\n'
-    write_atomic(joiner.home.config_path, text.encode())
+    (address,) = choose_addresses(1)
+    table = '\n[[capability]]\nname = "count"\nkind = "command"\ntarget = ["wc", "-c"]\n'
+    write_home(joiner.home, JOINER, network.genesis, address, tables=table)
     network.nodes.append(joiner)
     network.addresses.append(address)
     network.start()

@@ -2,9 +2,8 @@
 
 import pytest
 
-from devnet.manifest import choose_ports
 from identity.keys import PrivateKey
-from tests.system.network import Network, RealNode, read_place, wait_until
+from tests.system.network import Network, read_place, wait_until
 
 PAID = 5_000
 
@@ -17,16 +16,8 @@ def network(tmp_path):
 
 
 @pytest.fixture
-def stranger(network, tmp_path):
-    node = RealNode(tmp_path / "stranger")
-    network.nodes.append(node)
-    network.addresses.append(f"/ip4/127.0.0.1/tcp/{choose_ports(1)[0]}")
-    node.home.make_folder()
-    node.home.write_key(PrivateKey.generate(), None)
-    node.home.write_token()
-    node.home.write_genesis(network.genesis)
-    network.configure(node, {})
-    return node
+def stranger(network):
+    return network.add("stranger", PrivateKey.generate())
 
 
 def test_a_stranger_that_is_paid_follows_without_a_restart(network, stranger):

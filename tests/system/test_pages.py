@@ -14,7 +14,7 @@ from devnet.scripted_model import Script, serving
 from devnet.word_count import WORD_COUNT
 from node.home.built_in import BUILT_IN
 from node.home.config import Capability
-from tests.native.seller import needs_landlock
+from tests.features.native.seller import needs_landlock
 from tests.system.network import ROOT, wait_until
 from tests.system.page_steps import EXAMPLES, STEPS, lay_out, make_address
 from tests.system.pages import BLOCK, PAGES, Desk, list_foreign_hosts, list_shown
@@ -35,10 +35,10 @@ NOT_RUN = {
     "ssh ": "it needs another machine",
     "clang ": "it needs a compiler for WASI; the test brings the module",
     "OTEL_": "it needs a collector; test_spans.py starts nodes with one",
-    "econode variable set": "the right is sold after a minute; test_market.py has shorter terms",
-    "econode variable report": "the term lasts an hour; test_market.py has shorter ones",
+    "econode variable set": "the right is sold after a minute; features/market has shorter terms",
+    "econode variable report": "the term lasts an hour; features/market has shorter ones",
     "econode ledger prune": "it needs an old or long log; test_pruned_network.py has one",
-    "econode memory model ": "it downloads a model; test_meaning.py installs one",
+    "econode memory model ": "it downloads a model; features/meaning installs one",
     "econode bench ": "it takes minutes; tests/bench runs short forms",
     "econode sim ": "it takes minutes to hours; tests/sim runs fewer seeds",
     "python -m devnet.experiments": "it takes minutes",

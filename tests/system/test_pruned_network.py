@@ -2,10 +2,7 @@
 
 import pytest
 
-from devnet.manifest import choose_ports
 from identity.keys import PrivateKey
-from node.home.config_file import render_config
-from node.machine.files import write_atomic
 from protocols.genesis import Parameters
 from protocols.pbft.checkpoint import SNAPSHOT_CHECKPOINTS
 from tests.system.network import Network, RealNode, read_place, wait_until
@@ -13,21 +10,6 @@ from tests.system.network import Network, RealNode, read_place, wait_until
 JOINER, NEWCOMER = (PrivateKey(bytes([number]) * 32) for number in (141, 142))
 CHECKPOINT_BATCHES = 10
 PERIOD = SNAPSHOT_CHECKPOINTS * CHECKPOINT_BATCHES
-
-
-def add_node(network: Network, name: str, key: PrivateKey) -> RealNode:
-    """A home with the genesis alone."""
-    node = RealNode(network.nodes[0].home.path.parent / name)
-    node.home.make_folder()
-    node.home.write_key(key, None)
-    node.home.write_token()
-    node.home.write_genesis(network.genesis)
-    (port,) = choose_ports(1)
-    address = f"/ip4/127.0.0.1/tcp/{port}"
-    write_atomic(node.home.config_path, render_config({("network", "listen"): (address,)}).encode())
-    network.nodes.append(node)
-    network.addresses.append(address)
-    return node
 
 
 def order(node: RealNode, to: RealNode, position: int) -> None:
@@ -47,7 +29,7 @@ def network(tmp_path):
 @pytest.mark.timeout(600)
 def test_members_changed_in_what_every_node_pruned(network):
     *founders, absent = network.nodes
-    joiner = add_node(network, "joiner", JOINER)
+    joiner = network.add("joiner", JOINER)
     network.start()
     absent.stop()
     running = [*founders, joiner]
@@ -64,7 +46,7 @@ def test_members_changed_in_what_every_node_pruned(network):
         assert done.code == 0, done.out
         assert done.document["verified_from"] >= PERIOD
         assert node.verify()["valid"]
-    newcomer = add_node(network, "newcomer", NEWCOMER)
+    newcomer = network.add("newcomer", NEWCOMER)
     for node in network.nodes:
         node.start()
     network.wait_equal()

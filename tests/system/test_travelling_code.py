@@ -6,7 +6,7 @@ import json
 import pytest
 
 import econode
-from econode.script import pack
+from econode.formats.script import pack
 from node.home.built_in import PYTHON, WASM
 from node.scripts.prepare import compile_python
 from tests.scripts.test_modules import GIVEN, JOINS, make, move

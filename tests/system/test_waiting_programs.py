@@ -11,7 +11,7 @@ import pytest
 from mcp import Client
 
 import econode
-from econode import caller
+from econode.client import caller
 from econode.gateways.mcp_server import make_server
 from node.api.server import STREAMS_MAX
 from tests.system.holder import Holder

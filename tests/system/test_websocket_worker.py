@@ -7,9 +7,9 @@ import pytest
 
 from devnet.manifest import choose_ports
 from node.schemas.service import TaskRequest
+from tests.features.offers.test_serve_on_nodes import Serving
 from tests.node.web import run_nginx
 from tests.system.network import Network, wait_until
-from tests.system.test_serve import Serving
 
 WORK = "import hashlib\ndef digest(data):\n    return hashlib.sha256(data).digest() + data[::2]\n"
 

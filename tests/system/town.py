@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from devnet.founding import write_home
 from identity.keys import PrivateKey
 from tests.system.network import Network, RealNode, wait_until
 
@@ -26,10 +27,7 @@ class Town(Network):
         self.members = list(self.nodes)
         self.outside = [RealNode(folder / f"outside-{number}") for number in range(outside)]
         for node, secret in zip(self.outside, secrets, strict=True):
-            node.home.make_folder()
-            node.home.write_key(secret, None)
-            node.home.write_token()
-            node.home.write_genesis(self.genesis)
+            write_home(node.home, secret, self.genesis)
             self.configure(node, {})
 
     def list_listen(self, node: RealNode) -> tuple[str, ...]:

@@ -19,8 +19,8 @@ from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.bench.jobs.result import Part
 from devnet.bench.work import others
 from econode import values
-from econode.function_call import CAPABILITY, TOLERANCE
-from econode.machine_size import count_cores
+from econode.machine.machine_size import count_cores
+from econode.runtime.function_call import CAPABILITY, TOLERANCE
 from node.problem import Problem
 
 DASK_RATIO_MAX = 1.3 * 1.15

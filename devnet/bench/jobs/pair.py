@@ -15,7 +15,7 @@ from devnet.bench.jobs.batch import Progress
 from devnet.bench.jobs.functions import adopt, require
 from devnet.bench.jobs.lab import Lab
 from devnet.bench.jobs.result import Part
-from econode.machine_size import count_cores
+from econode.machine.machine_size import count_cores
 
 FOUNDER, PARTNER = NAMES = "founder", "partner"
 RATIO_MAX, EXTRA_S_MAX = 1.15, 3.0

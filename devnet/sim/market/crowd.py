@@ -2,46 +2,35 @@
 
 import hashlib
 import time
-from collections import Counter
 from collections.abc import Callable, Container, Iterable, Sequence
 
 from msgspec import UNSET
 
 from crdt.facts import BiddingOpened, Fact, OfferedQuote, TaskTerms, VerifiersDrawn, encode_fact
 from crdt.log import compute_root
+from devnet.sim.bare import answer_duties, make_batch
 from devnet.sim.market.parties.party import CAPABILITIES, check_receipt
 from devnet.sim.market.parties.plan import make_key
 from identity import cbor
 from identity.keys import compute_peer_id
-from protocols.auction.commit_reveal import compute_bid_commitment, compute_work_commitment
 from protocols.economy.operations.operation import (
     ITEMS_MAX,
     AnyBody,
-    BidCommitment,
-    BidOpening,
     Bond,
-    CommitBids,
-    CommitWork,
     Offer,
     OpenTasks,
-    Operation,
-    RevealBids,
-    RevealWork,
     TaskSpec,
     Transfer,
-    WorkCommitment,
-    WorkOpening,
 )
 from protocols.economy.roll import PERIOD_MS
 from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState, OrderedOperation
+from protocols.economy.state import EconomyState
 from protocols.genesis import Allotment, Genesis, Member, Parameters
 
 BUDGET = 1_000
 CAPABILITY = CAPABILITIES["exact"]
 MEMBERS = 4
 _BLOB = hashlib.sha256(b"crowd").digest()
-_SALT = bytes(32)
 _BATCH_OPERATIONS = 512
 _SLOTS = 8
 _TERMS = TaskTerms()
@@ -102,11 +91,8 @@ class Crowd:
         state = self.state
         for start in range(0, max(1, len(pairs)), _BATCH_OPERATIONS):
             seed = hashlib.sha256(f"{self._seed}/{state.position}".encode()).digest()
-            before, batch = Counter[bytes](), []
-            for key, body in pairs[start : start + _BATCH_OPERATIONS]:
-                operation = Operation(state.next_nonce(key) + before[key], body)
-                batch.append(OrderedOperation(seed, key, operation))
-                before[key] += 1
+            said = pairs[start : start + _BATCH_OPERATIONS]
+            batch = make_batch(state, said, lambda *_: seed)  # noqa: B023 - called at once
             began = time.process_time()
             facts = state.execute(
                 state.position + 1, state.time_ms + wait_ms, digest or seed, batch
@@ -151,24 +137,5 @@ class Crowd:
         return True
 
     def _plan(self, key: bytes) -> list[AnyBody]:
-        committee, price = self.state.committee, self.prices[key]
-        who = (committee.network, committee.id)
-        bids, opens, works, shows = [], [], [], []
-        for duty in self.state.duties(key):
-            at = (duty.task, duty.round)
-            if duty.kind == "bid":
-                seal = compute_bid_commitment(*who, *at, key, price, _SALT)
-                bids.append(BidCommitment(*at, seal, _SLOTS))
-            elif duty.kind == "reveal_bid":
-                opens.append(BidOpening(*at, price, _SALT))
-            elif duty.kind == "work" and self.has_run(key, duty.task):
-                seal = compute_work_commitment(*who, *at, key, _BLOB, 10, _SALT)
-                works.append(WorkCommitment(*at, seal, None, self.runs_us.get(key, UNSET)))
-            elif duty.kind == "reveal_work":
-                shows.append(WorkOpening(*at, _BLOB, 10, _SALT))
-        return [
-            *([CommitBids(tuple(bids[:ITEMS_MAX]))] if bids else ()),
-            *([RevealBids(tuple(opens[:ITEMS_MAX]))] if opens else ()),
-            *([CommitWork(tuple(works[:ITEMS_MAX]))] if works else ()),
-            *([RevealWork(tuple(shows[:ITEMS_MAX]))] if shows else ()),
-        ]
+        price, run_us = self.prices[key], self.runs_us.get(key, UNSET)
+        return answer_duties(self.state, key, price, _BLOB, _SLOTS, run_us, self.has_run)

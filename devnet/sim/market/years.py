@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import msgspec
 
 from crdt.facts import Fact, OfferedCapability, TaskEnded, TaskTerms
+from devnet.sim.bare import make_batch
 from devnet.sim.market.parties.party import check_receipt, make_input, make_output
 from devnet.sim.market.parties.plan import CREATED_MS, make_private
 from devnet.sim.market.referee.fees import Fees
@@ -19,7 +20,7 @@ from devnet.sim.market.referee.fold import Breach, LogFold
 from identity import cbor, keys, schema
 from protocols.agents.plan import Failure, Planner
 from protocols.agents.strategies import Cost, cost_plus
-from protocols.economy.operations.operation import AnyBody, Offer, OpenTasks, Operation, TaskSpec
+from protocols.economy.operations.operation import AnyBody, Offer, OpenTasks, TaskSpec
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.genesis import Allotment, Genesis, Member, Parameters
@@ -118,15 +119,10 @@ class Village:
         return facts
 
     def _sign(self, said: Iterable[Said]) -> list[OrderedOperation]:
-        ahead = dict.fromkeys(self.keys, 0)
-        signed = []
-        for name, body in said:
-            key = self.keys[name]
-            operation = Operation(self.state.next_nonce(key) + ahead[name], body)
-            ahead[name] += 1
-            digest = hashlib.sha256(key + schema.encode(operation)).digest()
-            signed.append(OrderedOperation(digest, key, operation))
-        return signed
+        pairs = ((self.keys[name], body) for name, body in said)
+        return make_batch(
+            self.state, pairs, lambda key, x: hashlib.sha256(key + schema.encode(x)).digest()
+        )
 
     def get_free(self, name: str) -> int:
         return self.state.stake.get(self.keys[name], "free")

@@ -19,7 +19,7 @@ from typing import Any, ClassVar, get_origin, get_type_hints
 import msgspec
 
 from econode.actor import Actor
-from econode.actor_values import encode, find_change, find_dropped
+from econode.formats.actor_values import encode, find_change, find_dropped
 from identity.keys import compute_peer_id, parse_peer_id
 from protocols.actors.deployment import ActorAddress, split_address
 from protocols.actors.effects import TOPIC_BYTES_MAX, WILDCARD_MARK
@@ -315,7 +315,7 @@ class UrlProgram:
     def __init__(self, program: Program) -> None:
         import httpx
 
-        from econode.authorities import make_context
+        from econode.client.authorities import make_context
 
         url = httpx.URL(program.url)
         if url.scheme not in ("http", "https") or not url.host:

@@ -1,6 +1,6 @@
 """The worker process that runs the actors (stateful objects) of one deployed program.
 
-It runs under `node/work/worker.py`.
+It runs under `econode/selling/worker.py`.
 
 Methods run on asyncio, in the event loop that reads the node's pipe. One that computes or blocks
 holds up that loop, so a loop in another thread then takes over the pipe and the waiting messages.

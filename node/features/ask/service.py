@@ -10,7 +10,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt.facts import OfferedCapability, TaskTerms
-from econode.function_call import ACCEPTED_CAPABILITY
+from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity.schema import U63_MAX
 from node.agents.supply import gather_supply, quote_task
 from node.features.ask.schemas import Asked, AskOrder, AskPlan, AskPlanOrder

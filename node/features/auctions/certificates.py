@@ -6,10 +6,7 @@ The ledger file is only read.
 
 from pathlib import Path
 
-from identity.errors import EconodeError
-from node.audit.prove import ProofReader
-from node.ledger.file import damaged, open_readonly
-from node.problem import Problem
+from node.audit.prove import ProofReader, open_snapshot
 from protocols.auction.result_file import ResultFile, encode_result
 from protocols.genesis import Genesis
 
@@ -24,14 +21,7 @@ def make_result_file(path: Path, genesis: Genesis, prefix: str) -> bytes:
     Raises Problem when there is no such result in the ledger at `path`, or none certified yet.
     """
     committee = genesis.make_committee()
-    with open_readonly(path) as connection:
-        connection.execute("BEGIN")  # one state of the file for all the questions
+    with open_snapshot(path) as connection:
         reader = ProofReader(connection, path, committee.id)
-        try:
-            position, item = reader.find_last(prefix, KINDS)
-            proof = reader.prove_item(committee.network, position, item)
-        except (EconodeError, TypeError) as error:
-            if isinstance(error, Problem):
-                raise
-            raise damaged(path, str(error)) from None
+        proof = reader.prove_item(committee.network, *reader.find_last(prefix, KINDS))
     return encode_result(ResultFile(genesis, proof))

@@ -7,10 +7,10 @@ from secrets import token_hex
 import trio
 
 import node
+from econode.selling.worker_failures import read_reply
 from identity import schema
 from identity.errors import EconodeError, InvalidBytes
 from node.features.auctions.solver_job import FOUND_BYTES_MAX, Found, Job
-from node.work import worker
 from node.work.worker_process import WorkerEnded, WorkerProcess
 
 WALL_S_MAX = 120.0
@@ -49,8 +49,8 @@ async def solve_apart(job: Job, scratch: Path) -> Found:
         raise SolverFailed(str(error) or f"longer than {WALL_S_MAX} s") from None
     finally:
         await process.close()
-    if status != worker.STATUS_OUTPUT:
-        raise SolverFailed(payload.decode(errors="replace"))
+    if not isinstance(outcome := read_reply(status, payload, None), bytes):
+        raise SolverFailed(outcome.detail)
     try:
         return schema.decode(payload, Found, size_max=FOUND_BYTES_MAX)
     except InvalidBytes as error:

@@ -6,7 +6,7 @@ from typing import Protocol
 import trio
 
 from crdt.facts import OfferedCapability
-from econode.function_call import ACCEPTED_CAPABILITY
+from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from node.agents.offers import Offers
 from node.native.promise import NAME as NATIVE
 from node.place import NodeContext

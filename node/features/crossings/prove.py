@@ -10,15 +10,14 @@ with a part of them come first. Writes nothing.
 
 import sqlite3
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
 from crdt.facts import Exported, decode_fact
 from identity.certificate import Certificate
-from identity.errors import EconodeError
-from node.audit.prove import ProofReader
-from node.ledger.file import damaged, open_readonly
+from node.audit.prove import ProofReader, open_snapshot
 from node.problem import Problem
 from protocols.economy.model import Border
 from protocols.economy.operations.operation import (
@@ -43,29 +42,21 @@ def prove_import(
     A renewal where that must come first. None when nothing is there to carry, or not certified
     yet, or the ledger does not hold it. Raises Problem for a damaged ledger.
     """
-    with open_readonly(path) as connection:
-        connection.execute("BEGIN")  # one state of the file for all the questions
+    with open_snapshot(path) as connection:
         prover = _Prover(connection, path, network, source, border)
-        try:
+        with suppress(Problem):
             return prover.carry(target)
-        except (EconodeError, TypeError) as error:
-            if isinstance(error, Problem):
-                return None
-            raise damaged(path, str(error)) from None
+    return None
 
 
 def prove_renewal(path: Path, network: bytes, source: bytes, border: Border) -> Import | None:
     """An import without transfers, that shows `source` as of its newest certificate. None and
     Problem as in `prove_import`."""
-    with open_readonly(path) as connection:
-        connection.execute("BEGIN")
+    with open_snapshot(path) as connection:
         prover = _Prover(connection, path, network, source, border)
-        try:
+        with suppress(Problem):
             return prover.renew()
-        except (EconodeError, TypeError) as error:
-            if isinstance(error, Problem):
-                return None
-            raise damaged(path, str(error)) from None
+    return None
 
 
 class _Prover:

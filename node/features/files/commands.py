@@ -55,7 +55,7 @@ def _get(
     Example:
       econode file get ID copy.bin
     """
-    from econode.file_list import NamedFile
+    from econode.formats.file_list import NamedFile
     from node.text.outputs import open_output
 
     root, size = _read_id(name)

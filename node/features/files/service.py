@@ -9,9 +9,9 @@ import trio
 from msgspec.structs import replace
 
 from crdt.facts.tasks import FileRef, TaskTerms
-from econode.file_calls import find_files
-from econode.file_list import FILES_MAX, LABEL, NamedFile
-from econode.pack_format import decode_items
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import FILES_MAX, LABEL, NamedFile
+from econode.formats.pack_format import decode_items
 from identity.errors import InvalidSeal
 from identity.file_sealing import compute_sealed_size, is_sealed_file, join_keys
 from node.features.files import schemas

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from crdt.facts import TaskTerms
-from econode.packing import AHEAD
+from econode.jobs.scheduler import AHEAD
 from node.features.forecasts.schemas import JobForecast
 from node.features.forecasts.service import Forecasts
 from node.place import Place

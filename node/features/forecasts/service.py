@@ -8,9 +8,9 @@ import trio
 from msgspec.structs import replace
 
 from crdt.facts import TaskTerms, load_own_fact
-from econode.fuel import RATES
-from econode.function_call import ACCEPTED_CAPABILITY, CAPABILITY
-from econode.pack_format import compute_item_bytes
+from econode.formats.fuel import RATES
+from econode.formats.pack_format import compute_item_bytes
+from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY
 from node.consensus.listeners import Woken
 from node.machine.beat import await_beat
 from node.place import Place

@@ -1,5 +1,6 @@
 """econode task submit --graph, and econode graph: jobs of several tasks."""
 
+import os
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -28,6 +29,7 @@ from node.commands.common import (
     show_bytes,
 )
 from node.commands.reading import read_id
+from node.features.tasks.commands.outcomes import Saved
 from node.features.tasks.commands.wait import Progress
 from node.machine.local_time import tell_day
 from node.problem import Problem
@@ -36,8 +38,10 @@ if TYPE_CHECKING:
     from econode.graphs import Named
     from node.client.client import NodeClient
     from node.features.graphs.schemas import GraphShown, GraphStep
+    from protocols.graphs.graph import Graph
 
 GRAPH_BYTES_MAX = 256 * 1024
+_FETCH = "`econode graph show --tasks` lists the tasks; `econode task result` saves the file of one"
 LOOK_S = 0.5
 ENDED = ("done", "failed", "cancelled")
 WITH_GRAPH = ("graph", "wait", "out", "force", "committee", "home", "json")
@@ -77,11 +81,13 @@ def submit_graph(
     _check_alone(context)
     folder = None if out is None else OutputFolder(out, replaces=force)
     with _explained(path) as graph:
-        last = read_graph(graph).list_final()
-        if folder is not None:
-            for name in last:
-                folder.check(Path(name))
+        last, saved = (parsed := read_graph(graph)).list_final(), {}
         named = list(list_files(graph, path.parent))
+        for name in last:
+            if out is not None and parsed.step[name].as_files:
+                saved[name] = _plan_files(parsed, name, named, out, force)
+            elif folder is not None:
+                folder.check(Path(name))
         with open_client(home, committee) as client:
             begun = _submit(client, graph, named)
             if not wait and folder is None:
@@ -91,8 +97,13 @@ def submit_graph(
             ended = _follow(client, begun, json)
             results = last if ended.state == "done" else []
             if folder is not None:
-                for name in results:
-                    folder.write(Path(name), client.graphs.result(ended.id, name))
+                for step in (each for each in ended.steps if each.name in results):
+                    if step.name in saved:
+                        _save_files(client, step, saved[step.name])
+                    else:
+                        folder.write(Path(step.name), client.graphs.result(ended.id, step.name))
+            elif any(parsed.step[name].as_files for name in results):
+                hint(_FETCH, json)
             elif len(results) == 1 and not json:
                 show_bytes({}, client.graphs.result(ended.id, results[0]), None, False)
                 return
@@ -101,16 +112,35 @@ def submit_graph(
 
 def _submit(client: "NodeClient", graph: dict[str, Any], named: "list[Named]") -> "GraphShown":
     """Put the files that it names, then the graph."""
-    from node.features.graphs.schemas import GraphOrder
-    from protocols.graphs.graph import File
+    import msgspec
 
-    files: dict[str, list[File]] = {}
-    with client.together():
-        for each in named:
-            digest = client.put_blob(each.read()).digest
-            files.setdefault(each.mention, []).append(File(name=each.name, digest=digest))
-        found = {key: tuple(dict.fromkeys(value)) for key, value in files.items()}
-        return client.graphs.submit(GraphOrder(graph=graph, files=found))
+    from econode.client.transport import finish
+    from econode.graphs import put_files
+    from node.client.http import explain
+    from node.features.graphs.schemas import GraphOrder
+
+    with explain():
+        files = finish(put_files(client.caller, named))
+    return client.graphs.submit(msgspec.convert({"graph": graph, "files": files}, GraphOrder))
+
+
+def _list_origins(graph: "Graph", name: str, named: "list[Named]") -> list[Path]:
+    """For each task of a step with `as_files`, the file from which its input descends."""
+    own = [each.path for each in named if each.where.startswith(f"step.{name}.")]
+    return own or [
+        x for y in graph.step[name].list_sources() for x in _list_origins(graph, y, named)
+    ]
+
+
+def _plan_files(graph: "Graph", name: str, named: "list[Named]", out: Path, force: bool) -> Saved:
+    origins = [Path(os.path.abspath(each)) for each in _list_origins(graph, name, named)]
+    return Saved(out / name, force, origins, Path(os.path.commonpath([x.parent for x in origins])))
+
+
+def _save_files(client: "NodeClient", step: "GraphStep", saved: Saved) -> None:
+    places = [saved.save_one(client, at, task.id or "") for at, task in enumerate(step.tasks)]
+    if lost := [each["not_saved"] for each in places if "not_saved" in each]:
+        raise Problem("unwritable", f"{len(lost)} files were not saved: {lost[0]}", remedy=_FETCH)
 
 
 def _check_alone(context: typer.Context) -> None:

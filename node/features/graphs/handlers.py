@@ -13,15 +13,9 @@ from node.features.graphs.schemas import (
     GRAPHS_PER_PAGE_MAX,
     GraphOrder,
 )
+from node.features.jobs.handlers import Before
 from protocols.genesis import MAIN_COMMITTEE
 
-Before = Annotated[
-    str | None,
-    Query(
-        pattern="^[0-9]{1,18}$",
-        description="The `next` of the previous page; omit it for the first page.",
-    ),
-]
 StepName = Annotated[
     str | None,
     Query(

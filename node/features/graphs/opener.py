@@ -7,31 +7,39 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
 
 import trio
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt.facts import TaskTerms, Verification
-from econode.fuel import RATES
-from econode.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MIN, compute_item_bytes, encode_items
+from econode.formats.file_list import FILES_MAX
+from econode.formats.fuel import RATES
+from econode.formats.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MIN, encode_items
+from econode.jobs.scheduler import ABSENT, Room
 from identity.errors import EconodeError
-from node.agents.supply import gather_supply, quote_task, read_supply
+from node.agents.supply import read_supply
 from node.consensus.account import Ordered
-from node.features.graphs.pace import find_pace
+from node.features.files.service import spread_files
+from node.features.graphs.pace import find_room
 from node.features.graphs.run import Run
+from node.features.growth.chooser import Chooser
+from node.features.jobs.service import Jobs
+from node.features.tasks.specs import make_specs
 from node.grants import purse
 from node.grants.book import GrantBook
+from node.grants.costs import compute_task_most
 from node.grants.purse import ASKER, Asker
 from node.ledger.graph_notes import Work
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.replication.blob_store import BlobError, StoreFull
 from node.replication.receipts import NotHeld
-from node.schemas.needs import read_avoided, read_needs
 from node.schemas.refusals import Rejection, explain_refusal
+from node.schemas.service import TaskBatch, TaskRequest
+from node.schemas.task_options import TaskOptions
 from node.services import once
 from node.services.once import Begun
-from node.text.tolerances import encode_tolerance
 from protocols.agents.keys import sum_key_fees
-from protocols.agents.quotes import Quote, Supply, Wanted, cut_budget, make_quote, multiply_quote
+from protocols.agents.quotes import Quote, Supply, Wanted, cut_budget, make_quote
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, ITEMS_MAX, OpenTasks, TaskSpec
 from protocols.economy.task_terms import compute_escrow
@@ -56,20 +64,22 @@ class TaskOpener:
     def __init__(self, node: NodeContext, grants: GrantBook, wake: Callable[[], None]) -> None:
         self._node, self._grants, self._wake = node, grants, wake
 
-    def take_operations(self, run: Run, place: Place) -> list[tuple[list[At], bool]]:
-        """The inputs that can be submitted now, grouped by operation; True marks a pack."""
-        paces = {name: find_pace(run, place, name) for name in run.state.progress.items}
-        taken = self.take(run, place, {name: pace.inputs for name, pace in paces.items()})
-        singles = [at for at in taken if run.walk.get(at).is_alone]
-        others = (at for at in taken if not run.walk.get(at).is_alone)
-        packs = []
-        for name, places in groupby(others, key=lambda at: at[0]):
-            for part in _cut(list(places), paces[name].items):
+    def take_operations(self, run: Run, place: Place) -> list[tuple[list[At], Room]]:
+        """The inputs that can be submitted now, grouped by operation. Each operation has one pack,
+        or single tasks of one step."""
+        rooms = {name: find_room(run, place, name) for name in run.state.progress.items}
+        taken = self.take(run, place, {name: x.tasks * x.items for name, x in rooms.items()})
+        found = []
+        for name, group in groupby(taken, key=lambda at: at[0]):
+            places, room = list(group), rooms[name]
+            singles = [at for at in places if run.walk.get(at).is_alone]
+            for part in _cut([at for at in places if not run.walk.get(at).is_alone], room.items):
                 if len(part) < PACK_ITEMS_MIN:
                     singles += part
                 else:
-                    packs.append((part, True))
-        return [*packs, *((part, False) for part in _cut(singles, ITEMS_MAX))]
+                    found.append((part, room))
+            found += [(part, Room(1, 1, room.run_us)) for part in _cut(singles, ITEMS_MAX)]
+        return found
 
     def take(self, run: Run, place: Place, room: dict[str, int] | None = None) -> list[At]:
         """The places that credits allow to be opened now; for `room` see `Walk.take`."""
@@ -87,23 +97,23 @@ class TaskOpener:
         return taken
 
     def _estimate(self, run: Run, place: Place, name: str) -> int:
-        """The escrow of the step's next task, if its input is no larger than those before."""
+        """The escrow of the step's next task, if it is no dearer than those before."""
         work, state = run.order.works[name], place.chain.state
         step = run.order.job.graph.step[name]
         if name not in run.supplies:
             asked = (self._node.key.public, work.capability, work.verification)
-            terms = _make_work_terms(step, work)
+            terms = make_wanted(step, work, 1).terms
             run.supplies[name] = read_supply(state, self._node.logs.directory, *asked, terms)
-        wanted = make_wanted(step, work, run.sizes.get(name, 1))
+        wanted = make_wanted(step, work, 1)
         quote = cut_budget(state, self._node.key.public, run.supplies[name], wanted)
-        return compute_cost(place, step, work.verification, quote)
+        return max(compute_cost(place, step, work.verification, quote), run.costs.get(name, 0))
 
     async def open(
-        self, run: Run, place: Place, pack: Sequence[At], *, is_pack: bool = False
+        self, run: Run, place: Place, pack: Sequence[At], room: Room | None = None
     ) -> None:
-        """Open what was taken by one operation, and learn what became of it. With `is_pack` all
-        inputs go into one task."""
-        taken = list(pack)
+        """Open what was taken by one operation, and learn what became of it. If the `room` has
+        several items, all inputs go into one task."""
+        taken, is_pack = list(pack), room is not None and room.items > 1
         try:
             grant = run.order.grant
             asker = None if grant is None else Asker(self._grants, self._grants.get(grant))
@@ -111,7 +121,9 @@ class TaskOpener:
             made = await self._make_inputs(run, taken, PACK_BYTES_MAX if is_pack else None)
             run.walk.put_back(taken[len(made) :])
             del taken[len(made) :]
-            await self._open(run, place, taken, made, len(made) if is_pack else 1)
+            await self._open(
+                run, place, taken, made, len(made) if is_pack else 1, room.run_us if room else 0
+            )
         except GraphError as error:
             run.walk.put_back(taken)
             run.walk.stop(f"{error.where}: {error.detail}".removeprefix(": "))
@@ -122,7 +134,13 @@ class TaskOpener:
         self._wake()
 
     async def _open(
-        self, run: Run, place: Place, taken: Sequence[At], made: Sequence[bytes], items: int
+        self,
+        run: Run,
+        place: Place,
+        taken: list[At],
+        made: Sequence[bytes],
+        items: int,
+        run_us: int,
     ) -> None:
         """Open tasks for the inputs `made`: one for each, or one pack of all `items`. Whatever it
         raises was raised before anything was signed."""
@@ -130,14 +148,16 @@ class TaskOpener:
         digests = [digest for digest, _ in inputs]
         if items > 1:
             digests = [hashlib.sha256(data).digest() for data in made]
-        others = [key for key in place.committee.members if key != self._node.key.public]
         opening: Opening | None = None
         try:
-            specs = await self._make_specs(run, place, _cut(taken, items), inputs)
-            if specs is None:
-                run.walk.put_back(taken)
+            place, specs = await self._make_specs(run, place, _cut(taken, items), inputs, run_us)
+            run.walk.put_back(taken[len(specs) * items :])
+            del taken[len(specs) * items :]
+            if not specs:
                 return
-            receipts = await place.receipts.gather(dict(inputs), others)
+            await spread_files(place, specs)
+            others = [key for key in place.committee.members if key != self._node.key.public]
+            receipts = await place.receipts.gather(dict(inputs[: len(specs)]), others)
             if run.walk.state != "running":
                 run.walk.put_back(taken)
                 return
@@ -147,10 +167,13 @@ class TaskOpener:
                 fee = place.chain.state.parameters.operation_fee
                 position = place.chain.get_position()
                 counts = (items,) if items > 1 else ()
-                opening = Opening(ordered.request.data, position, fee, tuple(taken), counts)
-                run.walk.sign(opening, digests)
+                there = b"" if place.id == run.order.committee else place.id
+                opening = Opening(ordered.request.data, position, fee, tuple(taken), counts, there)
+                run.walk.sign(opening, digests[: len(taken)])
                 run.keep()
                 await self._node.ledger.flush()
+                if run.job is not None:
+                    await place.services[Jobs].settling.record(run.job, place, (), ordered)
 
             ordered = await purse.submit(place, OpenTasks(tuple(specs), tuple(receipts)), keep)
             assert opening is not None
@@ -164,39 +187,36 @@ class TaskOpener:
         place: Place,
         tasks: Sequence[Sequence[At]],
         inputs: Sequence[tuple[bytes, int]],
-    ) -> list[TaskSpec] | None:
-        """The tasks at today's prices. None if one needs more credits than were held for it: the
-        next estimate knows better. Raises GraphError."""
-        for name in {places[0][0] for places in tasks}:
-            work = run.order.works[name]
-            named = _make_work_terms(run.order.job.graph.step[name], work)
-            run.supplies[name] = await gather_supply(
-                place, work.capability, work.verification, named
-            )
-        rules, specs, is_held = place.chain.state.parameters, [], True
-
-        def count_needed(quote: Quote) -> int:
-            escrow = compute_escrow(rules, place.committee.n, quote.budget, quote.terms)
-            return escrow + FEES * rules.operation_fee
-
-        for places, (digest, size) in zip(tasks, inputs, strict=True):
-            name, item_bytes = places[0][0], compute_item_bytes(size, len(places))
-            work, held = run.order.works[name], [run.walk.get(at).held for at in places]
-            run.sizes[name] = max(item_bytes, run.sizes.get(name, 0))
-            wanted = make_wanted(run.order.job.graph.step[name], work, item_bytes)
-            try:
-                quote = quote_task(place, run.supplies[name], wanted)
-            except Problem as problem:
+        run_us: int,
+    ) -> tuple[Place, list[TaskSpec]]:
+        """The first tasks at today's prices, and their committee. There are none if one needs more
+        credits than were held for it: the next estimate knows better. Raises GraphError, and
+        Problem for what may pass."""
+        name, items, chooser = tasks[0][0][0], len(tasks[0]), place.services[Chooser]
+        step, work = run.order.job.graph.step[name], run.order.works[name]
+        stated = items if items > 1 else UNSET, run_us or UNSET
+        requests = [TaskRequest(work.capability.hex(), x.hex(), *stated) for x, _ in inputs]
+        count = next((n for n, each in enumerate(tasks) if each[0][0] != name), len(tasks))
+        terms = step.budget, step.seconds and step.seconds * 1_000, make_options(step, work)
+        batch = TaskBatch(tuple(requests[:count]), *terms, paced=True)
+        own_fees = FEES * place.chain.state.parameters.operation_fee
+        try:
+            if step.anywhere and place is self._node.main and chooser.may_spread(batch):
+                place, count = await chooser.choose_place(batch, *await chooser.quote(batch))
+            specs = await make_specs(place, replace(batch, tasks=batch.tasks[:count]))
+        except Problem as problem:
+            if place.id != run.order.committee:
+                chooser.note_refusal(place, problem)
+            elif problem.type not in ABSENT and problem.status != 503:
                 raise GraphError(f"{problem.detail}; {problem.remedy}", f"step.{name}") from None
-            is_held &= count_needed(quote) <= min(held)
-            if is_held and len(places) > 1:
-                quote = multiply_quote(quote, len(places))
-                if count_needed(quote) > sum(held):  # by rounding, where operations cost no fee
-                    run.walk.unpack(places)
-                    return None
-            terms = (quote.budget, quote.duration_ms, quote.terms)
-            specs.append(TaskSpec(work.capability, digest, size, *terms))
-        return specs if is_held else None
+            raise
+        run.supplies.pop(name, None)
+        fees = FEES * place.chain.state.parameters.operation_fee
+        most = max(compute_task_most(place, spec) for spec in specs)
+        if most + fees > sum(run.walk.get(at).held for at in tasks[0]):
+            run.costs[name] = -(-(most + max(0, fees - own_fees)) // items)
+            return place, []
+        return place, specs
 
     async def recall(self, run: Run, place: Place, opening: Opening, begun: Begun) -> None:
         """Learn what became of an operation that the node did not see executed."""
@@ -216,7 +236,9 @@ class TaskOpener:
             await ordered.wait()
         except Rejection as refused:
             problem = explain_refusal(refused)
-            if problem.type in ("insufficient-credits", "too-many-tasks"):
+            if opening.committee:
+                place.services[Chooser].note_refusal(place, problem)
+            if opening.committee or problem.type in ("insufficient-credits", "too-many-tasks"):
                 run.walk.defer(opening)
                 run.paused_until = trio.current_time() + PAUSE_SECONDS
                 run.wait(problem.detail)
@@ -248,6 +270,7 @@ class TaskOpener:
         """The inputs of the first places, at least one, that fit into `bytes_max` together. Raises
         GraphError and BlobError."""
         contents, made, size = dict[bytes, bytes](), list[bytes](), 0
+        most = FILES_MAX if run.order.job.graph.step[taken[0][0]].as_files else None
         for at in taken:
             await trio.lowlevel.checkpoint()
             whole = run.inputs.find_whole(at)
@@ -259,7 +282,7 @@ class TaskOpener:
                 detail = f"the input has {len(data)} bytes, but the limit is {BLOB_BYTES_MAX}"
                 raise GraphError(detail, f"step.{at[0]}")
             size += len(data)
-            if made and bytes_max is not None and size > bytes_max:
+            if made and bytes_max is not None and (size > bytes_max or len(made) == most):
                 break
             made.append(data)
         return made
@@ -297,7 +320,12 @@ def _cut(places: Sequence[At], size: int) -> list[list[At]]:
 def make_wanted(step: Step, work: Work, input_bytes: int) -> Wanted:
     """The terms that a step names for a task with such an input."""
     duration_ms = None if step.seconds is None else step.seconds * 1_000
-    return Wanted(input_bytes, _make_work_terms(step, work), step.budget, duration_ms)
+    return Wanted(
+        input_bytes,
+        make_options(step, work).make_terms(work.verification),
+        step.budget,
+        duration_ms,
+    )
 
 
 def compute_cost(
@@ -310,22 +338,18 @@ def compute_cost(
     return compute_escrow(state.parameters, place.committee.n, quote.budget, quote.terms)
 
 
-def _make_work_terms(step: Step, work: Work) -> TaskTerms:
-    """`make_terms`, with the tolerance that the step's capability declares."""
-    terms = make_terms(step, work.verification)
-    if work.tolerance is None:
-        return terms
-    return replace(terms, checks="all_within_tolerance", tolerance=encode_tolerance(work.tolerance))
+def make_options(step: Step, work: Work) -> TaskOptions:
+    return TaskOptions(
+        verification=work.verification,
+        accept_ms=ACCEPT_MS if work.verification == "accepted" else 0,
+        lease_ms=1_000 * RATES[step.name_work()].compute_lease_s(step.fuel) if step.script else 0,
+        needs=step.needs,
+        avoid=step.avoid,
+        checks=step.checks,
+        tolerance=work.tolerance,
+    )
 
 
 def make_terms(step: Step, verification: Verification) -> TaskTerms:
     """The terms of a step's tasks. Raises Problem for invalid needs or avoided accounts."""
-    lease_ms = 1_000 * RATES[step.name_work()].compute_lease_s(step.fuel) if step.script else 0
-    accept_ms = ACCEPT_MS if verification == "accepted" else 0
-    return TaskTerms(
-        verification=verification,
-        accept_ms=accept_ms,
-        lease_ms=lease_ms,
-        needs=read_needs(step.needs),
-        avoid=read_avoided(step.avoid),
-    )
+    return make_wanted(step, Work(b"", verification), 0).terms

@@ -2,20 +2,22 @@
 that need the requester's approval, and withdraws the tasks of a cancelled graph."""
 
 from collections.abc import Callable
-from contextlib import suppress
 
 import trio
 
 from crdt.tasks import ENDED_STATES, REJECTED, TaskRow
-from econode.pack_format import LEFT_OUT, OUTPUT, InvalidPack, decode_results, share_price
+from econode.formats.file_calls import find_files
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, InvalidPack, decode_results, share_price
 from identity.errors import EconodeError
 from node.consensus.account import Ordered
+from node.features.files.schemas import FetchRequest
+from node.features.files.service import FileService
 from node.features.graphs.run import Run
+from node.features.jobs.service import TAKEN_BACK_UNTIL, Jobs
 from node.features.tasks.items import Items
 from node.grants import purse
 from node.grants.book import GrantBook
-from node.ledger.file import open_readonly
-from node.ledger.history import read_paid
+from node.ledger.history import read_cost
 from node.place import NodeContext, Place
 from node.problem import Problem
 from protocols.economy.operations.tasks import AcceptWork, CancelTask
@@ -29,8 +31,6 @@ from protocols.graphs.walk import Item
 ATTEMPTS = 10
 """To fetch a result from its holders, a minute each at most."""
 PAUSE_SECONDS = 2.0
-TAKEN_BACK_UNTIL = ("queued", "bid_commit", "bid_reveal", "lease")
-"""Stages in which the committee lets a requester take its task back."""
 
 
 class ResultTaker:
@@ -53,7 +53,7 @@ class ResultTaker:
         task = place.chain.state.get_task(item.task)
         if task is None or item.is_asked:
             return None
-        is_compared = place.chain.state.books.tasks[task.task].has_tolerance  # the agent answers
+        is_compared = place.chain.state.books.tasks[task.task].terms.checks  # the agent answers
         if task.stage == "acceptance" and not is_compared:
             return AcceptWork(task.task, task.round, PPM)
         if run.state.progress.is_cancelled and task.stage in TAKEN_BACK_UNTIL:
@@ -74,16 +74,9 @@ class ResultTaker:
             run.walk.refund(at, fee)
 
     async def _submit(self, run: Run, place: Place, word: AcceptWork | CancelTask) -> Ordered:
-        """The fee of a cancellation counts against the graph's token. Where that has ended or has
-        nothing left, the task is taken back all the same, which costs the account least."""
-        if isinstance(word, CancelTask) and self._grants and run.order.grant is not None:
-            with suppress(Problem):
-                asker = purse.Asker(self._grants, self._grants.get(run.order.grant))
-                before = purse.ASKER.set(asker)
-                try:
-                    return await purse.submit(place, word)
-                finally:
-                    purse.ASKER.reset(before)
+        if isinstance(word, CancelTask) and self._grants:
+            place.services[Jobs].note_fee(place, word.task)
+            return await purse.cancel(place, word, self._grants, run.order.grant)
         return await purse.submit(place, word)
 
     async def take(self, run: Run, place: Place, at: At) -> None:
@@ -98,9 +91,13 @@ class ResultTaker:
             for each in run.walk.list_fellows(at):
                 run.walk.fail(each, max(run.walk.get(each).held, 0), reason, is_final=True)
         else:
-            paid = await trio.to_thread.run_sync(self._read_paid, place.id, row)
+            paid = await trio.to_thread.run_sync(
+                read_cost, self._node.home.ledger_path, place.id, row
+            )
             data = await self._fetch(run, row)
             fault = _find_fault(run, at, row, data)
+            if data is not None and run.order.job.graph.step[at[0]].as_files:
+                data = None if (fault := await self._fetch_files(row, data)) else data
             if item.number is not None:
                 await _take_pack(run, place, row, paid, data, fault)
             elif fault is None and row.output is not None:
@@ -114,9 +111,19 @@ class ResultTaker:
         run.keep()
         self._wake()
 
-    def _read_paid(self, committee: bytes, row: TaskRow) -> int:
-        with open_readonly(self._node.home.ledger_path) as connection:
-            return read_paid(connection, committee, [row])[row.task]
+    async def _fetch_files(self, row: TaskRow, data: bytes) -> str | None:
+        """Get the files that a task returned, for the next step. Returns why that failed."""
+        try:
+            results = decode_results(data, row.items) if row.items > 1 else [(OUTPUT, data)]
+            for files in (find_files(payload) for status, payload in results if status == OUTPUT):
+                if len(files) != 1:
+                    return f"expected one file as its result, got {len(files)}"
+                wanted = FetchRequest(files[0].root.hex(), files[0].size, row.task.hex())
+                while not (await FileService(self._node).fetch(wanted)).whole:
+                    await trio.lowlevel.checkpoint()
+        except (InvalidPack, Problem) as error:
+            return str(error)
+        return None
 
     async def _fetch(self, run: Run, row: TaskRow) -> bytes | None:
         if row.state != "settled":

@@ -8,7 +8,9 @@ from collections.abc import Iterable
 import trio
 
 from crdt.tasks import TaskRow
-from econode.pack_format import ItemResult, decode_results
+from econode.formats.pack_format import ItemResult, decode_results
+from node import place
+from node.features.jobs.store import Job
 from node.ledger.graph_notes import GraphStore, Order, State
 from node.place import NodeContext
 from node.replication.blob_store import BlobAbsent, BlobError, StoreFull
@@ -35,8 +37,9 @@ class Run:
         self.waiting_since = 0.0
         self.paused_until = 0.0
         """By trio's clock."""
-        self.sizes: dict[str, int] = {}
-        """By step, the bytes of the largest input so far: prices depend on them."""
+        self.costs: dict[str, int] = {}
+        """By step, what its dearest input so far could cost: prices depend on the inputs."""
+        self.job: Job | None = None
         self.supplies: dict[str, Supply] = {}
         """By step, who sold its work when its tasks were last opened."""
         self.began: dict[str, float] = {}
@@ -55,6 +58,10 @@ class Run:
     def keep(self) -> None:
         """Have the ledger note what is known now."""
         self._store.put(self.order.id, self.state)
+
+    def locate(self, committee: bytes) -> place.Place:
+        """The committee of an item or an opening."""
+        return self._node.places[committee or self.order.committee]
 
     @property
     def has_ended(self) -> bool:
@@ -136,7 +143,8 @@ class Run:
         with contextlib.suppress(BlobAbsent):
             return await self._node.blobs.store.get(digest)
         if task := self._list_results().get(digest):
-            row = await self._node.ledger.get_task(self.order.committee, task)
+            there = next((x.committee for _, x in self.walk.list_items() if x.task == task), b"")
+            row = await self._node.ledger.get_task(there or self.order.committee, task)
             if row is not None and (data := await self.fetch(row)) is not None:
                 return data
         raise GraphError(

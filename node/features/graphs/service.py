@@ -9,7 +9,7 @@ import trio
 from node.agents.fit import check_fit
 from node.agents.supply import gather_supply, quote_task
 from node.consensus.driver import read_clock_ms
-from node.features.graphs.opener import compute_cost, make_wanted
+from node.features.graphs.opener import compute_cost, make_options, make_wanted
 from node.features.graphs.receipts import make_receipt
 from node.features.graphs.run import Run
 from node.features.graphs.schemas import (
@@ -21,6 +21,7 @@ from node.features.graphs.schemas import (
 )
 from node.features.graphs.walker import Walker
 from node.features.tasks.capability_names import choose_capability
+from node.features.tasks.specs import read_terms
 from node.grants.purse import ASKER
 from node.ledger.graph_notes import Order, State, Work
 from node.place import Place
@@ -106,6 +107,10 @@ class GraphService:
         try:
             chosen = choose_capability(state, step.name_work(), step.verification, me)
             work = Work(chosen.id, chosen.verification, chosen.tolerance)
+            if step.as_files and not chosen.takes_files:
+                detail = f"{step.capability} is not a command with files"
+                raise Problem("invalid-graph", detail, remedy="leave out `as_files`")
+            read_terms(place, chosen, make_options(step, work))
             wanted = make_wanted(step, work, 1)
             supply = await gather_supply(place, chosen.id, chosen.verification, wanted.terms)
             check_fit(place, chosen.id, wanted.terms)
@@ -205,7 +210,7 @@ class GraphService:
         if walk.state != "done":
             detail = f"the graph of tasks has no results: it is {walk.state}"
             raise Problem("no-result", detail, status=409)
-        if place.id != place.node.main_id:
+        if place.id != place.node.main_id or any(item.committee for _, item in walk.list_items()):
             detail = (
                 "a receipt can be written only for tasks of the founding committee (`main`), whose"
                 " members the network's genesis file names"

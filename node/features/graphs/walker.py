@@ -7,7 +7,10 @@ opened, and what follows when one fails.
 """
 
 import logging
+from collections import Counter
+from contextlib import suppress
 from functools import partial
+from secrets import token_hex
 
 import trio
 
@@ -17,6 +20,8 @@ from node.consensus.driver import read_clock_ms
 from node.features.graphs.opener import TaskOpener
 from node.features.graphs.results import ResultTaker
 from node.features.graphs.run import Run
+from node.features.jobs.schemas import NAME_CHARS_MAX, JobOrder, JobReport
+from node.features.jobs.service import Jobs
 from node.grants.book import GrantBook
 from node.ledger.graph_notes import GraphStore, Order, State
 from node.logger.lines import about
@@ -87,10 +92,33 @@ class Walker:
         run = Run(self._node, self.store, order, State(Progress(budget)))
         run.pin_all()
         self.store.begin(order, run.state)
-        self._runs[order.id] = run
+        self._add(run)
         await self._node.ledger.flush()
         self._wake()
         return run
+
+    def _add(self, run: Run) -> None:
+        """A graph is a job with the same id. It also runs if the record of jobs is damaged."""
+        order, jobs = run.order, self._node.services[Jobs]
+        self._runs[order.id], graph = run, order.job.graph
+        name = graph.name or ", ".join(graph.step)[:NAME_CHARS_MAX]
+        with suppress(Problem):
+            wanted = JobOrder(token_hex(16), name, "graph", budget=graph.budget)
+            run.job = jobs.begin(order.id, order.grant, wanted)
+        jobs.cancellers[order.id] = partial(self.cancel, run)
+
+    def _report(self, run: Run) -> None:
+        if run.job is not None:
+            record, progress = run.job.record, run.state.progress
+            record.is_cancelled = progress.is_cancelled
+            record.reason = progress.failure or record.reason
+            states = Counter(item.state for _, item in run.walk.list_items())
+            counts = (
+                states.total(),
+                states["done"],
+                max(states["failed"], int(bool(progress.failure))),
+            )
+            self._node.services[Jobs].report(JobReport(record.order.run, *counts, run.has_ended))
 
     async def cancel(self, run: Run) -> None:
         """Begin nothing more, and take back what can be taken back."""
@@ -113,11 +141,11 @@ class Walker:
                 continue
             run = Run(self._node, self.store, *found)
             run.walk.resume()
-            self._runs[run.order.id] = run
+            self._add(run)
             run.pin_all()
-            place = self._node.places.get(run.order.committee)
-            if place is not None:
-                pending += [(place, each.statement) for each in run.state.progress.openings]
+            for each in run.state.progress.openings:
+                if place := self._node.places.get(each.committee or run.order.committee):
+                    pending.append((place, each.statement))
         for place, statement in sorted(pending, key=lambda each: _get_nonce(*each)):
             place.account.resume(statement)
 
@@ -147,16 +175,20 @@ class Walker:
             raise
 
     async def _walk(self, run: Run) -> None:
-        while run.order.committee not in self._node.places:
+        used = {item.committee for _, item in run.walk.list_items() if item.state == "open"}
+        used |= {run.order.committee, *(each.committee for each in run.state.progress.openings)}
+        while used - {b"", *self._node.places}:
             await trio.sleep(LOOK_SECONDS)
         place = self._node.places[run.order.committee]
         async with trio.open_nursery() as nursery:
             for opening in run.state.progress.openings:
-                begun = Begun(place.id, opening.position, opening.statement)
-                nursery.start_soon(self._opener.recall, run, place, opening, begun)
+                there = run.locate(opening.committee)
+                begun = Begun(there.id, opening.position, opening.statement)
+                nursery.start_soon(self._opener.recall, run, there, opening, begun)
             while not run.has_ended:
                 news = self._news
                 await self._look(run, place, nursery)
+                self._report(run)
                 with trio.move_on_after(LOOK_SECONDS):
                     await news.wait()
         await self._finish(run)
@@ -170,19 +202,18 @@ class Walker:
             return
         for at, item in list(run.walk.list_items()):
             if item.state == "open" and item.speaks_for_task and at not in run.ending:
-                if self._results.has_ended(place, item):
+                if self._results.has_ended(there := run.locate(item.committee), item):
                     run.ending.add(at)
-                    nursery.start_soon(self._results.take, run, place, at)
-                elif word := self._results.choose_word(run, place, item):
-                    run.walk.ask(at, place.chain.state.parameters.operation_fee)
-                    nursery.start_soon(self._results.say, run, place, at, word)
+                    nursery.start_soon(self._results.take, run, there, at)
+                elif word := self._results.choose_word(run, there, item):
+                    run.walk.ask(at, there.chain.state.parameters.operation_fee)
+                    nursery.start_soon(self._results.say, run, there, at, word)
         try:
             await self._count(run)
         except GraphError as error:
             run.walk.stop(f"{error.where}: {error.detail}".removeprefix(": "))
-        for taken, is_pack in self._opener.take_operations(run, place):
-            opening = partial(self._opener.open, is_pack=is_pack)
-            nursery.start_soon(opening, run, place, taken)
+        for taken, room in self._opener.take_operations(run, place):
+            nursery.start_soon(self._opener.open, run, place, taken, room)
         is_held = run.walk.lacking and any(
             task.requester == self._node.key.public
             for task in place.chain.state.books.tasks.values()
@@ -200,12 +231,13 @@ class Walker:
                 run.walk.set_count(name, len(run.inputs.take_apart(name, contents)))
 
     async def _finish(self, run: Run) -> None:
+        self._report(run)
         run.state.ended_ms = read_clock_ms()
         run.waiting = ""
         run.keep()
         await self._node.ledger.flush()
         run.unpin_all()
-        del self._runs[run.order.id]
+        del self._runs[run.order.id], self._node.services[Jobs].cancellers[run.order.id]
         self._started.discard(run.order.id)
         logger.info(
             "graph %s: %s %s",

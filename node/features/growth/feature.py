@@ -1,13 +1,14 @@
 """Registers the services, the route and the metrics with which committees grow by load."""
 
 from node.feature import Feature, Metric
+from node.features.growth.chooser import Chooser
 from node.features.growth.grower import Grower
 from node.features.growth.grown import GrownCommittees
 from node.features.growth.handlers import GrowthHandlers
 
 FEATURE = Feature(
     handlers=GrowthHandlers,
-    per_node=(GrownCommittees, Grower),
+    per_node=(GrownCommittees, Chooser, Grower),
     metrics=(
         Metric(
             "econode_growth_pressure_seconds",

@@ -13,7 +13,7 @@ import httpx
 import msgspec
 import trio
 
-from econode.authorities import make_context
+from econode.client.authorities import make_context
 from econode.errors import Error
 from identity.errors import EconodeError
 from node.machine import open_files

@@ -9,6 +9,8 @@ import msgspec
 import trio
 
 import node as package
+from econode.selling import worker
+from econode.selling.worker_failures import read_reply
 from identity.errors import EconodeError
 from node.features.meaning import model, vectors
 from node.features.meaning.schemas import MeaningState
@@ -21,7 +23,6 @@ from node.machine.installation import check_extra
 from node.place import NodeContext
 from node.problem import Problem
 from node.service_set import Sample
-from node.work import worker
 from node.work.worker_process import WorkerEnded, WorkerProcess
 
 CALL_S_MAX = 60.0
@@ -68,7 +69,7 @@ class _Embedder:
                     if status == worker.STATUS_OUTPUT:
                         self.failure = None
                         return msgspec.msgpack.decode(reply)
-                    self.failure = reply.decode(errors="replace")
+                    self.failure = str(read_reply(status, reply, None))
             raise _WorkerFailed(self.failure)
 
     async def check(self) -> None:

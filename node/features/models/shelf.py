@@ -7,7 +7,7 @@ import httpx
 import trio
 
 from crdt.items import Data
-from econode.authorities import make_context
+from econode.client.authorities import make_context
 from econode.errors import Error
 from identity.errors import InvalidBytes
 from node.features.calls.buyer import Buyer

@@ -11,7 +11,7 @@ import httpx
 import msgspec
 import trio
 
-from econode.calling import REJECTING_STATUSES
+from econode.selling.calling import REJECTING_STATUSES
 from node.features.calls.market import make_plain
 from node.features.calls.wares import CallFailed, Work
 from node.features.models.forwarding import make_request

@@ -5,7 +5,7 @@ from typing import Annotated
 from fastapi import Query, Request, Response
 from msgspec.structs import replace
 
-from econode.packing import LIKE_MAX
+from econode.jobs.scheduler import LIKE_MAX
 from identity.schema import U63_MAX
 from node.api.bodies import answer, give_bytes, parse
 from node.api.checks import Amount, CommitteeName, HexCursor, PeerId, Prefix, Proof, TaskName

@@ -3,14 +3,18 @@
 import logging
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 
 import trio
 
 from crdt.facts import Awarded, TaskEnded
 from identity.errors import EconodeError
+from node.consensus.account import Ordered
 from node.consensus.listeners import Woken
 from node.features.forecasts.service import Forecasts
+from node.features.jobs.service import Jobs
 from node.features.tasks.schemas import Hurried
+from node.grants.costs import list_parts
 from node.grants.purse import ASKER, Asker
 from node.logger.lines import about
 from node.place import Place
@@ -118,7 +122,7 @@ class Hurrier(Woken):
             receipts = await place.receipts.gather({spec.input: spec.input_bytes}, others)
             if (task := place.chain.state.books.tasks.get(first)) is None or task.stage != "lease":
                 raise EconodeError("its run has ended meanwhile")
-            ordered = await order(place, OpenTasks((spec,), tuple(receipts)))
+            ordered = await self._open_copy(first, OpenTasks((spec,), tuple(receipts)))
             ASKER.set(None)  # a token at its limit must not keep the loser running
             nonce = ordered.request.operation.nonce
             copy = compute_task_id(place.node.network, place.id, place.node.key.public, nonce, 0)
@@ -129,6 +133,18 @@ class Hurrier(Woken):
             logger.warning("task %s has no second copy: %s", first.hex()[:8], error, extra=extra)
         finally:
             self._races -= 1
+
+    async def _open_copy(self, first: bytes, body: OpenTasks) -> Ordered:
+        place, jobs = self._place, self._place.services[Jobs]
+        if (found := jobs.settling.tasks.get(first.hex())) is None:
+            return await order(place, body)
+        job, entry = found
+        async with jobs.admit(job.record.order.run):
+            most = sum(part.most for part in list_parts(place, body))
+            if job.left is not None and most > job.left - job.held:
+                raise EconodeError("the job's budget does not cover one")
+            keep = partial(jobs.settling.record, job, place, [entry.shown.marks], is_copy=True)
+            return await order(place, body, keep=keep)
 
     async def _cancel_loser(self, first: bytes, copy: bytes) -> None:
         tried = set[tuple[bytes, int]]()
@@ -143,6 +159,7 @@ class Hurrier(Woken):
             loser = copies.choose_needless(one, two, has_copy_won=has_won)
             if loser and (loser.id, loser.round) not in tried:
                 tried.add((loser.id, loser.round))
+                self._place.services[Jobs].note_fee(self._place, loser.id)
                 with suppress(EconodeError):  # it has just sealed its result, so both are paid
                     await order(self._place, CancelTask(loser.id))
             await trio.sleep(_LOOK_SECONDS)

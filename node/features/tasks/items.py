@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from crdt.facts.tasks import PackRoot
 from crdt.log import compute_path
 from crdt.tasks import NOT_REPRODUCIBLE, TaskRow
-from econode.pack_format import (
+from econode.formats.pack_format import (
     LEFT_OUT,
     OUTPUT,
     REJECTED,

@@ -70,17 +70,20 @@ def take_affordable(
     return taken
 
 
-def take_reservable(place: Place, specs: Sequence[TaskSpec], wanted: TaskBatch) -> list[TaskSpec]:
-    """The first tasks that the request's `reserve_max` covers; all of them unless it is paced.
-    Problem: limit-reached."""
-    most, fee = wanted.reserve_max or 0, place.chain.state.parameters.operation_fee
-    first = fee + wanted.options.pool
+def take_reservable(
+    place: Place, specs: Sequence[TaskSpec], wanted: TaskBatch, most: int, held: int = 0
+) -> list[TaskSpec]:
+    """The first tasks that `most` credits cover, beside those that open tasks have `held`; all of
+    them unless the request is paced. Problems: must-wait, limit-reached."""
+    first = place.chain.state.parameters.operation_fee + wanted.options.pool
     sums = list(accumulate((compute_task_most(place, spec) for spec in specs), initial=first))[1:]
     needed = sums[0] if wanted.paced and not wanted.options.pool else sums[-1]
     if needed > most:
         detail = f"the next work reserves {needed} credits, and {most} are left of the job's budget"
         raise Problem("limit-reached", detail, remedy="raise the budget", status=409)
-    return [spec for spec, total in zip(specs, sums, strict=True) if total <= most]
+    if needed > most - held:
+        raise _wait("running tasks have reserved the rest of the job's budget")
+    return [spec for spec, total in zip(specs, sums, strict=True) if total <= most - held]
 
 
 def check_key_fees(

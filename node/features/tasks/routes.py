@@ -12,6 +12,7 @@ SUBMIT = Route(
     right="trade",
     repeat="adds",
     body=TaskBatch,
+    body_bytes_max=1 << 20,
     light="market",
 )
 LIST = Route("GET", "/v1/tasks", TaskPage, right="read")

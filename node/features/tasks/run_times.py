@@ -47,22 +47,15 @@ class RunTimes(Woken):
         """Those of these tasks that were opened in this committee."""
         return [self._tasks[task] for task in like if task in self._tasks]
 
-    def measure(self, earlier: Sequence[Measured], left: int | None) -> pack_sizes.PackSize | None:
-        """The size of the next pack in this committee, after a job's `earlier` tasks; None without
-        any."""
+    def fit(self, earlier: Sequence[Measured], left: int | None) -> PackSize:
+        """The size of the next pack in this committee, after a job's `earlier` tasks."""
         if not earlier:
-            return None
+            return PackSize(items=1, slots=0, why="this node remembers none of the job's tasks")
         state, asker = self._place.chain.state, ASKER.get()
         credits = state.books.count_task_credits(self._me)
         if asker is not None and asker.grant is not None and asker.grant.limit is not None:
             credits = min(credits, max(0, asker.grant.limit - asker.grant.spent))
-        return pack_sizes.choose_pack_size(state, earlier, left, credits)
-
-    def fit(self, earlier: Sequence[Measured], left: int | None) -> PackSize:
-        """`measure` as a response of the API."""
-        size = self.measure(earlier, left)
-        if size is None:
-            return PackSize(items=1, slots=0, why="this node remembers none of the job's tasks")
+        size = pack_sizes.choose_pack_size(state, earlier, left, credits)
         return PackSize(
             items=size.items,
             slots=size.slots,

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 
 import trio
 
@@ -10,6 +11,8 @@ from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.audit.proven import ProvenItem
 from node.features.files.service import spread_files
+from node.features.jobs.service import Jobs
+from node.features.jobs.store import Job
 from node.features.tasks.descriptions import describe_task, explain_no_result
 from node.features.tasks.disputes import Doubt, add_tolerance, read_doubt
 from node.features.tasks.failures import Failures
@@ -59,7 +62,7 @@ class TaskService:
 
     def __init__(self, place: Place) -> None:
         self._node, self._place, self._committee = place.node, place, place.id
-        self._failures = place.services[Failures]
+        self._failures, self._jobs = place.services[Failures], place.services[Jobs]
         self._waits = Waits(place.chain, place.node.logs.directory, self._failures.recall)
         self._items = Items(place, self._fetch_output)
         self._promises: list[Promise] = []
@@ -75,20 +78,30 @@ class TaskService:
     async def submit_tasks(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
         """Open tasks. Problems: unknown-capability, not-found (a blob), too-few-verifiers,
         too-dear, insufficient-credits, must-wait; then none of them was opened."""
+        async with self._jobs.admit(wanted.run or None) as job:
+            return await self._submit(wanted, job)
+
+    async def _submit(self, wanted: service.TaskBatch, job: Job | None) -> service.TasksSubmitted:
         notes = list_notes(self._place, wanted)
         specs = await make_specs(self._place, wanted)
         if wanted.reserve_max is not None:
-            specs = take_reservable(self._place, specs, wanted)
+            specs = take_reservable(self._place, specs, wanted, wanted.reserve_max)
         if not once.is_repeated():
+            if job is not None and job.left is not None:
+                specs = take_reservable(self._place, specs, wanted, job.left, job.held)
             if wanted.paced and not wanted.options.pool:
                 specs = take_affordable(self._place, specs, self._promises)
             else:
                 check_key_fees(self._place, specs, wanted.options.pool, self._promises)
         with promising(self._place, specs, self._promises):
-            return await self._open_tasks(specs, wanted, notes + list_cuts(wanted, specs))
+            return await self._open_tasks(specs, wanted, notes + list_cuts(wanted, specs), job)
 
     async def _open_tasks(
-        self, specs: Sequence[TaskSpec], wanted: service.TaskBatch, notes: tuple[str, ...]
+        self,
+        specs: Sequence[TaskSpec],
+        wanted: service.TaskBatch,
+        notes: tuple[str, ...],
+        job: Job | None,
     ) -> service.TasksSubmitted:
         node, place = self._node, self._place
         others = [key for key in place.committee.members if key != node.key.public]
@@ -105,7 +118,9 @@ class TaskService:
                 status=503,
             ) from None
         body = OpenTasks(tuple(specs), tuple(receipts), wanted.options.pool)
-        ordered = await order(place, body, is_last=True)
+        marks = [task.marks or b"" for task in wanted.tasks]
+        keep = partial(self._jobs.settling.record, job, place, marks) if job else None
+        ordered = await order(place, body, is_last=True, keep=keep)
         nonce = ordered.request.operation.nonce
         ids = [
             compute_task_id(node.network, place.id, node.key.public, nonce, i).hex()
@@ -302,6 +317,7 @@ class TaskService:
     async def cancel_task(self, prefix: str) -> service.Task:
         """Take a task back, and return it. Raises Problem."""
         row, _ = await self._find_own_task(prefix)
+        self._jobs.note_fee(self._place, row.task)
         await order(self._place, CancelTask(row.task))
         return await self.task(row.task.hex())
 

@@ -7,7 +7,7 @@ import msgspec
 
 from crdt.facts import TaskTerms, Verification
 from crdt.facts.votes import SEATS_MIN, VoteTerms
-from econode.pack_format import InvalidPack, compute_item_bytes, decode_items
+from econode.formats.pack_format import InvalidPack, compute_item_bytes, decode_items
 from identity.keys import compute_peer_id
 from identity.sealing import LABEL, is_sealed
 from node.agents.fit import check_fit
@@ -25,10 +25,10 @@ from node.schemas.task_options import TaskOptions
 from node.services.orders import require_rules
 from protocols.agents.quotes import Supply, Wanted, quote_pack
 from protocols.agents.task_plan import list_fitting
+from protocols.economy.checking import read_checking
 from protocols.economy.operations.operation import TaskSpec
-from protocols.economy.task_terms import may_have_tolerance
+from protocols.economy.refused import Refused
 from protocols.economy.tasks.packs import is_packable
-from protocols.genesis import PPM
 from protocols.named_rules import SINCE
 
 
@@ -73,9 +73,8 @@ async def _make_spec(
     size, terms = store.size(digest), read_terms(place, chosen, wanted.options)
     if await is_sealed_here(place, digest):
         require_rules(place, SINCE.sealed_inputs, "inputs can be encrypted")
-        if terms.checks and not terms.has_tolerance:
-            raise explain_reason("terms_not_for_spot_checks")
         terms = msgspec.structs.replace(terms, sealed=True)
+        _check_way(terms)
     item_bytes = compute_item_bytes(size, task.items or 1)
     terms = place.services[Forecasts].add_run_time(
         terms, supply, chosen.id, item_bytes, task.run_us or 0
@@ -101,7 +100,7 @@ async def _check_pack(place: Place, digest: bytes, items: int, terms: TaskTerms)
             "invalid-pack",
             f"the input is not a pack of {items} inputs: {error}",
             where=digest.hex(),
-            remedy="make it with econode.pack_format.encode_items, or leave out `items`",
+            remedy="make it with econode.formats.pack_format.encode_items, or leave out `items`",
         ) from None
 
 
@@ -112,15 +111,20 @@ def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
     options = _add_tolerance(options, chosen)
     if options.tolerance is not None:
         require_rules(place, SINCE.tolerances, "a task may have a tolerance")
-        is_run_again = chosen.verification == "exact" or chosen.tolerance is not None
-        if not (is_run_again and may_have_tolerance(options.make_terms(chosen.verification))):
+        if chosen.verification != "exact" and chosen.tolerance is None:
             raise explain_reason("terms_not_for_tolerance")
     elif options.checks == "spot":
         require_rules(place, SINCE.spot_checks, "a task may ask for spot checks")
-        if chosen.verification != "exact" or options.or_judged or options.audit_ppm < PPM:
-            raise explain_reason("terms_not_for_spot_checks")
+    _check_way(options.make_terms(chosen.verification))
     terms = options.make_terms(chosen.verification, make_votes(place, chosen, options))
     return place.services[Outvoted].narrow(place, chosen.id, terms)
+
+
+def _check_way(terms: TaskTerms) -> None:
+    try:
+        read_checking(terms).check_terms(terms)
+    except Refused as refused:
+        raise explain_reason(refused.reason) from None
 
 
 def _add_tolerance(options: TaskOptions, chosen: Chosen) -> TaskOptions:

@@ -131,14 +131,8 @@ class Waits:
 
     def _explain_checks(self, row: TaskRow) -> str:
         task = self._chain.state.books.tasks.get(row.task)
-        if task is not None and task.has_tolerance:
-            if task.stage == "acceptance":
-                return "its result is compared with a verifier's, within the tolerance"
-            if task.spot.disputed:
-                return "a check differs beyond the tolerance, and those inputs are run again"
-            return "its result waits for its checks"
-        if task is not None and (task.spot.disputed or task.stage == "acceptance"):
-            return "a spot check differs from its result, and that input is run again"
+        if task is not None and task.checking.reruns:
+            return task.checking.explain_wait(task)
         return f"its result waits for {'spot checks' if row.spot_checks else 'its checks'}"
 
     def tell_needs(self, row: TaskRow) -> str:

@@ -6,7 +6,7 @@ import msgspec
 
 from crdt.facts.samples import ComparedItem, Comparison, Leaf
 from crdt.facts.tasks import Round
-from econode.pack_format import PACK_ITEMS_MAX
+from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity.schema import Digest, Salt
 from protocols.economy.operations.body import Body
 from protocols.genesis import MEMBERS_MAX

@@ -27,6 +27,7 @@ from identity.errors import InvalidBytes
 from protocols.auction import mechanisms
 from protocols.auction.commit_reveal import compute_bid_commitment
 from protocols.economy.books import DUE_FACTS_MAX, Books, Part, compute_moves
+from protocols.economy.checking import read_checking
 from protocols.economy.model import (
     Bid,
     OrderedOperation,
@@ -57,7 +58,7 @@ from protocols.economy.tasks.packs import check_pack_terms
 from protocols.economy.tasks.retries import end_round
 from protocols.economy.tasks.slashing import pause
 from protocols.economy.tasks.spot_bonds import can_cover
-from protocols.economy.tasks.spot_terms import assign_checks, check_comparers
+from protocols.economy.tasks.spot_terms import assign_checks, has_comparers
 
 BLOCKED_MAX = 16
 """Queued tasks of one capability that are looked at in vain per batch, before it is left."""
@@ -125,8 +126,10 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
     rules, terms = books.parameters, spec.terms
     check_terms(rules, terms, spec.duration_ms, spec.budget)
     check_pack_terms(terms)
-    if terms.has_tolerance:
-        return check_comparers(books, spec.capability, requester, terms)
+    if read_checking(terms).admits_any_pair:
+        if not has_comparers(books, spec.capability, requester, terms):
+            raise Refused("too_few_to_compare")
+        return "exact"
     verification = terms.verification
     needed = max(terms.panel + 1, terms.votes.seats if terms.votes else 1)
     asked = (books, spec.capability, requester, terms)

@@ -120,7 +120,7 @@ def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
         raise Refused("not_requester")
     if task.stage != "acceptance":
         raise Refused("too_early" if task.verification == "accepted" else "not_asked")
-    if task.is_spot and 0 < item.paid_ppm < PPM:
+    if 0 < item.paid_ppm < PPM and not task.checking.may_pay_part:
         raise Refused("all_or_nothing")
     task.answer_ppm = item.paid_ppm
     announce_answer(books, task, item.paid_ppm, silent=False)

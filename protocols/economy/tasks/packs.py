@@ -11,12 +11,10 @@ from msgspec import UNSET, UnsetType
 
 from crdt.facts.tasks import PackRoot, TaskTerms
 from crdt.log import compute_root
-from econode.pack_format import LEFT_OUT, OUTPUT
+from econode.formats.pack_format import LEFT_OUT, OUTPUT
+from protocols.economy.checking import read_checking
 from protocols.economy.model import Refused, Task, Work
 from protocols.genesis import PPM
-
-PACKED = ("exact", "accepted")
-"""The ways in which the result of a pack can be checked."""
 
 
 def check_pack_terms(terms: TaskTerms) -> None:
@@ -27,7 +25,7 @@ def check_pack_terms(terms: TaskTerms) -> None:
 
 def is_packable(terms: TaskTerms) -> bool:
     """Whether a task with these terms may be a pack."""
-    is_plain = (terms.verification in PACKED or terms.has_tolerance) and terms.audit_ppm == PPM
+    is_plain = read_checking(terms).takes_packs and terms.audit_ppm == PPM
     return is_plain and not terms.or_judged and not terms.sealed
 
 

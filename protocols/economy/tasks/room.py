@@ -22,7 +22,7 @@ from typing import Literal, cast
 from crdt.facts import TaskTerms
 from crdt.facts.tasks import Way
 from crdt.reputation import compute_weight
-from econode.pack_format import compute_item_bytes
+from econode.formats.pack_format import compute_item_bytes
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.books import Books
 from protocols.economy.model import Task
@@ -141,18 +141,13 @@ def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
 
 def can_be_checked(books: Books, task: Task) -> bool:
     """Whether enough agents offer the work to decide on a result. Without them a run is unpaid."""
-    if task.verification in ("accepted", "votes"):
-        return True
-    if task.verification == "exact" and not task.is_checked_by_workers:
-        return books.has_verifiers(task.capability, task.requester, task.terms)
-    if task.verification == "judged" and not has_panel(
-        books, task.capability, task.requester, task.terms
-    ):
-        return False
-    checkers = 1 if task.is_checked_by_workers else task.terms.panel // 2 + 1
-    return (
-        count_eligible(books, task.capability, task.requester, task.terms, checkers + 1) > checkers
-    )
+    asked = (task.capability, task.requester, task.terms)
+    if task.checking.needs_members:
+        return books.has_verifiers(*asked)
+    if task.verification == "judged":
+        judges = task.terms.panel // 2 + 1
+        return has_panel(books, *asked) and count_eligible(books, *asked, judges + 1) > judges
+    return not task.checking.draws_workers or count_eligible(books, *asked, 2) > 1
 
 
 def has_panel(books: Books, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:

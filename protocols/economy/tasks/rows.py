@@ -21,9 +21,9 @@ _STATES: dict[Stage, str] = {
 def make_task_row(task: Task) -> TaskRow:
     """The row of a task between two batches."""
     has_agreement = task.executor is not None
-    holders = () if task.is_spot else task.holders
+    holders = () if task.checking.hides_output else task.holders
     result = get_result(task) if holders else None
-    is_settling = task.is_spot and task.stage == "acceptance"
+    is_settling = task.checking.hides_output and task.stage == "acceptance"
     return TaskRow(
         task=task.id,
         requester=task.requester,
@@ -44,7 +44,7 @@ def make_task_row(task: Task) -> TaskRow:
         holders=b"".join(holders),
         output_bytes=result[1] if result else 0,
         reason="",
-        verification=task.terms.verification if task.is_spot else task.verification,
+        verification=task.terms.verification if task.terms.checks else task.verification,
         progress_ppm=task.progress_ppm,
         scores=b"".join(
             key + bytes([work.score])

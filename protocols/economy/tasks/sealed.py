@@ -107,11 +107,7 @@ def end_withheld(books: Books, task: Task) -> bool:
 
 def may_agree(books: Books, task: Task) -> bool:
     """False while fewer results are sealed than must be equal."""
-    sealed = [key for key, work in task.works.items() if work.commitment is not None]
-    if task.is_checked_by_workers:
-        return any(key != task.executor for key in sealed)
-    counted = [k for k in sealed if books.committee.is_member(k) and not books.is_banned(k)]
-    return len(counted) >= books.agreeing_min
+    return task.checking.can_decide(books, task)
 
 
 def _is_withheld(books: Books, task: Task) -> bool:

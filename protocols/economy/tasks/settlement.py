@@ -16,7 +16,6 @@ from crdt.facts.tasks import PackRoot
 from crdt.reputation import compute_allowance
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.model import Task, compute_share, get_result
-from protocols.economy.sampling import compute_spot_fine
 from protocols.economy.task_terms import compute_bonus, compute_check_fee
 from protocols.economy.tasks import packs, strikes
 from protocols.economy.tasks.bidding import retry_task
@@ -89,21 +88,15 @@ def settle_unopened(books: Books, task: Task) -> Grade:
 
 
 def settle_undelivered(books: Books, task: Task) -> None:
-    """The executor did not deliver a result that verifiers have sampled. It pays the fine of a lie:
-    otherwise it could lie, and deliver only while the verifiers seem to have missed that. With a
-    tolerance nothing burns: the requester's code may have made the output too large to deliver."""
-    if task.has_tolerance:
-        settle_poor(books, task, 0)
-        return
-    executor, due = task.executor, compute_spot_fine(task.price, task.items)
+    """The executor did not deliver a result that verifiers have sampled."""
+    executor = task.executor
     assert executor is not None
-    due = 0 if task.is_checked_by_workers else due
+    due, slash_ppm = task.checking.compute_withholding(books.parameters, task)
     locked = min(due, task.deposit)
     task.deposit -= locked
     moves = compute_moves((executor, "locked", COMMON, "burned", locked))
     moves += compute_fine_moves(books, executor, due - locked)
-    verdict = Verdict("poor", paid_ppm=0, slash_ppm=books.parameters.timeout_slash_ppm)
-    _pay(books, task, verdict, moves)
+    _pay(books, task, Verdict("poor", paid_ppm=0, slash_ppm=slash_ppm), moves)
 
 
 def settle_wrong(books: Books, task: Task, *, is_liar: bool) -> Grade:
@@ -170,8 +163,7 @@ def end_undecided(
     executor = _end_agreement(books, task)
     moves = compute_moves((executor, "locked", executor, "free", task.deposit))
     books.emit(Undecided(task=task.id, round=task.round, executor=executor, moves=moves))
-    results = {(w.output, w.output_bytes) for w in task.works.values() if w.output is not None}
-    differ = is_disputed if task.is_spot else len(results) > 1
+    differ = is_disputed or task.checking.has_rival_outputs(task)
     is_excluded = differ or is_unable or is_unreadable(task, executor)
     retry_task(books, task, executor if is_excluded else None)
 

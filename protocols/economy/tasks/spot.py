@@ -18,22 +18,19 @@ from msgspec import UNSET
 
 from crdt.facts.samples import ComparedItem, ItemsDisputed, RecheckOpened, SampleOpened, SpotChecked
 from crdt.log import compute_root, verify_path
-from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from protocols.auction.commit_reveal import compute_work_commitment
 from protocols.economy import sampling
 from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.model import REVEAL_STAGES, Refused, Task, Work
 from protocols.economy.operations.samples import RecheckOpening, SampleOpening
 from protocols.economy.task_terms import compute_accept_ms, compute_bonus, compute_check_fee
-from protocols.economy.tasks import outputs, settlement, strikes, tolerance, verification
+from protocols.economy.tasks import outputs, settlement, strikes, verification
 from protocols.economy.tasks.bidding import find_round, retry_task
 from protocols.economy.tasks.checks import note_refusal
 from protocols.economy.tasks.sealed import end_withheld, may_agree
 from protocols.economy.tasks.slashing import pause, slash
 from protocols.genesis import PPM
-
-STAGES = ("work_commit", "extra_commit", "delivery", *REVEAL_STAGES, "acceptance")
-"""The stages that `close` ends."""
 
 _Votes = dict[int, dict[bytes, bytes]]
 """The revealed leaves, by item and party."""
@@ -45,16 +42,10 @@ _Votes = dict[int, dict[bytes, bytes]]
 def open_sample(books: Books, signer: bytes, item: SampleOpening) -> None:
     """Take a verifier's sample. Raises Refused."""
     task = _find_opening(books, signer, item, item.root)
-    compared, check = item.compared, None
-    if task.has_tolerance:
-        sample = tolerance.list_run(task, item.salt)
-        check = tolerance.read_check(task, signer, item, sample)
-    elif task.spot.disputed:
+    if task.checking.is_recheck(task):
         raise Refused("too_late")
-    elif item.comparison is not UNSET:
-        raise Refused("item_not_proven")
-    else:
-        sample = sampling.list_sample(item.salt, task.items)
+    compared, sample = item.compared, task.checking.list_run(task, item.salt)
+    check = task.checking.read_check(task, signer, item, sample)
     if compared is UNSET:
         if sample:
             raise Refused("item_not_proven")
@@ -87,7 +78,7 @@ def open_recheck(books: Books, signer: bytes, item: RecheckOpening) -> None:
     """Take a verifier's results for the disputed items. Raises Refused."""
     root = compute_root(item.leaves)
     task = _find_opening(books, signer, item, root)
-    if len(item.leaves) != len(task.spot.disputed) or task.has_tolerance:
+    if len(item.leaves) != len(task.spot.disputed) or task.checking.compares_values:
         raise Refused("commitment_mismatch")
     task.works[signer].output = root
     for number, leaf in zip(task.spot.disputed, item.leaves, strict=True):
@@ -113,7 +104,7 @@ def _find_opening(
 ) -> Task:
     """The task that waits for the signer to open `root`. Raises Refused."""
     task = find_round(books, item.task, item.round)
-    if not task.is_spot or task.stage not in REVEAL_STAGES:
+    if task.checking.opening != "open_sample" or task.stage not in REVEAL_STAGES:
         raise Refused("too_early")
     if signer not in task.waiting:
         raise Refused("nothing_to_reveal")
@@ -167,19 +158,9 @@ def _count_runs(task: Task) -> dict[bytes, int]:
 # --- stages ------------------------------------------------------------------------------------
 
 
-def close(books: Books, task: Task) -> None:
-    """Everybody whom one of `STAGES` waits for has answered, or is proven late."""
-    if task.stage == "delivery":
-        _close_delivery(books, task)
-    elif task.stage == "acceptance":
-        (tolerance.close_acceptance if task.has_tolerance else _close_acceptance)(books, task)
-    elif task.stage in REVEAL_STAGES:
-        verification.drop_unopened(books, task)
-        if task.has_tolerance:
-            tolerance.evaluate(books, task)
-        else:
-            (_evaluate_workers if task.is_checked_by_workers else _evaluate)(books, task)
-    elif not end_withheld(books, task):
+def close_seals(books: Books, task: Task) -> None:
+    """The verifiers have sealed their samples, or are proven late."""
+    if not end_withheld(books, task):
         verification.drop_unsealed(books, task)
         if task.holders:
             _await_openings(books, task)
@@ -189,7 +170,7 @@ def close(books: Books, task: Task) -> None:
             settlement.end_undecided(books, task)
 
 
-def _close_delivery(books: Books, task: Task) -> None:
+def close_delivery(books: Books, task: Task) -> None:
     executor, work = task.executor, _get_delivery(task)
     assert executor is not None
     if work.output is None:
@@ -205,12 +186,13 @@ def _close_delivery(books: Books, task: Task) -> None:
 
 def _await_openings(books: Books, task: Task) -> None:
     """Verifiers fetch the output first, so they have as long as its delivery had."""
-    phases = tolerance.COMPARING_PHASES if task.has_tolerance else 1
+    phases = task.checking.opening_phases
     verification.await_openings(books, task, phases * books.get_parameters(task).delivery_phase_ms)
 
 
-def _evaluate(books: Books, task: Task) -> None:
+def evaluate(books: Books, task: Task) -> None:
     """No more openings will come: decide, ask more members, or give up."""
+    verification.drop_unopened(books, task)
     assert task.executor is not None
     checkers = {task.executor, *dict(task.spot.sampled)}
     is_checked = sum(_counts(books, key) for key in checkers) >= books.agreeing_min
@@ -230,8 +212,9 @@ def _evaluate(books: Books, task: Task) -> None:
     settlement.end_undecided(books, task, is_disputed=bool(undecided))
 
 
-def _evaluate_workers(books: Books, task: Task) -> None:
-    """`_evaluate` where workers check."""
+def evaluate_workers(books: Books, task: Task) -> None:
+    """`evaluate` where workers check."""
+    verification.drop_unopened(books, task)
     votes = list_disputes(task)
     if votes and (task.spot.disputed or not _dispute(books, task, votes, tuple(votes))):
         time_ms = compute_accept_ms(books.get_parameters(task), task.terms)
@@ -247,7 +230,7 @@ def _evaluate_workers(books: Books, task: Task) -> None:
         settlement.end_undecided(books, task)
 
 
-def _close_acceptance(books: Books, task: Task) -> None:
+def close_acceptance(books: Books, task: Task) -> None:
     """The requester has decided the disputed items, or is silent. A result that most workers
     contradict is auctioned again; one that only the requester refuses is not."""
     executor, votes = task.executor, list_disputes(task)
@@ -382,6 +365,7 @@ def _list_faults(
 
 def _pay_verifiers(books: Books, task: Task, unpaid: set[bytes], wrong: tuple[int, ...]) -> None:
     """Each is paid for its runs, as far as the escrow goes beyond the budget and its bonus."""
+    assert task.checking.checks
     rules = books.get_parameters(task)
     fee = compute_check_fee(rules, task.terms, task.budget)
     kept = task.budget + compute_bonus(rules, task.terms, task.budget)
@@ -395,7 +379,7 @@ def _pay_verifiers(books: Books, task: Task, unpaid: set[bytes], wrong: tuple[in
         SpotChecked(
             task=task.id,
             round=task.round,
-            checks="spot_by_workers" if task.is_checked_by_workers else "spot",
+            checks=task.checking.checks,
             verifiers=tuple(sorted(runs)),
             runs=sum(runs.values()),
             wrong=wrong,

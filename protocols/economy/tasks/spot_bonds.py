@@ -8,10 +8,10 @@ from protocols.economy.sampling import compute_bond_at_risk, compute_spot_fine
 def can_cover(books: Books, task: Task, key: bytes, *, is_idle: bool = False) -> bool:
     """Whether the agent's bond would cover this task's fine beside those that it risks already; or,
     with `is_idle`, once its other agreements have ended."""
-    if not task.is_sampled or task.is_checked_by_workers:
+    if not task.is_sampled or task.checking.draws_workers:
         return True
-    if not task.is_spot:  # `task.bond_min` covers `awards_active_max` of these
-        held = sum(not each.is_spot for each in _list_held(books, key))
+    if _get_sampled(task) == "tasks":  # `task.bond_min` covers `awards_active_max` of these
+        held = sum(_get_sampled(each) == "tasks" for each in _list_held(books, key))
         left = books.parameters.awards_active_max - held
         return is_idle or _count_claimed(books, task, key) < left
     bid = task.bids.get(key)
@@ -29,7 +29,7 @@ def sum_at_risk(books: Books, key: bytes) -> int:
     return sum(
         max(0, compute_spot_fine(task.price, task.items) - task.deposit)
         for task in _list_held(books, key)
-        if task.is_spot
+        if _get_sampled(task) == "items"
     )
 
 
@@ -44,12 +44,17 @@ def _count_claimed(books: Books, task: Task, key: bytes) -> int:
     auctions than its bond covers would use up their tasks' rounds."""
     if task.stage != "queued":
         return 0
-    alike = (x for x in books.list_invitations(key) if x.is_sampled and x.is_spot == task.is_spot)
+    sampled = _get_sampled(task)
+    alike = (x for x in books.list_invitations(key) if x.is_sampled and _get_sampled(x) == sampled)
     return sum(CLAIM_PARTS // len(each.invited) for each in alike) // CLAIM_PARTS
+
+
+def _get_sampled(task: Task) -> str | None:
+    return task.checking.get_sampled(task.terms)
 
 
 def _list_held(books: Books, key: bytes) -> list[Task]:
     tasks = map(books.tasks.get, books.agents[key].spot_tasks)
     return [
-        task for task in tasks if task and task.executor == key and not task.is_checked_by_workers
+        task for task in tasks if task and task.executor == key and not task.checking.draws_workers
     ]

@@ -23,28 +23,24 @@ from msgspec.structs import replace
 from crdt.facts import COMMON
 from crdt.facts.samples import (
     ChecksAnswered,
-    Comparison,
     ItemsDisputed,
     NotReproduced,
     SpotChecked,
     decode_item_set,
     encode_item_set,
 )
-from econode.pack_format import LEFT_OUT, OUTPUT
+from econode.formats.pack_format import LEFT_OUT
 from protocols.economy import sampling
 from protocols.economy.books import Books, Part, compute_moves
+from protocols.economy.checking.tolerance import list_dissents
 from protocols.economy.model import Refused, Task, get_result
-from protocols.economy.operations.samples import SampleOpening
 from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.sampling import Check, CheckState
-from protocols.economy.task_terms import compute_bonus, compute_check_fee, compute_runs_fee
+from protocols.economy.task_terms import compute_bonus, compute_check_fee
 from protocols.economy.tasks import outputs, settlement, verification
 from protocols.economy.tasks.bidding import find_round
 from protocols.economy.tasks.room import is_handpicked
 from protocols.genesis import PPM
-
-COMPARING_PHASES = 2
-"""Fetching and comparing results may take so many times `delivery_phase_ms`."""
 
 _ANSWERED: dict[CheckState, tuple[CheckState, CheckState, CheckState]] = {
     "close": ("agrees", "refused", "unheard"),
@@ -65,48 +61,7 @@ class _Tally:
     wrong: tuple[int, ...]
 
 
-# --- openings and answers ----------------------------------------------------------------------
-
-
-def list_run(task: Task, salt: bytes) -> list[int]:
-    """The numbers of the items that a verifier with this secret runs now, ascending."""
-    if task.spot.disputed:
-        return [number for number in decode_item_set(task.spot.rechecks) if number < task.items]
-    if task.terms.checks == "all_within_tolerance":
-        return list(range(task.items))
-    return sampling.list_sample(salt, task.items)
-
-
-def read_check(task: Task, signer: bytes, item: SampleOpening, sample: list[int]) -> Check:
-    """The verdict in a verifier's opening, whose paths the caller checks. Raises Refused."""
-    said, compared = item.comparison or Comparison(), item.compared
-    ran = set(sample).difference(decode_item_set(said.skipped))
-    differing = set(decode_item_set(said.differing))
-    if task.terms.items:
-        ran.add(task.items)  # every verifier checks the form of a pack's output
-    if compared and compared.item == task.terms.items:
-        differing = ran
-    is_other = bool(compared and sampling.is_contradiction(compared.found, compared.claimed))
-    state: CheckState = "differs" if differing else "close" if is_other else "agrees"
-    if differing and not (compared and is_other and compared.item in differing <= ran):
-        raise Refused("item_not_proven")
-    if compared and state == "close" and (compared.found[0], compared.claimed[0]) != (OUTPUT,) * 2:
-        raise Refused("item_not_proven")
-    group = compared.found if compared else b""
-    if said.near is not UNSET:
-        joined = [each for each in list_dissents(task) if each.party == said.near]
-        joined = [each for each in joined if compared and each.item == compared.item]
-        if state != "differs" or not joined:
-            raise Refused("item_not_proven")
-        group = joined[0].group
-    sets = encode_item_set(ran), encode_item_set(differing)
-    proven = (compared.item, compared.found) if compared else (0, b"")
-    return Check(signer, state, len(sample), *sets, *proven, said.found_bytes, group)
-
-
-def list_dissents(task: Task) -> list[Check]:
-    """The checks whose verifiers say that their proven item differs."""
-    return [each for each in task.spot.checks if each.state == "differs"]
+# --- answers -----------------------------------------------------------------------------------
 
 
 def list_asked(task: Task) -> list[Check]:
@@ -119,10 +74,11 @@ def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
     """Take an answer about the checks of a task with a tolerance, or else a requester's answer
     about a result. Raises Refused."""
     task = find_round(books, item.task, item.round)
-    if not task.has_tolerance and item.refused is UNSET:
+    is_compared = task.checking.compares_values
+    if not is_compared and item.refused is UNSET:
         outputs.accept_work(books, signer, item)
         return
-    is_awaited = task.has_tolerance and task.stage == "acceptance" and signer in task.waiting
+    is_awaited = is_compared and task.stage == "acceptance" and signer in task.waiting
     if not is_awaited or item.paid_ppm != PPM:
         raise Refused("not_asked")
     task.answer_ppm = PPM
@@ -159,14 +115,20 @@ def close_acceptance(books: Books, task: Task) -> None:
     """The party that was asked to compare results has answered, or is silent."""
     if task.answer_ppm is None:
         _note_answer(books, task, None)
-    evaluate(books, task)
+    _decide(books, task)
 
 
 def evaluate(books: Books, task: Task) -> None:
+    """The verifiers have opened their checks, or are proven late."""
+    verification.drop_unopened(books, task)
+    _decide(books, task)
+
+
+def _decide(books: Books, task: Task) -> None:
     """No more openings or answers will come: ask for more of them, or settle."""
     if asked := list_asked(task):
         task.answer_ppm = None
-        time_ms = COMPARING_PHASES * books.get_parameters(task).delivery_phase_ms
+        time_ms = task.checking.opening_phases * books.get_parameters(task).delivery_phase_ms
         books.enter_stage(task, "acceptance", (_choose_comparer(task),), time_ms)
         items, due_ms = tuple(sorted({each.item for each in asked})), task.stage_deadline_ms
         books.emit(ItemsDisputed(task=task.id, round=task.round, items=items, deadline_ms=due_ms))
@@ -256,7 +218,7 @@ def _settle(books: Books, task: Task, tally: _Tally) -> None:
     checks of another round, so chance results end soon."""
     _pay_verifiers(books, task, tally)
     fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
-    round_fees = sampling.WORKERS_MAX * compute_runs_fee(task.terms, fee, task.items)
+    round_fees = sampling.WORKERS_MAX * task.checking.compute_runs_fee(task.terms, fee, task.items)
     is_retried = bool(tally.wrong) and _count_spare(books, task) >= round_fees
     if tally.doubted and not is_retried:
         _announce_doubt(books, task, tally)
@@ -288,7 +250,8 @@ def _pay_verifiers(books: Books, task: Task, tally: _Tally) -> None:
     checks = [each for each in task.spot.checks if each.party not in outvoted]
     parts: list[Part] = []
     for check in checks:
-        due = min(compute_runs_fee(task.terms, fee, check.runs), _count_spare(books, task))
+        earned = task.checking.compute_runs_fee(task.terms, fee, check.runs)
+        due = min(earned, _count_spare(books, task))
         task.escrow -= due
         if check.state == "false":
             parts.append((task.requester, "escrow", COMMON, "burned", due))

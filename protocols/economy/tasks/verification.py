@@ -24,7 +24,7 @@ from protocols.economy.model import (
 )
 from protocols.economy.operations.operation import RevealWork, WorkCommitment, WorkOpening
 from protocols.economy.operations.receipts import name_with_files
-from protocols.economy.sampling import WORKERS_DRAWN, WORKERS_MAX
+from protocols.economy.sampling import WORKERS_MAX
 from protocols.economy.task_terms import compute_check_ms
 from protocols.economy.tasks.bidding import count_holders, find_round, retry_task
 from protocols.economy.tasks.checks import begin_checks, has_refused, hurry, is_alive, note_refusal
@@ -90,18 +90,10 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
     if task.stage == "lease":
         task.committed_ms = books.time_ms
     books.hear(task, signer)
-    if _can_decide(books, task):
+    if task.checking.can_decide(books, task):
         sealed = sum(books.committee.is_member(k) for k, w in task.works.items() if w.commitment)
-        is_sure = task.verification == "exact" and sealed >= books.agreeing_min + books.committee.f
+        is_sure = task.checking.reruns and sealed >= books.agreeing_min + books.committee.f
         hurry(books, task, is_sure=is_sure)
-
-
-def _can_decide(books: Books, task: Task) -> bool:
-    """Whether the sealed results or scores may be enough without those that are missing."""
-    if task.verification == "exact":
-        return may_agree(books, task)
-    sealed = [key for key in task.verifiers if key in task.works and task.works[key].commitment]
-    return len(sealed) > task.terms.panel // 2
 
 
 def reveal_works(
@@ -126,7 +118,7 @@ def _reveal_work(
     task = find_round(books, item.task, item.round)
     is_delivery = task.stage == "delivery"
     holders = held.get(name_with_files(item.output) if task.delivers_files else item.output, set())
-    is_opened_so = task.verification not in ("judged", "votes") and not task.is_spot
+    is_opened_so = task.checking.opening == "reveal_work"
     if not is_delivery and (task.stage not in REVEAL_STAGES or not is_opened_so):
         raise Refused("too_early")
     if signer not in task.waiting:
@@ -190,13 +182,11 @@ def close_lease(books: Books, task: Task) -> None:
         fail_round(
             books, task, 0 if task.rules.free_failures else books.parameters.failure_slash_ppm
         )
-    elif task.verification != "exact" or not _is_audited(books, task):
+    elif not task.checking.reruns or not _is_audited(books, task):
         begin_delivery(books, task)
     else:
         needed = books.agreeing_min - books.committee.is_member(executor)
-        if task.is_checked_by_workers:
-            needed = min(needed, WORKERS_DRAWN) if task.has_tolerance else WORKERS_DRAWN
-        _draw(books, task, needed, escalated=False)
+        _draw(books, task, task.checking.count_first(needed), escalated=False)
 
 
 def close_work(books: Books, task: Task) -> None:
@@ -205,7 +195,7 @@ def close_work(books: Books, task: Task) -> None:
         return
     drop_unsealed(books, task)
     is_guarded = task.terms.sealed or task.rules.guarded_reveals
-    if is_guarded and task.verification == "exact" and not may_agree(books, task):
+    if is_guarded and task.checking.reruns and not may_agree(books, task):
         if not _ask_more(books, task):
             end_undecided(books, task)
         return
@@ -271,12 +261,8 @@ def draw_rest(books: Books, task: Task) -> bool:
     """Draw all verifiers that are left; False when none is."""
     if task.draws_max <= len(task.verifiers) or not list_pool(books, task):
         return False
-    _draw(
-        books,
-        task,
-        WORKERS_MAX if task.is_checked_by_workers else books.committee.n,
-        escalated=True,
-    )
+    count = WORKERS_MAX if task.checking.draws_workers else books.committee.n
+    _draw(books, task, count, escalated=True)
     return True
 
 
@@ -327,22 +313,22 @@ def list_pool(books: Books, task: Task) -> list[bytes]:
     """Members, or workers that check, that may still be drawn, in the order of the draw. Who failed
     this task, or is paused, comes last: a fee for verifying others must not make up for failing.
     From version 5 on, who refused a check lately comes next to last, and the busy come after the
-    idle. With a tolerance members come before workers."""
+    idle. Where both are drawn, members come before workers."""
     subject, asked = task.id + task.round.to_bytes(2), {task.executor or b"", *task.verifiers}
     pool = []
-    if task.terms.checks != "spot_by_workers":
+    if task.checking.draws_members:
         members = books.list_eligible_members(task.capability, task.requester, None)
         pool = [
             k for k in books.select_able(members, task.capability, task.terms) if k not in asked
         ]
-    if task.is_checked_by_workers:
+    if task.checking.draws_workers:
         pool += draw_shortlist(books, task, subject, asked.union(pool))
     pool.sort(
         key=lambda key: (
             key in task.excluded,
             books.agents[key].paused,
             task.rules.check_fees and has_refused(books, key),
-            task.has_tolerance and not books.committee.is_member(key),
+            task.checking.draws_members and not books.committee.is_member(key),
             task.rules.waiting_for_room and count_waves(books, key, task.capability),
             compute_draw(books.seed, subject, key),
         )

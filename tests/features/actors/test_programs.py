@@ -9,11 +9,11 @@ import uuid
 import msgspec
 import pytest
 
-from econode.actor_values import find_dropped
+from econode.formats.actor_values import find_dropped
 from node.features.actors.programs import ClassProgram, Mistake, Turn, run_message
 from protocols.actors.deployment import ActorAddress, compute_id
 from protocols.actors.records import Arguments, Message, Program, Run
-from tests.actors.one_host import GUEST, OWNER
+from tests.features.actors.one_host import GUEST, OWNER
 
 HEAD = """\
 import collections, dataclasses, datetime, zoneinfo, econode

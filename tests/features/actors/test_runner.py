@@ -8,7 +8,7 @@ from node.features.actors.runner import Job, Runner
 from node.work.executor import Limits
 from protocols.actors.deployment import ActorAddress
 from protocols.actors.records import Message, Program, Run
-from tests.actors.one_host import OWNER
+from tests.features.actors.one_host import OWNER
 
 SOURCE = """\
 import asyncio, time, econode

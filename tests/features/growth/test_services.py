@@ -14,6 +14,7 @@ from identity.keys import compute_peer_id
 from node.features.crossings.funding import Funder
 from node.features.crossings.homing import Homing
 from node.features.growth import service
+from node.features.growth.chooser import Chooser
 from node.features.growth.grower import Grower
 from node.features.growth.grown import GrownCommittees
 from node.features.growth.service import SpreadService
@@ -106,6 +107,7 @@ class Node:
         funder = SimpleNamespace(is_busy=lambda _: False)
         self.services = {Funder: funder, Homing: SimpleNamespace()}
         self.services[GrownCommittees] = GrownCommittees(self)
+        self.services[Chooser] = Chooser(self)
         named = {place.name: place for place in self.places.values()}
         self.spread, self.grower = SpreadService(self, named.__getitem__), Grower(self)
 

@@ -1,4 +1,4 @@
-"""What `econode serve` refuses before it offers anything. The rest: tests/system/test_serve.py."""
+"""What `econode serve` refuses before it offers anything. The rest: test_serve_on_nodes.py."""
 
 import sys
 from pathlib import Path

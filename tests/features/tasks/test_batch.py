@@ -1,11 +1,13 @@
 """An interrupted `task submit --out` keeps what it saved; the same command collects the rest."""
 
+import hashlib
+
 import pytest
 
-from econode.batches import MUST_WAIT
-from node.client.client import NodeClient
-from node.features.tasks.routes import HURRY
-from node.problem import Problem
+from econode.client.caller import Caller
+from econode.errors import NoAnswer, Refused
+from econode.jobs.feeder import Feeder
+from node.features.tasks.commands.wait import Watch
 
 
 @pytest.fixture
@@ -27,16 +29,12 @@ def count_tasks(running):
 
 def interrupt(running, submit, monkeypatch):
     """Run the command, with Ctrl-C once the first task has ended."""
-    events = NodeClient.events
 
-    def end_early(client, start):
-        for entry in events(client, start):
-            yield entry
-            if any(fact["kind"] == "task_ended" for fact in entry.facts):
-                raise KeyboardInterrupt
+    def end_early(*_):
+        raise KeyboardInterrupt
 
     with monkeypatch.context() as patch:
-        patch.setattr(NodeClient, "events", end_early)
+        patch.setattr(Watch, "drop", end_early)
         done = running.run(*submit)
     assert (done.code, "same command again" in done.err) == (130, True)
 
@@ -77,7 +75,10 @@ def test_other_terms_are_another_batch(running, submit, monkeypatch):
 
 
 def test_a_batch_that_waits_for_credits_saves_and_goes_on(running, submit, tmp_path, monkeypatch):
-    real, stops = NodeClient.submit_tasks, [KeyboardInterrupt(), Problem(MUST_WAIT, "no credits")]
+    real, stops = (
+        Feeder._open,
+        [KeyboardInterrupt(), Refused(403, "must-wait", "no credits", "", "")],
+    )
 
     def submit_one(client, requests, *terms):
         if len(requests) < 3:
@@ -85,8 +86,7 @@ def test_a_batch_that_waits_for_credits_saves_and_goes_on(running, submit, tmp_p
         return real(client, requests[:1], *terms)
 
     with monkeypatch.context() as patch:
-        patch.setattr(NodeClient, "submit_tasks", submit_one)
-        patch.setattr("node.features.tasks.commands.inputs.WAIT_S", 0)
+        patch.setattr(Feeder, "_open", submit_one)
         done = running.run(*submit)
     assert (done.code, "same command again" in done.err) == (130, True)
     assert read_results(tmp_path) == {"0": "TEXT 0"}
@@ -98,16 +98,40 @@ def test_a_batch_that_waits_for_credits_saves_and_goes_on(running, submit, tmp_p
 def test_tasks_are_hurried_as_they_open_and_a_refusal_loses_none(
     running, submit, tmp_path, monkeypatch
 ):
-    real, call = NodeClient.submit_tasks, NodeClient.call
+    real, call = Feeder._open, Caller.ask_json
 
-    def refuse(client, route, *given, **named):
-        if route is not HURRY:
-            return call(client, route, *given, **named)
-        print("hurrying", len(given[0].tasks))  # the command runs in a fork
-        raise Problem("rules-too-old", "it needs an upgrade")
+    def refuse(caller, method, path, *given, **named):
+        if path != "/v1/hurry":
+            return call(caller, method, path, *given, **named)
+        print("hurrying", len(named["body"]["tasks"]))  # the command runs in a fork
+        raise Refused(409, "rules-too-old", "it needs an upgrade", "", "")
 
-    monkeypatch.setattr(NodeClient, "submit_tasks", lambda x, all_, *y: real(x, all_[:1], *y))
-    monkeypatch.setattr(NodeClient, "call", refuse)
+    monkeypatch.setattr(Feeder, "_open", lambda x, all_, *y: real(x, all_[:1], *y))
+    monkeypatch.setattr(Caller, "ask_json", refuse)
     done = running.run(*submit, "--hurry")
     assert (done.code, done.err.count("no second copy"), done.out.count("hurrying 1")) == (0, 1, 3)
     assert len(read_results(tmp_path)) == 3
+
+
+def test_tasks_whose_response_was_lost_are_not_paid_again(running, submit, monkeypatch):
+    real = Feeder._open
+
+    async def lose(*given):
+        await real(*given)
+        raise NoAnswer("it was lost", "", None)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Feeder, "_open", lose)
+        assert "repeat the same command" in running.run(*submit[:-2]).err
+    assert len(running.do(*submit[:-2])["tasks"]) == count_tasks(running) == 3
+
+
+def test_the_note_of_an_earlier_release_is_resumed(running, submit, tmp_path, monkeypatch):
+    interrupt(running, submit, monkeypatch)
+    (note,), file = (running.home / "batches").iterdir(), (tmp_path / "in" / "1").resolve()
+    digest = hashlib.sha256(b"text 1").hexdigest()
+    (task,) = (x["id"] for x in running.do("task", "list")["tasks"] if x["input"] == digest)
+    mark = hashlib.sha256(b"text 1\0%b\0" % bytes(file) + b"0").hexdigest()
+    note.rename(note.with_suffix("." + "0" * 32)).write_text(f"cut 0 3 each\n\n{mark} {task}\n")
+    assert "resuming 1 of 3" in running.run(*submit, "--force").err
+    assert (read_results(tmp_path)["1"], count_tasks(running)) == ("TEXT 1", 5)

@@ -1,12 +1,11 @@
 """Which files become tasks, and what is said when a part of them did not."""
 
 import os
-import shlex
 from types import SimpleNamespace
 
 import pytest
 
-from node.client.client import NodeClient
+from econode.jobs.feeder import Feeder
 from node.features.tasks.commands.inputs import find_files
 from node.features.tasks.commands.prices import tell_unwanted
 from node.problem import Problem
@@ -26,7 +25,7 @@ def folder(tmp_path):
 
 def refuse_after(monkeypatch, error, parts=1):
     """Have the node refuse what comes after the first parts."""
-    submit, sent = NodeClient.submit_tasks, []
+    submit, sent = Feeder._open, []
 
     def submit_some(client, *arguments):
         if len(sent) == parts:
@@ -34,7 +33,7 @@ def refuse_after(monkeypatch, error, parts=1):
         sent.append(arguments)
         return submit(client, *arguments)
 
-    monkeypatch.setattr(NodeClient, "submit_tasks", submit_some)
+    monkeypatch.setattr(Feeder, "_open", submit_some)
 
 
 def test_what_went_through_is_told_with_the_command_for_the_rest(running, folder, monkeypatch):
@@ -46,19 +45,17 @@ def test_what_went_through_is_told_with_the_command_for_the_rest(running, folder
     document = told.document
     assert (told.code, len(document["tasks"])) == (1, 64)
     assert document["error"]["detail"].startswith("64 of 70 tasks were submitted")
-    command = document["error"]["remedy"].partition("the rest: ")[2]
-    done = running.run(*shlex.split(command)[1:-2], "--skip", "64")
-    assert f"--skip 64 --home {running.home}" in command or "--skip 64" in command
-    assert len(done.document["tasks"]) == 6
+    assert "same command again" in document["error"]["remedy"]
+    assert len(running.do(*submit)["tasks"]) == 70
     assert len(running.do("task", "list")["tasks"]) == 70
+    assert len(running.do(*submit, "--skip", "64")["tasks"]) == 6
 
 
 def test_people_see_the_ids_of_what_was_paid_for(running, folder, monkeypatch):
     refuse_after(monkeypatch, Problem("too-many-tasks", "too many", remedy="wait"))
     told = running.run("task", "submit", "--capability", "upper", "--dir", folder)
     assert len([line for line in told.out.splitlines() if ".txt" in line]) == 64
-    assert "econode task submit" in told.err
-    assert "--skip 64" in told.err
+    assert "same command again" in told.err
 
 
 def test_an_interrupted_submission_tells_what_went_through(running, folder, monkeypatch):
@@ -66,14 +63,14 @@ def test_an_interrupted_submission_tells_what_went_through(running, folder, monk
     told = running.run("task", "submit", "--capability", "upper", "--dir", folder)
     assert told.code == 130
     assert "63.txt" in told.out
-    assert "--skip 64" in told.err
+    assert "same command again" in told.err
 
 
 def test_who_stops_waiting_keeps_the_ids(running, folder, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("node.features.tasks.commands.task._wait", interrupt)
+    monkeypatch.setattr("econode.jobs.follower.Follower.next", interrupt)
     verb = ("task", "submit", "--capability", "upper", "--dir", folder, "--wait")
     done = running.run(*verb)
     assert done.code == 130

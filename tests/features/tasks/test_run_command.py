@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from econode.script import ScriptResult
+from econode.formats.script import ScriptResult
 from econode.work import read_questions
 from node.features.tasks.commands import run
 from node.features.tasks.commands.inputs import read_file

@@ -130,7 +130,7 @@ class Faker(PackParty):
     minds_checks = True
 
     def list_faked(self, task: Task) -> frozenset[int]:
-        count = min(self.count, task.items) * (task.is_spot or not self.minds_checks)
+        count = min(self.count, task.items) * (bool(task.terms.checks) or not self.minds_checks)
         return frozenset(range(count))
 
     def price(self, duty: Duty, costs: Costs) -> int | None:

@@ -37,8 +37,9 @@ from devnet.sim.market.world import MarketWorld
 from protocols.agents import spot
 from protocols.agents.plan import Failure, Output
 from protocols.agents.strategies import Costs
+from protocols.economy.checking.tolerance import list_dissents
 from protocols.economy.model import Duty, Task
-from protocols.economy.tasks.tolerance import list_asked, list_dissents
+from protocols.economy.tasks.tolerance import list_asked
 
 _PAID = "W4 checks pay"
 _RIGHT = b"right"

@@ -17,7 +17,7 @@ from node.features.cells.commands.cell import CellArgument, split_name
 from node.problem import Problem
 
 if TYPE_CHECKING:
-    from econode.lease import Lease
+    from econode.client.lease import Lease
     from econode.node import Node
 
 LEAST_MS = 2_000

@@ -51,7 +51,7 @@ def _import(
     Example:
       econode memory import handbook --space lab
     """
-    from econode.memory_files import import_notes, read_source
+    from econode.client.memory_files import import_notes, read_source
 
     with _open(home, space) as (memory, own):
         done = import_notes(memory, read_source(path, name), own, prune, is_named=name is not None)
@@ -73,7 +73,7 @@ def _export(
     Example:
       econode memory export notes --space lab
     """
-    from econode.memory_files import render_graph, render_markdown
+    from econode.client.memory_files import render_graph, render_markdown
     from node.text.outputs import write_output
 
     is_graph = path.suffix.lower() in (".jsonl", ".json")

@@ -19,8 +19,8 @@ from typing import Any, Literal
 import dask
 from distributed import Client
 
-from econode.runs import Control, get_control
-from econode.serving import CannotServe, RunFailed
+from econode.selling.runs import Control, get_control
+from econode.selling.serving import CannotServe, RunFailed
 from node.features.offers.commands import cluster_worker
 from node.features.offers.commands.cluster_worker import Job, Recipe
 from node.features.offers.commands.program import Program, refusing

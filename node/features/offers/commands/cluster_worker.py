@@ -4,7 +4,6 @@ Dask cannot stop a running task, so the owner's program runs in processes of its
 without a cluster: with the same limits, and the same codes for rejected inputs.
 """
 
-import multiprocessing
 import threading
 import time
 from collections.abc import Iterator
@@ -15,8 +14,8 @@ from typing import Any, Literal
 
 from distributed import Reschedule, get_worker
 
-from econode.runs import Control
-from econode.serving import CannotServe, RunFailed, attempt
+from econode.selling.runs import Control
+from econode.selling.serving import CannotServe, RunFailed, attempt
 from node.features.offers.commands.program import Program, open_processes
 from node.home.config import Config
 from node.work.limits import read_limits
@@ -104,8 +103,6 @@ class _Started:
         """Raises CannotServe."""
         with self._starting:
             if self._program is None:
-                # A nanny's worker is a daemon, which may have no children. Ours end with it.
-                multiprocessing.current_process().daemon = False
                 recipe, jobs = self._recipe, self._worker.state.nthreads
                 folder = recipe.folder if recipe.folder.is_dir() else Path.cwd()
                 limits = read_limits(recipe.settings, recipe.own)

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from econode.serving import Ended, Host
+from econode.selling.serving import Ended, Host
 from node.client.client import NodeClient, connect
 from node.commands.common import hint, render_pairs, shorten, show
 from node.features.offers.commands.program import Program

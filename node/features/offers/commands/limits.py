@@ -4,7 +4,7 @@ on this machine."""
 from dataclasses import fields
 from typing import Any
 
-from econode import rlimits
+from econode.selling import rlimits
 from node.features.offers.schemas import OfferLimits
 from node.home.config_file import load_config
 from node.home.folder import Home

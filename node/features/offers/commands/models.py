@@ -13,7 +13,7 @@ import httpx
 import msgspec
 from msgspec.structs import replace
 
-from econode.authorities import make_context
+from econode.client.authorities import make_context
 from econode.errors import Error
 from node.client.client import connect
 from node.commands.common import hint, render_pairs, show

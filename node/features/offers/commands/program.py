@@ -20,13 +20,13 @@ from typing import Any, Literal
 
 import trio
 
-from econode import rlimits
-from econode.call_line import CALL
-from econode.file_calls import find_extension
-from econode.file_list import NamedFile, encode_with_files
-from econode.runs import Control, get_control
-from econode.serving import CannotServe, Run, RunFailed, attempt
-from econode.workers import Workers
+from econode.formats.file_calls import find_extension
+from econode.formats.file_list import NamedFile, encode_with_files
+from econode.selling import rlimits
+from econode.selling.call_line import CALL
+from econode.selling.runs import Control, get_control
+from econode.selling.serving import CannotServe, Run, RunFailed, attempt
+from econode.selling.workers import Workers
 from node.features.offers.schemas import OfferSample
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config_file import load_config
@@ -37,7 +37,7 @@ from node.machine.programs import find_fault
 from node.problem import Problem
 from node.work.context import NO_TASK, RunContext
 from node.work.executor import Executor, Failed, Limits, Outcome, Reason, read_limits
-from node.work.file_commands import run_measured
+from node.work.runners.files import run_measured
 
 Kind = Literal["function", "command", "http", "mcp"]
 _IN_FOLDER = 'cd "$1" && shift && exec "$@"'

@@ -13,7 +13,7 @@ from node.commands.common import open_client
 from node.commands.progress import Meter
 
 if TYPE_CHECKING:
-    from econode.file_list import NamedFile
+    from econode.formats.file_list import NamedFile
     from node.client.client import NodeClient
 
 _LOOK_S = 1.0
@@ -65,17 +65,17 @@ class Uploads:
     ) -> None:
         self._client, self._sealed, self._meter = client, sealed, Meter(show)
         self._left = {file: measure(file) for file in files}
-        self._done, self._total = 0, sum(self._left.values())
+        self.done, self._total = 0, sum(self._left.values())
 
     def put(self, path: Path, call: bytes) -> bytes:
         """The input of the file's task. Raises Problem."""
-        from econode.file_list import encode_with_files
+        from econode.formats.file_list import encode_with_files
 
         def tell(what: str, done: int, _: int) -> None:
-            self._meter.tell(what, self._done + min(done, self._left.get(path, 0)), self._total)
+            self._meter.tell(what, self.done + min(done, self._left.get(path, 0)), self._total)
 
         file = self._client.put_file(path, self._sealed, tell)
-        self._done += self._left.pop(path, 0)
+        self.done += self._left.pop(path, 0)
         return encode_with_files([file], call)
 
 
@@ -111,8 +111,8 @@ def show_sending(client: "NodeClient", show: Callable[[str], None]) -> Iterator[
 
 def find_returned(result: bytes) -> "NamedFile | None":
     """The file, if the result consists of one."""
-    from econode.file_calls import find_files
-    from econode.file_list import encode_with_files
+    from econode.formats.file_calls import find_files
+    from econode.formats.file_list import encode_with_files
 
     files = find_files(result)
     return files[0] if len(files) == 1 and encode_with_files(files, b"") == result else None

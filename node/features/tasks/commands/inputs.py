@@ -2,8 +2,7 @@
 
 import os
 import stat
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -11,20 +10,13 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import typer
 
 from node.commands.common import hint, render_table, shorten, show
-from node.features.tasks.commands.files import measure
 from node.text.shell import repeat_command
 
 if TYPE_CHECKING:
-    from econode.batches import Absence
-    from node.client.client import NodeClient
     from node.features.crossings.schemas import Funding
-    from node.features.tasks.commands.verdicts import Terms
     from node.problem import Problem
-    from node.schemas.service import Task, TaskRequest
 
 FILES_MAX = 10_000
-WAIT_S = 0.5
-"""Between two attempts to open tasks while others hold the credits."""
 AGAIN = "run the same command again: it collects the results, and pays for no task twice"
 _NAMED_MAX = 3
 
@@ -141,64 +133,6 @@ class Sent:
     ids: list[str] = field(default_factory=list)
     fundings: "list[Funding]" = field(default_factory=list)
     stopped: "Problem | KeyboardInterrupt | None" = None
-    has_waited: bool = False
-    absence: "Absence | None" = None
-    ended: "list[Task]" = field(default_factory=list)
-    elsewhere: dict[str, str] = field(default_factory=dict)
-    """The committee of each task that the node sent to another one than the command's."""
-
-
-def take_part(files: Sequence[Path], start: int) -> list[Path]:
-    """The files for the next request, from the `start`th on."""
-    from econode.batches import REQUEST_BYTES_MAX, TASKS_PER_REQUEST
-
-    part, size = [], 0
-    for file in files[start : start + TASKS_PER_REQUEST]:
-        part.append(file)
-        size += measure(file)
-        if size >= REQUEST_BYTES_MAX:
-            break
-    return part
-
-
-def open_paced(
-    client: "NodeClient",
-    requests: "Sequence[TaskRequest]",
-    terms: "Terms",
-    sent: Sent,
-    on_turn: Callable[[], None] = lambda: None,
-    anywhere: bool = False,
-) -> None:
-    """Open the tasks as credits become free, and add them to `sent`. `on_turn` is called after each
-    attempt. With `anywhere` the node may choose their committees. Raises Problem."""
-    from econode.batches import AWAY_RETRY_S, MUST_WAIT, Absence
-    from node.problem import Problem
-
-    absence = sent.absence = sent.absence or Absence()
-    while requests:
-        try:
-            done = client.submit_tasks(
-                requests, terms.budget, terms.duration_ms, terms.options, True, anywhere
-            )
-        except Problem as problem:
-            is_away = sent.count > 0 and absence.may_pass(problem.type)
-            if problem.type != MUST_WAIT and not is_away:
-                raise
-            if not sent.has_waited:
-                then = "if sellers return" if is_away else "as tasks end"
-                hint(f"waiting: {problem.detail}; the rest is submitted {then}", False)
-            sent.has_waited = True
-            time.sleep(AWAY_RETRY_S if is_away else WAIT_S)
-        else:
-            absence.end()
-            for task, request in zip(done.tasks, requests, strict=False):
-                ids = [f"{task}.{at}" for at in range(request.items)] if request.items else [task]
-                sent.ids += ids
-                sent.count += len(ids)
-            if done.committee is not None and done.committee != client.committee:
-                sent.elsewhere |= dict.fromkeys(done.tasks, done.committee)
-            requests = requests[len(done.tasks) :]
-        on_turn()
 
 
 def tell_part(

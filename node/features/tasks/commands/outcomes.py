@@ -18,7 +18,7 @@ from node.features.tasks.commands.inputs import name_first
 from node.features.tasks.commands.reading import Results
 
 if TYPE_CHECKING:
-    from econode.file_list import NamedFile
+    from econode.formats.file_list import NamedFile
     from node.client.client import NodeClient
     from node.schemas.service import Task
 
@@ -100,7 +100,7 @@ class Saved:
 
     def _save_file(self, client: "NodeClient", number: int, task: str, file: "NamedFile") -> Path:
         """Save a returned file under its input's name and its own extension; returns that name."""
-        from econode.file_calls import find_extension
+        from econode.formats.file_calls import find_extension
         from node.text.outputs import OutputFolder, open_output
 
         name = self._names[number]

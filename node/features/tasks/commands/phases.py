@@ -34,6 +34,9 @@ class Phases:
         self._states = dict.fromkeys(tasks, "opened")
         self._workers: dict[str, str] = {}
 
+    def add(self, task: str) -> None:
+        self._states.setdefault(task, "opened")
+
     def apply(self, fact: Mapping[str, Any]) -> str | None:
         """The state that a task of these has come to by this fact."""
         task = fact.get("task")

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
 def check_before_paying(
     client: "NodeClient", terms: "Terms", count: int, as_json: bool = False, size: int = 0
-) -> None:
+) -> bool:
     """Say how results will be checked, if nobody runs the work again. Raise Problem for what would
-    be refused after a fee."""
+    be refused after a fee. Returns whether checkers run the work again."""
     from node.problem import Problem
     from node.schemas.refusals import explain_reason
 
@@ -27,7 +27,7 @@ def check_before_paying(
         asked = (terms.capability, count, terms.budget, terms.duration_ms, terms.options)
         plan = client.auctions.plan_tasks(*asked, size)
     except Problem:
-        return  # the submission says it, in its own words
+        return False  # the submission says it, in its own words
     if count > 1 and plan.forecast.shortfall:
         hint(f"warning: {plan.forecast.shortfall}", False)
     how = terms.options.get_verification() or plan.verification
@@ -42,6 +42,7 @@ def check_before_paying(
                 remedy=f"{problem.remedy}; nothing was submitted",
                 status=problem.status,
             )
+    return how == "exact" or plan.checks.endswith("tolerance")
 
 
 def tell_prices(asks: Sequence[int], recent: Sequence[int], input_bytes: int) -> str:

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from econode.pack_format import ItemResult
+    from econode.formats.pack_format import ItemResult
     from node.client.client import NodeClient
     from node.schemas.service import Task
 
@@ -36,7 +36,7 @@ class Results:
 
     def read(self, client: "NodeClient", name: str) -> bytes | None:
         """None for an item that was rejected or left out. Raises Problem."""
-        from econode.pack_format import OUTPUT, InvalidPack, decode_results
+        from econode.formats.pack_format import OUTPUT, InvalidPack, decode_results
 
         pack, is_item, number = name.partition(".")
         if not is_item:

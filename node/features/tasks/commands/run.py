@@ -35,8 +35,8 @@ from node.problem import Problem
 
 if TYPE_CHECKING:
     from econode.connection import Connection
+    from econode.formats.script import ScriptResult
     from econode.node import Node
-    from econode.script import ScriptResult
     from econode.work import Terms
 
 SCRIPT_BYTES_MAX = 1 << 20
@@ -149,8 +149,8 @@ def run(
 def _run_wasm(
     connection: "Connection", program: _Program, terms: "Terms", out: Path | None, force: bool
 ) -> int:
-    from econode.script import pack
-    from econode.script_terms import choose_terms
+    from econode.client.script_terms import choose_terms
+    from econode.formats.script import pack
     from node.scripts.python import OUT_OF_FUEL
 
     source, argv, data, files, fuel = program
@@ -187,7 +187,7 @@ def _run_native(
 
 
 def _have_run(node: "Node", capability: str, request: bytes, terms: "Terms") -> "ScriptResult":
-    from econode.script import unpack
+    from econode.formats.script import unpack
 
     task = None
     try:
@@ -216,7 +216,7 @@ def _make_terms(budget: int | None, deadline: str | None, sealed: bool, checks: 
 
 def _read_script(path: Path) -> str | bytes:
     """A module's bytes, or a script as people save it, with a byte order mark too."""
-    from econode.script import MODULE_START
+    from econode.formats.script import MODULE_START
     from node.scripts.wasm import MODULE_BYTES_MAX
     from node.text.files import decode_text
 

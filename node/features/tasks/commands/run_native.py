@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import econode
-from econode.environments import read_script_header
+from econode.machine.environments import read_script_header
 from econode.pool import travelling
 from node.problem import Problem
 

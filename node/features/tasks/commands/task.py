@@ -1,11 +1,8 @@
 """econode task plan, submit, list, show, result: submit tasks and fetch their results."""
 
 import sys
-from collections import deque
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, nullcontext
-from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
+from contextlib import nullcontext
+from typing import Annotated, Any
 
 import typer
 
@@ -23,7 +20,6 @@ from node.commands.common import (
     hint_unlisted,
     make_app,
     open_client,
-    open_home,
     read_newest,
     render_pairs,
     render_table,
@@ -34,30 +30,16 @@ from node.commands.common import (
 from node.commands.progress import show_transfer
 from node.features.graphs.commands import submit_graph
 from node.features.tasks.commands import plan as task_plan
-from node.features.tasks.commands.batch import Batch, open_batch
 from node.features.tasks.commands.files import (
     ParamOption,
-    Uploads,
     find_returned,
-    measure,
-    plan_call,
 )
-from node.features.tasks.commands.funding import describe, find, follow, has_ended
-from node.features.tasks.commands.hurrying import ask_to_hurry
-from node.features.tasks.commands.inputs import (
-    AGAIN,
-    Sent,
-    find_files,
-    open_paced,
-    read_file,
-    tell_part,
-)
+from node.features.tasks.commands.funding import describe, find, has_ended
 from node.features.tasks.commands.inputs import FILES_MAX as FILES_MAX
+from node.features.tasks.commands.inputs import (
+    find_files,
+)
 from node.features.tasks.commands.logs import logs
-from node.features.tasks.commands.outcomes import DONE, Saved, plan_saving, show_ended
-from node.features.tasks.commands.parts import Cutter, store_part
-from node.features.tasks.commands.prices import check_before_paying, tell_unwanted
-from node.features.tasks.commands.reading import Statuses
 from node.features.tasks.commands.verdicts import (
     PPM,
     AnswerOption,
@@ -100,8 +82,6 @@ from node.features.tasks.commands.verdicts import (
     reject,
 )
 from node.features.tasks.commands.votes import describe_votes
-from node.features.tasks.commands.wait import Progress, tell_goes_on, tell_unsure, wait_elsewhere
-from node.features.tasks.commands.wait import wait as _wait
 from node.features.tasks.commands.wait_reasons import count_waiting, tell_waiting
 from node.features.tasks.commands.wishing import (
     SellerOption,
@@ -111,10 +91,6 @@ from node.features.tasks.commands.wishing import (
 )
 from node.machine.local_time import tell_day
 from node.text.shell import render_command
-
-if TYPE_CHECKING:
-    from node.client.client import NodeClient
-    from node.features.crossings.schemas import Funding
 
 BUDGET_DEFAULT = 100
 """The former default, for programs that import it. The node chooses the budget now."""
@@ -167,6 +143,12 @@ def submit(
     ] = False,
     wait_for_seller: SellerOption = None,
     specification: SpecificationOption = None,
+    name: Annotated[
+        str | None, typer.Option(metavar="TEXT", help="The job's name; by default the capability.")
+    ] = None,
+    job_budget: Annotated[
+        int | None, typer.Option(min=0, metavar="CREDITS", help="The most for all tasks together.")
+    ] = None,
 ) -> None:
     """Submit one task per input file, or a graph: a job of dependent tasks.
 
@@ -181,6 +163,10 @@ def submit(
       econode task submit --graph job.toml --wait
       econode task submit --capability mood --input letter.txt --votes 5 --wait
     """
+    from node.features.tasks.commands.submission import Wanted, run
+
+    if funded_by and (name or job_budget is not None):
+        raise typer.BadParameter("--name and --job-budget do not go with --funded-by")
     if hurry and (graph or funded_by or votes or voters):
         raise typer.BadParameter("--hurry does not go with graphs, votes or --funded-by")
     wish = read_wish(wait_for_seller, specification, is_plain=not (graph or funded_by))
@@ -197,246 +183,17 @@ def submit(
         times, **how, **parties, **pay, checks=checks, tolerance=tolerance, **read_fit(needs, avoid)
     )
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
-    place = _Files(inputs or [], folder, skip, out, force, param or [], hurry)
+    job = wait or out is not None, hurry, name, job_budget, json
+    wanted = Wanted(inputs or [], folder, skip, out, force, param or [], *job)
     if wish is not None:
-        find_files(place.inputs, folder, skip, True, True)  # a wrong path need not wait
+        find_files(wanted.inputs, folder, skip, True, True)  # a wrong path need not wait
         await_seller(lambda: open_client(home, committee), terms, *wish, json)
-    _run(terms, place, wait, committee if _is_named(context) else None, home, json)
+    run(terms, wanted, committee if _is_named(context) else None, home)
 
 
 def _is_named(context: typer.Context) -> bool:
     source = context.get_parameter_source("committee")
     return source is not None and source.name != "DEFAULT"
-
-
-class _Files(NamedTuple):
-    """The options that say which files are submitted, and where their results go."""
-
-    inputs: list[Path]
-    folder: Path | None
-    skip: int
-    out: Path | None
-    force: bool
-    params: list[str]
-    hurry: bool = False
-
-
-def _run(
-    terms: Terms, place: _Files, wait: bool, committee: str | None, home: Path | None, json: bool
-) -> None:
-    """Submit the files, and perhaps wait for their results: exits with 1 if a task failed. Without
-    a `committee` the node may spread several files over committees."""
-    inputs, folder, skip, out, force, params, hurry = place
-    call = plan_call(home, MAIN if committee is None else committee, terms.capability, params)
-    files = find_files(inputs, folder, skip, json, call is not None)
-    with (
-        open_client(home, MAIN if committee is None else committee) as client,
-        ExitStack() as stack,
-    ):
-        batch = Batch(files)
-        if (wait or out is not None) and terms.funded_by in (None, client.committee):
-            named = [path and path.resolve() for path in (folder, *inputs)]
-            command = (client.committee, terms, named, skip, *params)
-            batch = stack.enter_context(open_batch(open_home(home).path, command, files))
-        batch.call, batch.is_hurried = call, hurry
-        batch.is_anywhere = committee is None and len(files) > 1 and not hurry
-        start = client.status().position + 1
-        batch.recall(client)
-        saved = plan_saving(out, force, files, folder, batch.ids)
-        sent = _order(client, terms, batch, skip, saved, json)
-        if not wait and saved is None:
-            _leave(client, sent, files, json)
-            return
-        _follow(client, sent, batch, start, saved, json)
-        while left_out := [n for n, task in enumerate(sent.ended) if task.left_out]:
-            hint(f"submitting {len(left_out)} files again, each alone: no result in a pack", json)
-            batch.forget(left_out, sent.ids)
-            start = client.status().position + 1
-            sent = _order(client, terms, batch, skip, saved, json, may_pack=False)
-            _follow(client, sent, batch, start, saved, json)
-        is_well = _show(client, sent, batch, saved, json)
-    if not is_well:
-        raise typer.Exit(1)
-
-
-def _order(
-    client: "NodeClient",
-    terms: Terms,
-    batch: Batch,
-    skip: int,
-    saved: Saved | None,
-    json: bool,
-    may_pack: bool = True,
-) -> Sent:
-    """Submit the files that have no task yet."""
-    files = [file for number, file in enumerate(batch.files) if number not in batch.ids]
-    if batch.ids and may_pack:
-        found = f"{len(batch.ids)} of {len(batch.files)} tasks"
-        hint(
-            f"resuming {found} of an interrupted run of this command; they are not paid again",
-            False,
-        )
-    if files and terms.funded_by is None:
-        size = measure(files[0]) if batch.call is None else 0
-        check_before_paying(client, terms, len(files), json, size)
-    sent = _submit(
-        client, batch, terms, saved, Cutter(client, batch, terms, may_pack and not batch.is_hurried)
-    )
-    if sent.stopped is not None:
-        tell_part(sent, files, skip, json, batch.is_kept)
-    sent.ids = [task for _, task in sorted(batch.ids.items())]
-    batch.elsewhere |= sent.elsewhere
-    return sent
-
-
-def _list_tasks(fundings: "list[Funding]") -> list[str]:
-    return [task for funding in fundings for task in funding.tasks]
-
-
-def _leave(client: "NodeClient", sent: Sent, files: list[Path], json: bool) -> None:
-    """Show what was submitted, once its tasks are open."""
-    if sent.fundings:
-        sent.ids = _list_tasks(follow(client, sent.fundings, json, to_end=False))
-    _show_sent(list(zip(sent.ids, files, strict=True)), json)
-
-
-def _follow(
-    client: "NodeClient", sent: Sent, batch: Batch, start: int, saved: Saved | None, json: bool
-) -> None:
-    """Save results as they come, until all tasks have ended; `sent.ended` then has them."""
-    files: dict[str, list[int]] = {}
-    for number, task in batch.ids.items():
-        files.setdefault(task[:64], []).append(number)
-
-    def save(task: str) -> None:
-        if saved is not None:
-            for number in files[task]:  # `show_ended` tries again, and tells
-                saved.save_one(client, number, batch.ids[number])
-
-    with _tell_interrupted(sent, batch, json):
-        if sent.fundings:
-            sent.ids = _list_tasks(follow(client, sent.fundings, json, to_end=True))
-        else:
-            for task in {task[:64] for task, has_result in batch.ended.items() if has_result}:
-                save(task)
-            waiting = {task[:64] for task in sent.ids if task not in batch.ended}
-            elsewhere = {task: at for task, at in batch.elsewhere.items() if task in waiting}
-            _wait(client, waiting - elsewhere.keys(), start, save, batch.call is not None)
-            wait_elsewhere(client, elsewhere, save)
-        sent.ended = list(map(Statuses(client).read, sent.ids))
-    for copy in (x for x in sent.ended if batch.is_hurried and x.id not in files):
-        asked = "; accept or reject it, or it is paid in full" * (copy.state == "delivered")
-        hint(f"the second copy {copy.id[:12]} won{asked}", json)
-
-
-def _show(client: "NodeClient", sent: Sent, batch: Batch, saved: Saved | None, json: bool) -> bool:
-    """Show how the tasks ended. Whether all went well."""
-    with _tell_interrupted(sent, batch, json):
-        is_well = show_ended(client, sent.ended, batch.files, saved, json)
-    if not is_well:
-        tell_unwanted(client, sent.ended, json)
-    return is_well
-
-
-@contextmanager
-def _tell_interrupted(sent: Sent, batch: Batch, json: bool) -> Iterator[None]:
-    try:
-        yield
-    except KeyboardInterrupt:
-        if sent.ids:
-            _show_sent(list(zip(sent.ids, batch.files, strict=True)), json)
-        tell_goes_on(sent.ids or [funding.id for funding in sent.fundings], json)
-        if batch.is_kept:
-            hint(AGAIN, json)
-        raise
-
-
-def _show_sent(pairs: list[tuple[str, Path]], json: bool) -> None:
-    document = [{"id": task, "input": str(file)} for task, file in pairs]
-    rows = [(shorten(task), file) for task, file in pairs]
-    show({"tasks": document}, json, lambda: render_table(("task", "input"), rows))
-
-
-def _submit(
-    client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | None, cutter: Cutter
-) -> Sent:
-    """Open the missing tasks, as many at once as an operation takes. Raises what ends the first
-    one."""
-    from econode.batches import TOO_MUCH
-    from node.problem import Problem
-
-    files = batch.files
-    sent, end = Sent(), 0
-    missing = [number for number in range(len(files)) if number not in batch.ids]
-    unsaved, told = deque(range(len(files))), set[str]()
-
-    def note() -> None:
-        """Note the new tasks. While credits hold up the rest, save the oldest ones' results."""
-        ask_to_hurry(client, batch, batch.add(missing, sent.ids), told)
-        if saved is not None and sent.has_waited:
-            _save_oldest(client, batch, saved, unsaved)
-
-    ask_to_hurry(client, batch, list(batch.ids.values()), told)
-    together = nullcontext() if batch.is_kept else client.together()
-    with together, Progress("submitting", len(missing)) as progress:
-        uploads = Uploads(client, [files[n] for n in missing], terms.sealed, progress.note)
-
-        def read(number: int) -> bytes:
-            progress.advance(1)
-            return _read_input(uploads, batch, terms, number)
-
-        while end < len(files):
-            # Parts are cut from all files, so a request that had no answer is repeated as it was.
-            begin, is_pack = end, False
-            try:
-                end, is_pack, run_us = cutter.cut(begin)
-                part = [number for number in range(begin, end) if number not in batch.ids]
-                if not part:
-                    continue
-                requests = store_part(
-                    client, terms, map(read, part), is_pack and len(part) > 1, run_us
-                )
-                _, budget, duration_ms, options, payer, _ = terms
-                if payer in (None, client.committee):
-                    open_paced(client, requests, terms, sent, note, batch.is_anywhere)
-                else:
-                    sent.fundings.append(
-                        client.fund_tasks(requests, budget, duration_ms, payer, options)
-                    )
-                    sent.count += len(part)
-            except (Problem, KeyboardInterrupt) as error:
-                batch.add(missing, sent.ids)
-                if is_pack and isinstance(error, Problem) and error.type in TOO_MUCH:
-                    cutter.give_up(end := begin)
-                    continue
-                if not sent.count:
-                    if isinstance(error, KeyboardInterrupt):
-                        tell_unsure()
-                    raise
-                sent.stopped = error
-                break
-    return sent
-
-
-def _read_input(uploads: Uploads, batch: Batch, terms: Terms, number: int) -> bytes:
-    batch.mark(number)
-    if batch.call is None:
-        return read_file(batch.files[number], terms.options.questions)
-    return uploads.put(batch.files[number], batch.call)
-
-
-def _save_oldest(client: "NodeClient", batch: Batch, saved: Saved, unsaved: deque[int]) -> None:
-    """Save the results of the files with these numbers, up to the first task that has not ended."""
-    task = None
-    while unsaved and unsaved[0] in batch.ids:
-        name = batch.ids[unsaved[0]]
-        if task is None or task.id != name[:64]:
-            task = client.task(name[:64])
-        if task.state not in (*DONE, "failed", "cancelled"):
-            return
-        number = unsaved.popleft()
-        if task.state in DONE:
-            saved.save_one(client, number, name)
 
 
 @app.command("list")

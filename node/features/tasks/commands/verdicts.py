@@ -36,10 +36,10 @@ HOW_CHECKED = {
 """By verification."""
 
 
-def tell_how_checked(verification: str, has_tolerance: bool) -> str:
+def tell_how_checked(verification: str, compares_values: bool) -> str:
     """The verification of a capability or task, with its meaning."""
     within = "others run it again and compare within the tolerance; nobody is fined"
-    return f"{verification}: {within if has_tolerance else HOW_CHECKED[verification]}"
+    return f"{verification}: {within if compares_values else HOW_CHECKED[verification]}"
 
 
 TaskArgument = Annotated[

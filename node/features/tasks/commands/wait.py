@@ -2,64 +2,62 @@
 
 import sys
 import time
-from collections.abc import Callable, Mapping
-from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any
 
 from node.commands.common import hint, shorten
 from node.commands.progress import LINE_S as LINE_S
 from node.commands.progress import NOTE
-from node.features.tasks.commands.files import show_sending
 from node.features.tasks.commands.phases import Phases
 from node.features.tasks.commands.wait_reasons import tell_delivery, tell_halt, tell_halt_fact
 
 if TYPE_CHECKING:
+    from econode.outcomes import OpenTask
     from node.client.client import NodeClient
 
 
-def wait(
-    client: "NodeClient",
-    waiting: set[str],
-    start: int,
-    on_result: Callable[[str], object] = lambda _: None,
-    has_files: bool = False,
-) -> None:
-    """Read the log from `start` on until every task has ended in it, or was delivered.
-    `on_result` gets each task that then has a result. With `has_files` their transfer is shown."""
-    for halt in client.status().halts:
-        hint(f"halted: {tell_halt(halt)}", False)
-    phases = Phases(waiting)
-    progress = Progress("opened", len(waiting))
-    sending = show_sending(client, progress.note_idly) if has_files else nullcontext()
-    with progress, sending:
-        events = client.events(start)
-        while phases.count_left():
-            before = phases.count_left()
-            for fact in next(events).facts:
-                if fact["kind"] == "market_halted":
-                    hint(tell_halt_fact(fact), False)
-                state = phases.apply(fact)
-                if state == "delivered":
-                    hint(tell_delivery(fact), False)
-                if state in ("settled", "delivered"):
-                    on_result(fact["task"])
-            progress.tell(phases.describe(), before - phases.count_left())
+class Watch:
+    """Shows the phases of the tasks that its `follower` follows."""
+
+    def __init__(self, client: "NodeClient", progress: "Progress") -> None:
+        from econode.jobs.follower import Follower
+
+        for halt in client.status().halts:
+            hint(f"halted: {tell_halt(halt)}", False)
+        self.follower = Follower(client.caller, self._hear, is_whole=True)
+        self.phases, self._progress = Phases(()), progress
+
+    def _hear(self, fact: Any) -> None:
+        if fact and fact["kind"] == "market_halted":
+            hint(tell_halt_fact(fact), False)
+        if fact and (state := self.phases.apply(fact)):
+            if state == "delivered":
+                hint(tell_delivery(fact), False)
+            elif fact["kind"] != "task_ended":
+                self._progress.tell(self.phases.describe())
+
+    def drop(self, opened: "OpenTask", count: int = 1) -> None:
+        """A task with so many inputs has ended, or is left to its owner's answer."""
+        self.follower.tasks.pop(opened.task, None)
+        self.phases.apply({"kind": "task_ended", "task": opened.task, "outcome": opened.state})
+        self._progress.tell(self.phases.describe(), count)
 
 
-def wait_elsewhere(
-    client: "NodeClient", tasks: Mapping[str, str], on_result: Callable[[str], object]
-) -> None:
-    """`wait` for tasks in other committees, given with their committees' names."""
-    for name in dict.fromkeys(tasks.values()):
-        there = client.at(name)
-        start, waiting = there.status().position + 1, set()
-        for task in (task for task in tasks if tasks[task] == name):
-            state = there.task(task).state
-            if state in ("settled", "delivered"):
-                on_result(task)
-            elif state not in ("failed", "cancelled"):
-                waiting.add(task)
-        wait(there, waiting, start, on_result)
+def wait(client: "NodeClient", waiting: set[str], start: int) -> None:
+    """Read the log from `start` on until every task has ended in it, or was delivered."""
+    from econode.client.transport import finish
+    from econode.outcomes import OpenTask
+    from node.client.http import explain
+
+    with Progress("opened", len(waiting)) as progress, explain():
+        watch = Watch(client, progress)
+        for task in waiting:
+            watch.phases.add(task)
+            watch.follower.add(OpenTask(task), start - 1)
+        try:
+            while watch.follower.tasks:
+                watch.drop(finish(watch.follower.next()))
+        finally:
+            finish(watch.follower.aclose())
 
 
 def tell_goes_on(ids: list[str], json: bool) -> None:

@@ -46,7 +46,7 @@ def await_seller(
     as_json: bool,
 ) -> None:
     """The wait outlasts a restart of the node. Problem: no-seller."""
-    from econode.wishing import NO_SELLER_REMEDY, RENEW_S
+    from econode.client.wishing import NO_SELLER_REMEDY, RENEW_S
     from node.features.wishes import routes, schemas
     from node.problem import Problem
 

@@ -1,0 +1,58 @@
+"""Founds networks without commands, for the devnet, benchmarks and tests."""
+
+import time
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from identity.keys import PrivateKey, compute_peer_id
+from node.home.config_file import render_config
+from node.home.folder import Home
+from node.machine.files import write_atomic
+from protocols.economy.semantics import SUPPORTED
+from protocols.genesis import Allotment, Genesis, Member
+
+Settings = Mapping[tuple[str, str], object]
+"""Values of config.toml, by section and key."""
+
+
+def generate_keys(count: int) -> list[PrivateKey]:
+    """In the committee's order, so that the first is the primary of view 0."""
+    return sorted((PrivateKey.generate() for _ in range(count)), key=lambda key: key.public)
+
+
+def found(
+    name: str,
+    members: Iterable[PrivateKey],
+    addresses: Iterable[str],
+    bond: int,
+    free: int,
+    accounts: Iterable[PrivateKey] = (),
+    **fields: Any,
+) -> Genesis:
+    """The genesis of a network that begins now, by default under the newest rules. Members beyond
+    the `addresses` have none. The `accounts` get `free` credits, too."""
+    left = iter(addresses)
+    return Genesis(
+        name,
+        time.time_ns() // 1_000_000,
+        tuple(Member(compute_peer_id(key.public), next(left, ""), bond, free) for key in members),
+        accounts=tuple(Allotment(compute_peer_id(key.public), free) for key in accounts),
+        **{"semantics": SUPPORTED} | fields,
+    )
+
+
+def write_home(
+    home: Home,
+    key: PrivateKey,
+    genesis: Genesis,
+    address: str = "/ip4/127.0.0.1/tcp/0",
+    settings: Settings | None = None,
+    tables: str = "",
+) -> None:
+    """Write all that a node needs to start. `tables` are appended to its config.toml."""
+    home.make_folder()
+    home.write_key(key, None)
+    home.write_token()
+    home.write_genesis(genesis)
+    config = render_config({("network", "listen"): (address,), **(settings or {})})
+    write_atomic(home.config_path, (config + tables).encode())

@@ -1,0 +1,58 @@
+"""Makes the operations for an `EconomyState` that is driven without consensus."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+
+from msgspec import UNSET, UnsetType
+
+from protocols.auction.commit_reveal import compute_bid_commitment, compute_work_commitment
+from protocols.economy.operations import operation as op
+from protocols.economy.state import EconomyState, OrderedOperation
+
+SALT = bytes(32)
+
+
+def make_batch(
+    state: EconomyState,
+    said: Iterable[tuple[bytes, op.AnyBody]],
+    digest: Callable[[bytes, op.Operation], bytes],
+) -> list[OrderedOperation]:
+    """Give each body its signer's next nonce. The caller's seeded runs depend on its `digest`."""
+    ahead, batch = Counter[bytes](), []
+    for key, body in said:
+        operation = op.Operation(state.next_nonce(key) + ahead[key], body)
+        ahead[key] += 1
+        batch.append(OrderedOperation(digest(key, operation), key, operation))
+    return batch
+
+
+def answer_duties(
+    state: EconomyState,
+    key: bytes,
+    price: int,
+    output: bytes,
+    slots: int | UnsetType = UNSET,
+    run_us: int | UnsetType = UNSET,
+    has_run: Callable[[bytes, bytes], bool] = lambda key, task: True,
+) -> list[op.AnyBody]:
+    """All that an honest agent owes now, in at most one operation of each kind."""
+    who = (state.committee.network, state.committee.id)
+    bids, opens, works, shows = [], [], [], []
+    for duty in state.duties(key):
+        at = (duty.task, duty.round)
+        if duty.kind == "bid":
+            seal = compute_bid_commitment(*who, *at, key, price, SALT)
+            bids.append(op.BidCommitment(*at, seal, slots))
+        elif duty.kind == "reveal_bid":
+            opens.append(op.BidOpening(*at, price, SALT))
+        elif duty.kind == "work" and has_run(key, duty.task):
+            seal = compute_work_commitment(*who, *at, key, output, 10, SALT)
+            works.append(op.WorkCommitment(*at, seal, None, run_us))
+        elif duty.kind == "reveal_work":
+            shows.append(op.WorkOpening(*at, output, 10, SALT))
+    return [
+        *([op.CommitBids(tuple(bids[: op.ITEMS_MAX]))] if bids else ()),
+        *([op.RevealBids(tuple(opens[: op.ITEMS_MAX]))] if opens else ()),
+        *([op.CommitWork(tuple(works[: op.ITEMS_MAX]))] if works else ()),
+        *([op.RevealWork(tuple(shows[: op.ITEMS_MAX]))] if shows else ()),
+    ]

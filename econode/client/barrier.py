@@ -1,0 +1,151 @@
+"""A reusable distributed barrier: parties wait until enough have arrived, then a new round begins.
+
+Each round has a fencing token (an increasing number): the revision of the barrier's shared value
+when the round's first party arrived. Each party learns the token on arrival, and passes once a
+round with that token or a higher one is complete. So a slow party passes even if later rounds have
+completed meanwhile.
+"""
+
+import hashlib
+import json
+import uuid
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from econode.client.cell import Cell, Patience
+from econode.client.lease import RELEASE_S_MAX
+from econode.client.transport import finish
+from econode.errors import Error
+
+PARTIES_MAX = 256
+ID_CHARS = 12
+"""Length of a party's id, short enough for PARTIES_MAX ids to fit into one cell."""
+
+
+@dataclass(slots=True)
+class _Round:
+    """The shared state of a distributed barrier: how many parties it expects, and which are
+    waiting.
+
+    `fence` is the current round's fencing token, or 0 if the token is the cell's own revision.
+    `passed` is the token of the last complete round.
+    """
+
+    parties: int
+    waiting: list[str]
+    fence: int
+    passed: int
+
+    def render(self) -> str:
+        return json.dumps(asdict(self), separators=(",", ":"))
+
+
+class Barrier:
+    """One participant's wait at a distributed barrier. Callers that give the same `party` name
+    count as one participant."""
+
+    def __init__(self, cell: Cell, parties: int, party: str | None) -> None:
+        self._cell, self._parties, self._fence = cell, parties, 0
+        if not isinstance(parties, int) or not 2 <= parties <= PARTIES_MAX:
+            detail = f"expected 2 to {PARTIES_MAX} parties, got {parties!r}"
+            raise self._explain("invalid-request", detail, "pass a whole number in that range")
+        name = uuid.uuid4().bytes if party is None else party.encode(errors="surrogateescape")
+        self._id = hashlib.sha256(name).hexdigest()[:ID_CHARS]
+
+    async def cross(self, wait: float | None) -> int:
+        """Wait until all parties have arrived at the barrier, and return a fencing token: a number
+        that increases each time the barrier opens.
+
+        A party that is cancelled leaves the barrier.
+        """
+        import anyio
+
+        try:
+            return await self._cross(Patience(wait))
+        except anyio.get_cancelled_exc_class():
+            with anyio.move_on_after(RELEASE_S_MAX, shield=True), suppress(Error):
+                await self._leave()
+            raise
+
+    def cross_blocking(self, wait: float | None) -> int:
+        """Block until all parties have arrived at the barrier, and return a fencing token: a number
+        that increases each time the barrier opens.
+
+        A party that is interrupted by Ctrl-C leaves the barrier.
+        """
+        try:
+            return finish(self._cross(Patience(wait)))
+        except KeyboardInterrupt:
+            with suppress(Error):
+                finish(self._leave())
+            raise
+
+    async def _cross(self, patience: Patience) -> int:
+        while not self._fence:
+            await self._come()
+        found = await self._cell.read()
+        while (now := self._parse(found)).passed < self._fence:
+            if now.fence != self._fence or self._id not in now.waiting:
+                detail = "the barrier was deleted, or a party with the same name has left it"
+                raise self._explain("barrier-broken", detail, "wait at the barrier again")
+            if patience.left_s:
+                found = await self._cell.watch(found["revision"], patience)
+            elif await self._leave():
+                detail = (
+                    f"only {len(now.waiting)} of {now.parties} parties arrived at the barrier in"
+                    " time"
+                )
+                raise self._explain("timeout", detail, "start the others, or wait longer")
+            else:  # it became full meanwhile
+                found = await self._cell.read()
+        return self._fence
+
+    async def _come(self) -> None:
+        """Try once to register this party at the barrier and to learn the round's fencing token.
+        The attempt has no effect if another program updates the barrier at the same time."""
+        found = await self._cell.read()
+        now = self._parse(found)
+        if now.parties != self._parties:
+            detail = (
+                f"the programs already waiting at this barrier expect {now.parties} parties, but"
+                f" this call gave {self._parties}"
+            )
+            raise self._explain("cell-in-use", detail, "use the same number everywhere")
+        fence = now.fence
+        if self._id not in now.waiting:
+            now.waiting.append(self._id)
+        if len(now.waiting) == now.parties:
+            now = _Round(now.parties, [], 0, fence)
+        if revision := await self._cell.swap(found["revision"], now.render()):
+            self._fence = fence or revision
+
+    async def _leave(self) -> bool:
+        """Remove this party from the barrier. Returns False if the party was not waiting there."""
+        while True:
+            found = await self._cell.read()
+            now = self._parse(found)
+            if self._id not in now.waiting or self._fence not in (0, now.fence):
+                return False
+            now.waiting.remove(self._id)
+            if await self._cell.swap(found["revision"], now.render()):
+                return True
+
+    def _parse(self, found: Any) -> _Round:
+        if not found["revision"]:
+            return _Round(self._parties, [], 0, 0)
+        with suppress(ValueError, RecursionError):
+            match json.loads(found["text"] or ""):
+                case {"waiting": [], "passed": int(passed)}:
+                    return _Round(self._parties, [], 0, passed)
+                case {
+                    "parties": int(parties),
+                    "waiting": [*waiting],
+                    "fence": int(fence),
+                    "passed": int(passed),
+                } if len(waiting) < parties and all(isinstance(each, str) for each in waiting):
+                    return _Round(parties, waiting, fence or found["revision"], passed)
+        raise self._cell.explain_other_use(found, "barrier")
+
+    def _explain(self, type_: str, detail: str, remedy: str) -> Error:
+        return Error(type_, detail, f"barrier {self._cell.name}", remedy)

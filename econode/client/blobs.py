@@ -1,0 +1,36 @@
+"""Uploads many inputs to a node. Small inputs share one request, to save round trips."""
+
+from base64 import b64encode
+from collections.abc import Iterable, Iterator
+
+from econode.client.caller import Caller
+
+SEVERAL_MAX, SEVERAL_BYTES_MAX = 64, 1 << 20
+"""The most inputs, and the most bytes, that one `PUT /v1/blobs/several` accepts."""
+
+
+async def put_all(caller: Caller, inputs: Iterable[bytes], sealed: bool = False) -> list[str]:
+    """Upload the inputs of tasks to the node, encrypted if `sealed`. Returns their digests in the
+    same order."""
+    params, digests = {"sealed": "true"} if sealed else None, []
+    for part in _pack(inputs):
+        if len(part) == 1:
+            stored = [await caller.ask_json("PUT", "/v1/blobs", params, content=part[0])]
+        else:
+            body = {"blobs": [b64encode(data).decode() for data in part]}
+            stored = (await caller.ask_json("PUT", "/v1/blobs/several", params, body=body))["blobs"]
+        digests += [each["digest"] for each in stored]
+    return digests
+
+
+def _pack(inputs: Iterable[bytes]) -> Iterator[list[bytes]]:
+    part: list[bytes] = []
+    size = 0
+    for data in inputs:
+        if part and (len(part) == SEVERAL_MAX or size + len(data) > SEVERAL_BYTES_MAX):
+            yield part
+            part, size = [], 0
+        part.append(data)
+        size += len(data)
+    if part:
+        yield part

@@ -1,0 +1,279 @@
+"""Sends requests to one node, and retries them safely until a response arrives.
+
+A request that changes something carries the same idempotency key in every retry, so a lost response
+never causes a double payment. While the node restarts, requests wait for it and find its new port.
+"""
+
+import json
+import time
+import uuid
+from collections.abc import AsyncGenerator, Callable, Mapping
+from contextlib import aclosing
+from copy import copy
+from typing import Any
+
+from econode.client.address import Address
+from econode.client.transport import CONNECT_S_MAX, Answer, Request, Transport, Upload, tell_late
+from econode.errors import Error, NoAnswer, NotRunning, Refused, read_refusal
+
+PATIENCE_S = 60.0
+"""Seconds for which a request is retried while the node is down, busy or still processing it."""
+REPEAT_S = 0.2
+NO_STREAM = "too-many-streams"
+_CHANGES = frozenset({"POST", "PUT", "DELETE"})
+_BEFORE_KEY = frozenset({401, 403, 421})
+"""Statuses that the node may send before it reads the idempotency key. They do not show whether an
+earlier attempt took effect."""
+
+
+class Caller:
+    """Sends authenticated requests to one node, with retries.
+
+    Args:
+        find: Returns the node's current address.
+        transport: The async or blocking HTTP client.
+        committee: The committee for requests that do not name one. None is `main`, and lets the
+            node choose the committees of a batch.
+        patience_s: How many seconds requests wait for a node that is down. Default: PATIENCE_S. A
+            node that is up but busy always gets PATIENCE_S.
+    """
+
+    def __init__(
+        self,
+        find: Callable[[], Address],
+        transport: Transport,
+        committee: str | None,
+        patience_s: float | None = None,
+    ) -> None:
+        self._find, self._transport = find, transport
+        self.committee = "main" if committee is None else committee
+        self.is_anywhere = committee is None
+        self._patience_s = PATIENCE_S if patience_s is None else patience_s
+        self._address: Address | None = None
+
+    def at(self, committee: str) -> "Caller":
+        """Return a copy of this client that addresses its requests to another committee (a group of
+        nodes with its own ledger) that the same node takes part in. Both copies share their HTTP
+        connections."""
+        other = copy(self)
+        other.committee, other.is_anywhere = committee, False
+        return other
+
+    async def close(self) -> None:
+        await self._transport.close()
+
+    async def sleep(self, seconds: float) -> None:
+        await self._transport.sleep(seconds)
+
+    async def open(self) -> None:
+        """Locate the node now. Raises NotRunning at once if the node is down."""
+        self._address = await self._look()
+
+    async def send(
+        self,
+        method: str,
+        path: str,
+        params: Mapping[str, Any] | None = None,
+        *,
+        content: bytes | Upload = b"",
+        key: str | None = None,
+        answer_s: float | None = None,
+    ) -> Answer:
+        """Send a request, with retries, and return the response. `answer_s` is the read timeout.
+
+        Raises Refused, NotRunning or NoAnswer.
+        """
+        headers = {}
+        if method in _CHANGES:
+            headers["idempotency-key"] = key or uuid.uuid4().hex
+        begun = time.monotonic()
+        lost: NoAnswer | None = None
+        while True:
+            try:
+                request = await self._make(method, path, params, headers, content, answer_s)
+                answer = await self._transport.ask(request)
+                if answer.status < 400:
+                    return answer
+                raise _read_failure(request, answer)
+            except (NotRunning, NoAnswer, Refused) as failure:
+                if isinstance(failure, NoAnswer):
+                    lost = failure
+                await self._pause(failure, begun, lost)
+
+    async def ask_json(
+        self,
+        method: str,
+        path: str,
+        params: Mapping[str, Any] | None = None,
+        *,
+        body: Any = None,
+        content: bytes = b"",
+        key: str | None = None,
+    ) -> Any:
+        """Send a request and decode its JSON response. `body` is sent as JSON, `content` as raw
+        bytes."""
+        if body is not None:
+            content = json.dumps(body).encode()
+        return json.loads((await self.send(method, path, params, content=content, key=key)).content)
+
+    async def download(
+        self,
+        path: str,
+        params: Mapping[str, Any],
+        *,
+        content: bytes | None = None,
+        answer_s: float | None = None,
+    ) -> AsyncGenerator[bytes, None]:
+        """Yield the body of the response to a GET, or to a POST of `content`, in pieces. Raises
+        Refused, NotRunning or NoAnswer."""
+        method = "GET" if content is None else "POST"
+        request = await self._make(method, path, params, {}, content or b"", answer_s)
+        async with aclosing(self._transport.stream(request)) as pieces:
+            async for piece in pieces:
+                if isinstance(piece, Answer):
+                    raise read_refusal(piece.status, piece.content)
+                yield piece
+
+    async def follow(
+        self, path: str, params: Mapping[str, Any], after: str | None = None, *, queues: bool = True
+    ) -> AsyncGenerator[tuple[str, Any], None]:
+        """Yield the name and the JSON data of each server-sent event, indefinitely.
+
+        Starts after the event with the id `after`. After a lost connection, resumes after the last
+        event that had an id.
+        """
+        while True:
+            given = params if after is None else {**params, "from": None}
+            async with aclosing(self.read_stream(path, given, after, queues=queues)) as events:
+                async for id_, name, data in events:
+                    after = id_ or after
+                    yield name, json.loads(data)
+
+    async def read_stream(
+        self, path: str, params: Mapping[str, Any], after: str | None = None, *, queues: bool = True
+    ) -> AsyncGenerator[tuple[str, str, bytes], None]:
+        """Yield the id, name and data of each server-sent event, until the connection is lost.
+
+        If the API token has too many open streams, waits for a free one; with `queues=False`,
+        raises Refused instead.
+        """
+        headers = {} if after is None else {"last-event-id": after}
+        begun = time.monotonic()
+        while True:
+            try:
+                request = await self._make("GET", path, params, headers, b"")
+                async with aclosing(read_events(self._transport.stream(request))) as events:
+                    async for event in events:
+                        yield event
+                break
+            except NoAnswer:
+                break
+            except (NotRunning, Refused) as failure:
+                if failure.type == NO_STREAM and not queues:
+                    raise
+                if isinstance(failure, Refused) and _is_of_proxy(failure):
+                    break
+                await self._pause(failure, begun)
+        self._address = None  # a node that hangs or has gone is noticed when it is looked for
+        await self._transport.sleep(REPEAT_S)
+
+    async def _pause(self, failure: Error, begun: float, lost: NoAnswer | None = None) -> None:
+        """Sleep before the next attempt, or raise `failure` if a retry is useless or time is up.
+
+        If an earlier attempt may have taken effect, raises that attempt's `lost` error instead.
+        """
+        match failure:
+            case Refused(status=429) | NoAnswer(is_late=True):
+                patience_s = PATIENCE_S
+            case Refused(status=status) if status != 503:
+                is_unread = status in _BEFORE_KEY or failure.type == "unexpected-answer"
+                raise lost if lost and is_unread else failure
+            case _:
+                patience_s = self._patience_s
+        if isinstance(failure, NotRunning):
+            self._address = None
+        if time.monotonic() - begun > patience_s:
+            raise lost or failure
+        await self._transport.sleep(REPEAT_S)
+
+    async def _make(
+        self,
+        method: str,
+        path: str,
+        params: Mapping[str, Any] | None,
+        headers: Mapping[str, str],
+        content: bytes | Upload,
+        answer_s: float | None = None,
+    ) -> Request:
+        if self._address is None:
+            self._address = await self._look()
+        authorised = {**headers, "authorization": f"Bearer {self._address.token}"}
+        given = {"committee": self.committee, **(params or {})}
+        return Request(method, self._address.url + path, authorised, given, content, answer_s)
+
+    async def _look(self) -> Address:
+        """Find the node's address and check the identity of the server there, so that the API token
+        is not sent to another program by mistake."""
+        address = self._find()
+        request = Request("GET", f"{address.url}/health", {}, {}, answer_s=CONNECT_S_MAX)
+        try:
+            peer_id = json.loads((await self._transport.ask(request)).content)["peer_id"]
+        except NoAnswer as error:  # only the health check was lost; the request was not sent
+            remedy = "check that the node is running: econode status"
+            raise NotRunning("not-running", error.detail, address.url, remedy) from error
+        except (ValueError, KeyError, TypeError):
+            detail, remedy = "the program at this address is not an Econode node", "check the port"
+            raise NotRunning("not-running", detail, address.url, remedy) from None
+        if address.peer_id not in (None, peer_id):
+            detail = (
+                f"another node has taken the port: expected {address.peer_id}, got {peer_id!r:.64}"
+            )
+            raise NotRunning("not-running", detail, address.url, "start your node: econode start")
+        return address
+
+
+def _is_of_proxy(refusal: Refused) -> bool:
+    """Return whether the error comes from a proxy that got no response from the node (502, 504)."""
+    return refusal.type == "unexpected-answer" and (refusal.status >= 500 or refusal.status == 408)
+
+
+def _read_failure(request: Request, answer: Answer) -> Refused | NoAnswer:
+    """Convert an HTTP error response to an exception: `NoAnswer` if the request may still take
+    effect, otherwise `Refused`."""
+    refusal = read_refusal(answer.status, answer.content)
+    if refusal.type == "in-flight":
+        return tell_late(request)
+    if not _is_of_proxy(refusal):
+        return refusal
+    detail = f"the response was lost: a proxy in front of the node returned status {answer.status}"
+    key = request.headers.get("idempotency-key")
+    return NoAnswer(detail, request.url, key, is_late=answer.status == 504)
+
+
+async def read_events(
+    pieces: AsyncGenerator[bytes | Answer, None],
+) -> AsyncGenerator[tuple[str, str, bytes], None]:
+    """Parse a server-sent event stream into (id, name, data). Raises Refused for an error
+    response."""
+    event: dict[bytes, bytes] = {}
+    begun: list[bytes] = []
+    async with aclosing(pieces):
+        async for piece in pieces:
+            if isinstance(piece, Answer):
+                raise read_refusal(piece.status, piece.content)
+            # Lines end in CR and LF alone: other separators may stand in people's texts.
+            first, *others = piece.split(b"\n")
+            begun.append(first)
+            if not others:
+                continue
+            lines = [b"".join(begun), *others]
+            begun = [lines.pop()]
+            for line in lines:
+                if line := line.removesuffix(b"\r"):
+                    name, _, value = line.partition(b": ")
+                    event[name] = value  # a comment, which has no name, is a sign of life
+                    continue
+                if b"data" in event:
+                    id_, kind = event.get(b"id", b""), event.get(b"event", b"")
+                    yield id_.decode(), kind.decode(), event[b"data"]
+                event = {}

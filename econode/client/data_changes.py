@@ -1,0 +1,29 @@
+"""Follows changes of application data across lost connections."""
+
+import json
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing
+from typing import Any
+
+from econode.client.caller import Caller
+
+
+async def follow_data(
+    caller: Caller, params: Mapping[str, Any]
+) -> AsyncGenerator[dict[str, Any], None]:
+    """Each stream begins with all present values. Those that were shown are left out, and those
+    that it lacks have been removed meanwhile."""
+    shown: dict[tuple[str, str], Any] = {}
+    while True:
+        missing = dict.fromkeys(shown)
+        async with aclosing(caller.read_stream("/v1/data/events", params)) as events:
+            async for _, _, data in events:
+                event = json.loads(data)
+                slot = (event["peer_id"], event.get("key") or params["key"])
+                missing.pop(slot, None)
+                changes = missing if event["ready"] else {slot: event["value"]}
+                for (peer, key), value in changes.items():
+                    if shown.pop((peer, key), None) != value:
+                        yield {"peer_id": peer, "key": key, "value": value}
+                    if value is not None:
+                        shown[peer, key] = value

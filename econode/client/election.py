@@ -1,0 +1,48 @@
+"""Finds out which program leads a leader election, and the value that it published. The leader is
+the holder of the election's lease (an expiring lock)."""
+
+from collections.abc import AsyncGenerator
+from dataclasses import dataclass
+from typing import Any
+
+from econode.client.cell import Cell, Patience
+
+
+@dataclass(frozen=True, slots=True)
+class Leader:
+    """The current leader of an election.
+
+    Attributes:
+        value: The text that the leader passed to `elect`, such as its address.
+        holder: The PeerId of the leader's node.
+        fence: A fencing token that is higher for each new leader.
+    """
+
+    value: str
+    holder: str
+    fence: int
+
+
+async def find(cell: Cell) -> Leader | None:
+    """Return the current leader of an election, or None if there is no leader. `cell` is the shared
+    value that stores the election."""
+    return _read(cell, await cell.read())
+
+
+async def follow(cell: Cell) -> AsyncGenerator[Leader | None, None]:
+    """Yield the leader of an election, at once and after each change. `cell` is the shared value
+    that stores the election."""
+    found = await cell.read()
+    while True:
+        yield _read(cell, found)
+        revision = found["revision"]
+        while found["revision"] == revision:
+            found = await cell.watch(revision, Patience(None))
+
+
+def _read(cell: Cell, found: Any) -> Leader | None:
+    if not found["revision"]:
+        return None
+    if found["text"] is None or found["left_ms"] is None:
+        raise cell.explain_other_use(found, "election")
+    return Leader(found["text"], found["holder"], found["revision"])

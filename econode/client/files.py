@@ -1,0 +1,218 @@
+"""The client of files: large or shared data that tasks name beside their inputs and results."""
+
+import hashlib
+import json
+import os
+import secrets
+import socket
+import stat
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import aclosing
+from functools import partial
+from os import PathLike
+from pathlib import Path
+from typing import Any
+
+from econode.client.caller import Caller
+from econode.client.namespace import Namespace
+from econode.client.transport import Upload
+from econode.errors import Refused
+from econode.formats.file_list import NamedFile, check_name, encode_with_files
+
+_PIECE_BYTES = 1 << 20
+_CONTENT = "/v1/files/content"
+_SETTLED_NS = 2_000_000_000
+"""A file that changed more recently could change again and keep its times."""
+Tell = Callable[[str, int, int], None]
+"""Gets the progress of a transfer: its step, the bytes done, and the bytes in all."""
+
+
+class AsyncFiles:
+    """Async client of the files that tasks read and return, as `node.files`."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller = caller
+
+    async def put(self, path: str | PathLike[str], *, sealed: bool = False) -> NamedFile:
+        """Copy a file to the node, so that tasks can name it. An unchanged file is not sent again.
+
+        Args:
+            path: The file, of up to 64 GiB.
+            sealed: Whether to encrypt it; only sealed tasks can then name it. Default: False.
+
+        Returns:
+            The file's root, size and name.
+
+        Raises:
+            OSError: The file cannot be read, or changed meanwhile.
+        """
+        return await upload(self._caller, path, sealed)
+
+    async def put_bytes(self, data: bytes, name: str, *, sealed: bool = False) -> NamedFile:
+        """Store bytes on the node as a file, so that tasks can name it.
+
+        Args:
+            data: The file's content.
+            name: The file's name, without a folder.
+            sealed: Whether to encrypt it; only sealed tasks can then name it. Default: False.
+
+        Returns:
+            The file's root, size and name.
+        """
+        params = {"sealed": sealed or None}
+        check_name(name)
+        return _name(await self._caller.ask_json("PUT", _CONTENT, params, content=data), name)
+
+    async def get(
+        self, file: NamedFile, path: str | PathLike[str], *, task: str | None = None
+    ) -> Path:
+        """Fetch a file, verified by its root and decrypted, and write it whole or not at all.
+
+        Args:
+            file: The file, such as one of `result.files`.
+            path: Where to write it. A file that is there is replaced.
+            task: The id of the task that returned it, whose agents are asked first. Default: only
+                members are asked.
+
+        Returns:
+            The path.
+        """
+        target = Path(path)
+        fresh = target.with_name(f".{secrets.token_hex(8)}.econode-new")
+        try:
+            with fresh.open("xb") as opened:
+                await download(self._caller, file, task, opened.write)
+            return fresh.replace(target)
+        finally:
+            fresh.unlink(missing_ok=True)
+
+    async def remove(self, file: NamedFile) -> bool:
+        """Delete the node's copy of a file. This needs the owner's token.
+
+        Args:
+            file: The file, as `put` returned it.
+
+        Returns:
+            Whether the node held the file.
+
+        Raises:
+            Refused: An open task or a transfer needs the file.
+        """
+        named = {"root": file.root.hex(), "size_bytes": file.size}
+        return bool((await self._caller.ask_json("DELETE", _CONTENT, named))["removed"])
+
+
+files = Namespace(AsyncFiles)
+
+
+async def upload(
+    caller: Caller, path: str | PathLike[str], sealed: bool, tell: Tell | None = None
+) -> NamedFile:
+    """Copy a file to the node, unless the node has this version of it. Raises OSError."""
+    name, found = check_name(Path(path).name), os.stat(path)
+    if not stat.S_ISREG(found.st_mode):
+        raise OSError(f"expected a regular file, got {os.fspath(path)}")
+    params: dict[str, Any] = {"sealed": sealed or None}
+    if found.st_size > _PIECE_BYTES:
+        version = (socket.gethostname(), sealed, *_identify(found))
+        mark = hashlib.sha256(repr(version).encode()).hexdigest()
+        body = {"size_bytes": found.st_size, "mark": mark}
+        plan = await caller.ask_json("POST", "/v1/files/uploads", params, body=body)
+        if plan["file"] is not None:
+            return _name(plan["file"], name)
+        params["mark"] = mark if time.time_ns() - found.st_ctime_ns > _SETTLED_NS else None
+    content = Upload(partial(_read, Path(path), found, tell), found.st_size)
+    answer = await caller.send("PUT", _CONTENT, params, content=content)
+    return _name(json.loads(answer.content), name)
+
+
+async def has_fetched(
+    caller: Caller, file: NamedFile, task: str | None, tell: Tell | None = None
+) -> bool:
+    """Have the node fetch a file, and wait some seconds for it. Returns whether it is whole."""
+    body = {"root": file.root.hex(), "size_bytes": file.size, "task": task}
+    params = None if tell is None else {"brief": True}
+    found = await caller.ask_json("POST", "/v1/files/fetches", params, body=body)
+    if tell is not None:
+        tell("fetching", found["held_bytes"], file.size)
+    return bool(found["whole"])
+
+
+async def download(
+    caller: Caller,
+    file: NamedFile,
+    task: str | None,
+    write: Callable[[bytes], object],
+    tell: Tell | None = None,
+) -> None:
+    """Have the node fetch a file, and pass its content to `write` in pieces."""
+    while not await has_fetched(caller, file, task, tell):
+        continue
+    named, done = {"root": file.root.hex(), "size_bytes": file.size}, 0
+    async with aclosing(caller.download(_CONTENT, named)) as pieces:
+        async for piece in pieces:
+            write(piece)
+            if tell is not None:
+                tell("saving", done := done + len(piece), file.size)
+
+
+async def takes_files(caller: Caller, capability: str) -> bool:
+    """Return whether the capability is a command that takes its input as a file."""
+    try:
+        found = await caller.ask_json("GET", "/v1/files/inputs", {"capability": capability})
+    except Refused:  # an older node, or an unknown capability, of which the submission tells
+        return False
+    return bool(found["takes_files"])
+
+
+class FileCalls:
+    """Turns the inputs of a batch into those of a command with files, if the capability is one."""
+
+    def __init__(
+        self, caller: Caller, capability: str, params: Mapping[str, object] | None, sealed: bool
+    ) -> None:
+        self._caller, self._capability, self._sealed = caller, capability, sealed
+        texts = {name: str(value) for name, value in (params or {}).items()}
+        self._body = json.dumps(texts, sort_keys=True).encode() if texts else b""
+        self._takes_files: bool | None = None
+        self.put_bytes = 0
+        """The size of all files that were copied to the node."""
+
+    async def convert(self, given: Any, read: Callable[[Any], bytes]) -> bytes:
+        """Return the task's input for `given`: one that names a file, or else what `read` gives."""
+        if not self._body and not isinstance(given, PathLike):
+            return read(given)
+        if self._takes_files is None:
+            self._takes_files = await takes_files(self._caller, self._capability)
+        client = AsyncFiles(self._caller)
+        if not self._takes_files:
+            if not self._body:
+                return read(given)
+            detail = f"nobody offers {self._capability} as a command with files and parameters"
+            raise Refused(400, "no-parameters", detail, "", "check the name, or give no parameters")
+        if isinstance(given, PathLike):
+            file = await client.put(given, sealed=self._sealed)
+        else:
+            file = await client.put_bytes(read(given), "input", sealed=self._sealed)
+        self.put_bytes += file.size
+        return encode_with_files([file], self._body)
+
+
+def _name(stored: Any, name: str) -> NamedFile:
+    return NamedFile(bytes.fromhex(stored["root"]), stored["size_bytes"], name)
+
+
+def _identify(found: os.stat_result) -> tuple[int, ...]:
+    return found.st_dev, found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
+
+
+def _read(path: Path, found: os.stat_result, tell: Tell | None) -> Iterator[bytes]:
+    with path.open("rb") as file:
+        for _ in range(0, found.st_size, _PIECE_BYTES):
+            piece = file.read(_PIECE_BYTES)
+            if _identify(os.fstat(file.fileno())) != _identify(found):
+                raise OSError(f"{path} changed while it was being read")
+            yield piece
+            if tell is not None:
+                tell("copying", file.tell(), found.st_size)

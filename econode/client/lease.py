@@ -1,0 +1,234 @@
+"""Leases: distributed locks that have one holder at a time and expire unless they are renewed.
+
+A lease is stored in a cell (a shared, named value) with an expiry time. The cell's revision number
+is the holder's fencing token, which is higher than that of every earlier holder. A protected
+resource can thus reject writes from a former holder.
+"""
+
+import os
+import socket
+import threading
+import time
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from typing import Any
+
+from econode.client.cell import SHOWN_CHARS_MAX, Cell, Patience
+from econode.client.transport import finish
+from econode.errors import Error, LeaseLost, NoAnswer, NotRunning, Refused
+
+LEASE_S = 30.0
+"""Default length of a lease, in seconds."""
+LEASE_S_MIN = 0.1
+LATE_MAX = 5
+"""How many times in a row a lease may be granted too late to use, before `take` gives up."""
+RENEWALS = 3
+"""How many times a lease is renewed within its length."""
+SAFE_PART = 0.8
+"""The fraction of a lease's length that its holder relies on, counted from before the request."""
+RELEASE_S_MAX = 5.0
+
+
+class Lease:
+    """A held lock, as yielded by `lock`, `elect` and `once`. It is renewed in the background.
+
+    Args:
+        cell: The cell that stores the lease.
+        seconds: The length of the lease in seconds, at least 0.1.
+        value: The text stored in the cell. Default: the host name and the process id.
+
+    Attributes:
+        name: The name of the lock, election or job.
+        fence: The fencing token, which is higher than that of every earlier holder. Pass it to the
+            protected resource, which should reject tokens lower than the highest it has seen.
+    """
+
+    def __init__(self, cell: Cell, seconds: float, value: str | None = None) -> None:
+        if not LEASE_S_MIN <= seconds < float("inf"):
+            detail = f"expected a lease of at least {LEASE_S_MIN} s, got {seconds} s"
+            remedy = f"pass a finite number of seconds, {LEASE_S_MIN} or more"
+            raise Error("invalid-request", detail, f"lease {cell.name}", remedy)
+        self.name, self.fence = cell.name, 0
+        self._cell, self._seconds = cell, seconds
+        self._value = f"{socket.gethostname()} {os.getpid()}" if value is None else value
+        self._until = 0.0
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the lease is still safe to rely on. Turns False before another program can get
+        it."""
+        return self.left_s > 0
+
+    @property
+    def left_s(self) -> float:
+        """The seconds for which the lease is safe to rely on without another renewal."""
+        return max(0.0, self._until - time.monotonic())
+
+    @property
+    def pause_s(self) -> float:
+        """The seconds until the lease's next renewal is due."""
+        return max(0.0, self.left_s - self._seconds * (SAFE_PART - 1 / RENEWALS))
+
+    async def take(self, wait: float | None) -> None:
+        """Wait until the lease is free, then acquire it.
+
+        Raises Refused after `wait` seconds, and LeaseLost if the committee is too slow for a lease
+        this short.
+        """
+        patience = Patience(wait)
+        async with self._cell.queue(patience):
+            await self._contend(patience)
+
+    async def _contend(self, patience: Patience) -> None:
+        for _ in range(LATE_MAX):
+            while not (until := await self._write()):
+                self.fence = 0
+                await self._wait_until_free(patience)
+            # An answer that took long, as when the committee changes its leader, leaves no time to
+            # renew the lease, or is of one that is over. The next write finds out which.
+            if until - time.monotonic() > self._seconds * SAFE_PART / 2:
+                self._until = until
+                return
+        raise LeaseLost(
+            self.name,
+            f"the committee is too slow for a lease of {self._seconds:g} s: the lock would expire"
+            " before it could be used",
+        )
+
+    async def renew(self) -> None:
+        """Extend the lease. Raises LeaseLost if it has expired or another program holds it."""
+        try:
+            until = await self._write()
+        except Refused as refused:
+            self._until = 0.0
+            raise LeaseLost(self.name, refused.detail) from None
+        if self.is_held:
+            self._until = until
+        if not until:
+            raise LeaseLost(
+                self.name,
+                "the lease (an expiring lock) expired, or the shared value that stores it was"
+                " overwritten",
+            )
+
+    async def conclude(self) -> None:
+        """Do any final work before the lease is released. Subclasses override this hook, which runs
+        only if the `with` block that held the lease raised no exception."""
+
+    async def release(self) -> None:
+        """Release the lease, so that other programs need not wait for it to expire."""
+        self._until = 0.0
+        with suppress(Error):
+            await self._cell.delete(self.fence)
+
+    async def _write(self) -> float:
+        """Write this program's claim to the shared value that stores the lease. Returns the
+        monotonic time until which the lease is safe, or 0 if another program wrote first."""
+        begun = time.monotonic()
+        revision = await self._cell.swap(self.fence, self._value, self._seconds)
+        if not revision:
+            return 0.0
+        self.fence = revision
+        return begun + self._seconds * SAFE_PART
+
+    async def _wait_until_free(self, patience: Patience) -> None:
+        found = await self._cell.read()
+        while found["revision"]:
+            self._check_holder(found)
+            if not patience.left_s:
+                detail = (
+                    f"the lease is held by {(found['text'] or '')[:SHOWN_CHARS_MAX]!r}, so this"
+                    " program cannot take the lock"
+                )
+                raise Refused(409, "wrong-revision", detail, f"lease {self.name}", "wait longer")
+            found = await self._cell.watch(found["revision"], patience)
+
+    def _check_holder(self, found: Any) -> None:
+        """Raise Error if the lock's name is taken by a stored value that never expires, since
+        waiting for the lock would never end."""
+        if found["left_ms"] is None:
+            raise self._cell.explain_other_use(found, "lease")
+
+
+@asynccontextmanager
+async def hold(lease: Lease, wait: float | None) -> AsyncGenerator[Lease, None]:
+    """Acquire a lease, renew it during an `async with` block, and release it afterwards."""
+    await lease.take(wait)
+    async with keep(lease):
+        yield lease
+
+
+@contextmanager
+def hold_blocking(lease: Lease, wait: float | None) -> Iterator[Lease]:
+    """Acquire a lease, renew it during a `with` block, and release it afterwards."""
+    finish(lease.take(wait))
+    with keep_blocking(lease):
+        yield lease
+
+
+@asynccontextmanager
+async def keep(lease: Lease) -> AsyncGenerator[None, None]:
+    """Renew a held lease during an `async with` block, and release it afterwards.
+
+    If renewal fails, the block is cancelled with LeaseLost before another program can get the
+    lease.
+    """
+    import anyio
+
+    try:
+        async with anyio.create_task_group() as group:
+            group.start_soon(_renew, lease)
+            yield
+            group.cancel_scope.cancel()
+        await lease.conclude()
+    except BaseExceptionGroup as errors:
+        if len(errors.exceptions) > 1:
+            raise
+        raise errors.exceptions[0] from None  # the block's own, as without a lease
+    finally:
+        if lease.is_held:
+            with anyio.move_on_after(RELEASE_S_MAX, shield=True):
+                await lease.release()
+
+
+async def _renew(lease: Lease) -> None:
+    import anyio
+
+    while True:
+        await anyio.sleep(lease.pause_s)
+        with anyio.move_on_after(lease.left_s), suppress(NotRunning, NoAnswer):
+            await lease.renew()
+        if not lease.is_held:
+            raise LeaseLost(
+                lease.name,
+                "the lease could not be renewed in time, so this program no longer holds the lock",
+            )
+
+
+@contextmanager
+def keep_blocking(lease: Lease) -> Iterator[None]:
+    """Renew a held lease in a thread during a `with` block, and release it afterwards.
+
+    The block cannot be interrupted, so it must check `is_held` itself.
+    """
+    ended = threading.Event()
+
+    def renew() -> None:
+        while not ended.wait(lease.pause_s) and lease.is_held:
+            try:
+                with suppress(Error):  # while it is held it is tried again
+                    finish(lease.renew())
+            except RuntimeError:
+                if not ended.is_set():  # else the connection was closed under a last request
+                    raise
+
+    threading.Thread(target=renew, daemon=True).start()
+    holder = os.getpid()  # a forked process that leaves the block leaves the lease to its parent
+    try:
+        yield
+        if os.getpid() == holder:
+            finish(lease.conclude())
+    finally:
+        ended.set()
+        if lease.is_held and os.getpid() == holder:
+            finish(lease.release())

@@ -1,0 +1,355 @@
+"""The client of shared memory: the notes of one space, and its roster."""
+
+import json
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
+from contextlib import aclosing
+from typing import Any, Literal, Unpack
+
+from econode import responses
+from econode.client.caller import Caller
+from econode.client.notes import (
+    Moment,
+    Note,
+    NoteFields,
+    list_texts,
+    make_draft,
+    rank_note,
+    read_note,
+    to_ms,
+)
+from econode.errors import Error
+
+_BATCH_NOTES = 1_000
+_BATCH_BYTES = 2 * 1024 * 1024
+_PAGE_NOTES = 200
+
+
+class TooFewCopies(Error):
+    """Fewer members than `copies` confirmed a write in time. The write stands, and still spreads.
+
+    Attributes:
+        ids: The ids of what was written.
+    """
+
+    ids: list[str]
+
+
+class AsyncMemory:
+    """Async client of one space of notes, as `node.memory(NAME)`."""
+
+    def __init__(self, caller: Caller, space: str) -> None:
+        self._caller, self._space = caller, space
+
+    async def remember(
+        self, text: str | bytes = "", *, copies: int = 0, **fields: Unpack[NoteFields]
+    ) -> str:
+        """Write a note. It is on this node's disk when the call returns.
+
+        Args:
+            text: Up to 16 KiB of UTF-8. Default: none, for a note with a `value`.
+            copies: Wait until so many other members hold it. Default: 0.
+            **fields: The note's other parts: see `NoteFields`.
+
+        Returns:
+            The note's id.
+
+        Raises:
+            TooFewCopies: Too few members confirmed it within 20 seconds.
+        """
+        return (await self.remember_all([{"text": text, **fields}], copies=copies))[0]
+
+    async def remember_all(
+        self, notes: Iterable[str | Mapping[str, Any]], *, copies: int = 0
+    ) -> list[str]:
+        """Write many notes, up to 1,000 with each request.
+
+        Args:
+            notes: Texts, or mappings with `text` and the keys of `NoteFields`.
+            copies: As for `remember`. Default: 0.
+
+        Returns:
+            The notes' ids, in order.
+        """
+        notes = [notes] if isinstance(notes, str | Mapping) else notes
+        drafts = [make_draft({"text": x} if isinstance(x, str) else x) for x in notes]
+        return await self._write("notes", "notes", drafts, copies)
+
+    async def recall(
+        self,
+        question: str,
+        limit: int = 10,
+        *,
+        tags: str | Iterable[str] = (),
+        key_prefix: str | None = None,
+        author: str | None = None,
+        at: Moment | None = None,
+        after: str | None = None,
+    ) -> list[Note]:
+        """Search the live notes. Untrusted authors get a fifth of the places, and unused ones.
+
+        Args:
+            question: Plain words, in any script.
+            limit: The most notes to return, up to 200. Default: 10.
+            tags: Only notes with all of these tags. Default: any.
+            key_prefix: Only notes whose key begins so. Default: any.
+            author: Only notes of this PeerId. Default: any.
+            at: Find each note in its latest version that is valid at this time, even a replaced
+                one. Default: live notes that have not ended by now.
+            after: First wait until the note with this id has arrived. Default: do not wait.
+
+        Returns:
+            The notes, best first.
+        """
+        params = {"q": question, "limit": limit, "tag": list_texts(tags), "key_prefix": key_prefix}
+        return await self._read(
+            "search", **params, author=author, at_ms=to_ms("at", at), after=after
+        )
+
+    async def show(self, note: str, *, after: str | None = None) -> Note:
+        """Read one note, live or replaced.
+
+        Args:
+            note: Its id, or at least its first 8 digits.
+            after: As for `recall`. Default: do not wait.
+
+        Returns:
+            The note.
+        """
+        params = {"space": self._space, "id": note, "after": after}
+        return read_note(await self._caller.ask_json("GET", "/v1/memory/note", params))
+
+    async def get(self, key: str, *, after: str | None = None) -> list[Note]:
+        """Read the live notes under a key.
+
+        Args:
+            key: The key.
+            after: As for `recall`. Default: do not wait.
+
+        Returns:
+            No note, one, or several in conflict: trusted ones first, then the newest.
+        """
+        found = [note async for note in self._list(key=key, after=after)]
+        return sorted(found, key=rank_note)
+
+    async def notes(
+        self,
+        *,
+        key_prefix: str | None = None,
+        thread: str | None = None,
+        tags: str | Iterable[str] = (),
+        author: str | None = None,
+        conflicts: bool = False,
+        after: str | None = None,
+    ) -> AsyncGenerator[Note, None]:
+        """List live notes in the order in which this node learnt of them.
+
+        Args:
+            key_prefix: Only notes whose key begins so. Default: any.
+            thread: Only notes of this thread. Default: any.
+            tags: Only notes with all of these tags. Default: any.
+            author: Only notes of this PeerId. Default: any.
+            conflicts: Only notes that are in conflict. Default: False.
+            after: As for `recall`. Default: do not wait.
+
+        Yields:
+            Each note.
+        """
+        params = {"key_prefix": key_prefix, "thread": thread, "tag": list_texts(tags)}
+        found = self._list(**params, author=author, conflicts=conflicts or None, after=after)
+        async with aclosing(found):
+            async for note in found:
+                yield note
+
+    async def related(self, start: str, steps: int = 1, *, kind: str | None = None) -> list[Note]:
+        """Walk links in both directions, to at most 200 notes.
+
+        Args:
+            start: A note's id, or a name: a key, a thread, or what a link points to.
+            steps: How many links to follow, up to 3. Default: 1.
+            kind: Follow only links of this kind. Default: all.
+
+        Returns:
+            The notes, nearest first.
+        """
+        return await self._read("related", start=start, steps=steps, kind=kind)
+
+    async def history(self, note: str) -> list[Note]:
+        """Read the versions of a note.
+
+        Args:
+            note: The id of any version, or the key.
+
+        Returns:
+            The versions, each after those that it replaced.
+        """
+        return await self._read("history", start=note)
+
+    async def forget(
+        self, notes: str | Iterable[str] = (), *, keys: str | Iterable[str] = (), copies: int = 0
+    ) -> list[str]:
+        """Have every member erase notes and their earlier versions. Only editors forget others'.
+
+        Args:
+            notes: One id or several. Default: none.
+            keys: Keys whose notes to forget. Default: none.
+            copies: As for `remember`. Default: 0.
+
+        Returns:
+            The ids of all that was forgotten.
+        """
+        by_id = await self._write("forgotten", "ids", list_texts(notes), copies)
+        return by_id + await self._write("forgotten", "keys", list_texts(keys), copies)
+
+    async def useful(self, notes: str | Iterable[str]) -> None:
+        """Mark notes as useful, which exempts them from the space's default expiry.
+
+        Args:
+            notes: One id or several.
+        """
+        await self._write("useful", "ids", list_texts(notes), 0)
+
+    async def changes(self) -> AsyncGenerator[int, None]:
+        """Follow the space.
+
+        Yields:
+            A number, at once and whenever notes, documents or the roster have changed.
+        """
+        events = self._caller.follow("/v1/memory/events", {"space": self._space})
+        async with aclosing(events):
+            async for _, event in events:
+                yield event["version"]
+
+    async def status(self) -> responses.Space:
+        """Describe the space.
+
+        Returns:
+            Its address, roster, quotas and counts.
+        """
+        return await self._manage("GET", "/show")
+
+    async def create(self, *, public: bool = False, keep_s: int | None = None) -> responses.Space:
+        """Create the space, with this node as its keeper. That locks 288 credits.
+
+        Args:
+            public: Whether any account may read it. Default: False.
+            keep_s: Seconds after which notes expire unless they are marked useful. Default: never.
+
+        Returns:
+            The space. Others join it by its `address`.
+        """
+        keep_ms = None if keep_s is None else round(keep_s * 1000)
+        return await self._manage("POST", "", name=self._space, public=public, keep_ms=keep_ms)
+
+    async def join(self, keeper: str | None = None) -> responses.Space:
+        """Hold a copy of another account's space from now on.
+
+        Args:
+            keeper: The keeper's PeerId, or the space's address. Default: the space was named by its
+                address.
+
+        Returns:
+            The space. Its notes arrive in the background.
+        """
+        if keeper is None:
+            return await self._manage("POST", "/joined", address=self._space)
+        address = keeper if "/" in keeper else f"{keeper}/{self._space}"
+        return await self._manage("POST", "/joined", address=address, name=self._space)
+
+    async def leave(self) -> None:
+        """Erase this node's copy of the space."""
+        await self._manage("DELETE", "/joined")
+
+    async def allow(
+        self, account: str, role: Literal["reader", "writer", "editor"] = "writer"
+    ) -> None:
+        """Put an account on the roster, or change its role. Only the keeper can.
+
+        Args:
+            account: A PeerId.
+            role: Editors may replace and forget anybody's notes. Default: `"writer"`.
+        """
+        await self._manage("POST", "/roles", account=account, role=role)
+
+    async def remove(self, account: str) -> None:
+        """Take an account off the roster, and keep what it wrote so far.
+
+        Args:
+            account: A PeerId.
+        """
+        await self._manage("POST", "/roles", account=account, role="removed")
+
+    async def close_author(self, account: str) -> None:
+        """Take an account off the roster, and withdraw all that it wrote or replaced.
+
+        Args:
+            account: A PeerId.
+        """
+        await self._manage("POST", "/roles", account=account, role="closed")
+
+    async def regard(self, account: str, regard: Literal["trusted", "muted", "neutral"]) -> None:
+        """Trust or mute an author, on this node alone.
+
+        Args:
+            account: A PeerId.
+            regard: `"neutral"` undoes either.
+        """
+        await self._manage("POST", "/regards", account=account, regard=regard)
+
+    async def _manage(self, method: str, path: str, **body: Any) -> responses.Space:
+        found: responses.Space = await self._caller.ask_json(
+            method, f"/v1/spaces{path}", {"space": self._space}, body=body or None
+        )
+        return found
+
+    async def _read(self, path: str, **params: Any) -> list[Note]:
+        params["space"] = self._space
+        found = await self._caller.ask_json("GET", f"/v1/memory/{path}", params)
+        return [read_note(shown) for shown in found["notes"]]
+
+    async def _list(self, **params: Any) -> AsyncGenerator[Note, None]:
+        params |= {"space": self._space, "limit": _PAGE_NOTES}
+        while True:
+            page = await self._caller.ask_json("GET", "/v1/memory/notes", params)
+            for shown in page["notes"]:
+                yield read_note(shown)
+            if page["next"] is None:
+                return
+            params["cursor"] = page["next"]
+
+    async def _write(self, path: str, field: str, items: list[Any], copies: int) -> list[str]:
+        ids: list[str] = []
+        held = copies
+        for batch in _cut(items):
+            body = {field: batch, "copies": copies if held >= copies else 0}
+            done = await self._caller.ask_json(
+                "POST", f"/v1/memory/{path}", {"space": self._space}, body=body
+            )
+            ids += done["ids"]
+            held = min(held, done["copies"])
+        check_copies(ids, copies, held)
+        return ids
+
+
+def check_copies(ids: list[str], wanted: int, held: int) -> None:
+    """Raise TooFewCopies unless enough members hold a write."""
+    if held < wanted:
+        error = TooFewCopies(
+            "too-few-copies",
+            f"expected {wanted} of the other members to hold the write in time, got {held}",
+            remedy="do not repeat it: it is stored, and spreads when members connect",
+        )
+        error.ids = ids
+        raise error
+
+
+def _cut(items: list[Any]) -> Iterator[list[Any]]:
+    batch: list[Any] = []
+    size = 0
+    for item in items:
+        batch.append(item)
+        size += len(json.dumps(item, allow_nan=False))
+        if len(batch) == _BATCH_NOTES or size > _BATCH_BYTES:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch

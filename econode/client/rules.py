@@ -1,0 +1,81 @@
+"""The client of rules by vote, and of allowances."""
+
+from collections.abc import Mapping
+from typing import Any
+from urllib.parse import quote
+
+from econode import responses
+from econode.client.caller import Caller
+from econode.client.namespace import Namespace
+
+
+class AsyncRulebook:
+    """Async client of a committee's changeable rules and its allowances, as `node.rules`."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller = caller
+
+    async def get(self) -> responses.Rules:
+        """Read the rules.
+
+        Returns:
+            The parameters that members may change, their proposals, and allowances.
+        """
+        found: responses.Rules = await self._caller.ask_json("GET", "/v1/rules")
+        return found
+
+    async def propose(self, values: Mapping[str, int]) -> responses.RulesProposal:
+        """As a member, propose new values for parameters, and consent to them for a week.
+
+        Args:
+            values: The values, by the parameters' names.
+
+        Returns:
+            The proposal.
+        """
+        body = {"values": dict(values)}
+        found: responses.RulesProposal = await self._caller.ask_json(
+            "POST", "/v1/rules/proposals", body=body
+        )
+        return found
+
+    async def consent(self, proposal: str, *, undo: bool = False) -> responses.RulesProposal:
+        """As a member, consent to a proposal, for a week.
+
+        Args:
+            proposal: Its id.
+            undo: Whether to withdraw the consent instead. Default: False.
+
+        Returns:
+            The proposal, which is `in_force` after a quorum's consent.
+        """
+        path = f"/v1/rules/proposals/{quote(proposal, safe='')}"
+        found: responses.RulesProposal = await self._caller.ask_json(
+            "PUT", path, body={"consents": not undo}
+        )
+        return found
+
+    async def allow(
+        self,
+        to: str,
+        amount: int,
+        *,
+        seconds: float = 86_400,
+        keep: int = 1_000,
+        share: float = 1.0,
+    ) -> None:
+        """Begin, change or end a recurring payment from this account. The first is made at once.
+
+        Args:
+            to: The PeerId of the account that is paid.
+            amount: The most credits of one payment; 0 ends the allowance.
+            seconds: The time between two payments, at least an hour. Default: a day.
+            keep: The free credits that are never paid out. Default: 1,000.
+            share: The most that one payment takes of the others. Default: 1.0, all.
+        """
+        body: dict[str, Any] = {"to": to, "amount": amount, "keep": keep}
+        body |= {"every_ms": round(1_000 * seconds), "share_ppm": round(1_000_000 * share)}
+        await self._caller.ask_json("PUT", "/v1/allowances", body=body)
+
+
+rules = Namespace(AsyncRulebook)

@@ -1,0 +1,357 @@
+"""Async and blocking HTTP transports with the same coroutine interface.
+
+The rest of the client is written once, with `await`. The transport `Waiting` runs it on asyncio or
+trio. The transport `Blocking` never suspends, so the function `finish` can run the same coroutines
+without an event loop.
+"""
+
+import os
+import time
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from ssl import SSLContext
+from typing import Any, Generic, Protocol, TypeVar, cast
+from urllib.parse import urlsplit
+
+import httpx
+
+from econode.client.call_socket import INPUT_BYTES_MAX, READ_BYTES, CallSocket, make_handshake
+from econode.errors import NoAnswer, NotRunning
+
+CONNECT_S_MAX = 3.0
+ANSWER_S_MAX = 60.0
+"""Default read timeout, in seconds. Event streams stay within it by a keep-alive every 15 s."""
+CONNECTIONS_MAX = 64
+IDLE_MAX = 20
+"""Idle connections that are kept, and as many idle call sockets."""
+SOCKET_PAUSE_S = 60.0
+"""For so long calls go by HTTP after a new call socket was refused or broke, as behind a proxy."""
+_STORED_BYTES_PER_S = 10e6
+"""The slowest that a node is expected to seal and sync an upload."""
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Upload:
+    """A request's body of `size` bytes, which `read` gives in pieces, anew for each attempt."""
+
+    read: Callable[[], Iterator[bytes]]
+    size: int
+
+    async def stream(self) -> AsyncGenerator[bytes, None]:
+        for piece in self.read():
+            yield piece
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """An HTTP request to the node.
+
+    Query `params` that are None are left out. `answer_s` is the read timeout in seconds, by default
+    ANSWER_S_MAX.
+    """
+
+    method: str
+    url: str
+    headers: Mapping[str, str]
+    params: Mapping[str, Any]
+    content: bytes | Upload = b""
+    answer_s: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """An HTTP response from the node."""
+
+    status: int
+    content: bytes
+    headers: Mapping[str, str]
+
+
+class Transport(Protocol):
+    """The interface of an HTTP client for the node's API.
+
+    Methods raise NotRunning if the request was not sent, and NoAnswer if it was sent but got no
+    response.
+    """
+
+    async def ask(self, request: Request) -> Answer: ...
+
+    def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
+        """Yield the response body in chunks as they arrive, or, for an HTTP error status, the whole
+        response as one `Answer`."""
+
+    async def sleep(self, seconds: float) -> None: ...
+
+    async def close(self) -> None: ...
+
+
+Http = TypeVar("Http", httpx.Client, httpx.AsyncClient)
+
+
+class _Pools(Generic[Http]):
+    """The httpx clients of one transport, created on demand.
+
+    A forked process creates its own clients, because on its parent's connections it would read
+    responses to other requests.
+    """
+
+    def __init__(self, kind: type[Http], verify: SSLContext | bool) -> None:
+        self._kind: type[Http] = kind
+        self._verify = verify
+        self._clients: dict[tuple[int, bool], Http] = {}
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self._kind, self._verify)
+
+    def choose(self, request: Request, is_stream: bool = False) -> Http:
+        """Return the httpx client for a request.
+
+        Ordinary requests share CONNECTIONS_MAX connections. Streams, cell watches and lease
+        renewals use an unlimited pool: the first two would block the shared one, and renewals must
+        not wait.
+        """
+        params = request.params
+        is_apart = is_stream or params.get("changed_from") is not None or params.get("lasts_ms")
+        key = (os.getpid(), bool(is_apart))
+        if (client := self._clients.get(key)) is None:
+            most = None if is_apart else CONNECTIONS_MAX
+            limits = httpx.Limits(max_connections=most, max_keepalive_connections=IDLE_MAX)
+            # A proxy variable must not carry the token away.
+            made = self._kind(verify=self._verify, trust_env=False, limits=limits)
+            client = self._clients.setdefault(key, made)
+        return client
+
+    def take_all(self) -> list[Http]:
+        """Remove and return this process's httpx clients, for the caller to close."""
+        return [self._clients.pop(key) for key in list(self._clients) if key[0] == os.getpid()]
+
+
+class _Sockets:
+    """The call sockets of one transport. `connect` returns None if the socket is refused."""
+
+    def __init__(self, connect: Callable[[Request], Awaitable[CallSocket | None]]) -> None:
+        self._connect = connect
+        self._idle: dict[CallSocket, object] = {}
+        """Each with its process, address and token. Threads share it, by atomic steps alone."""
+        self._paused_until = 0.0
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self._connect,)
+
+    async def ask(self, request: Request) -> Answer | None:
+        """None if the request must go by HTTP. Raises httpx.TransportError."""
+        data, key = request.content, request.headers.get("idempotency-key", "\n")
+        is_short = isinstance(data, bytes) and len(data) <= INPUT_BYTES_MAX
+        if request.params.get("by") != "call" or not is_short or not key.isprintable():
+            return None
+        place = (os.getpid(), request.url, request.headers["authorization"], str(request.params))
+        used = await self._take(place)
+        if (socket := used or await self._open(request)) is None:
+            return None
+        try:
+            answer = await socket.ask(key, cast(bytes, data), request.answer_s or ANSWER_S_MAX)
+        except BaseException as error:  # hanging up stops the call
+            if used is None and isinstance(error, httpx.TransportError):
+                self._paused_until = time.monotonic() + SOCKET_PAUSE_S
+            await socket.close()
+            raise
+        self._idle[socket] = place
+        for oldest in list(self._idle)[:-IDLE_MAX]:
+            if self._idle.pop(oldest, None):
+                await oldest.close()
+        return Answer(*answer)
+
+    def forget(self) -> None:
+        """Their httpx client closes the connections."""
+        self._idle.clear()
+
+    async def _take(self, place: object) -> CallSocket | None:
+        for socket, its_place in reversed(self._idle.copy().items()):
+            if its_place == place and self._idle.pop(socket, None):
+                if not socket.has_ended():
+                    return socket
+                await socket.close()
+        return None
+
+    async def _open(self, request: Request) -> CallSocket | None:
+        if time.monotonic() < self._paused_until:
+            return None
+        headers = {"authorization": request.headers["authorization"], **make_handshake()}
+        socket = await self._connect(Request("GET", request.url, headers, request.params))
+        if socket is None:
+            self._paused_until = time.monotonic() + SOCKET_PAUSE_S
+        return socket
+
+
+class Waiting:
+    """The async HTTP transport, for asyncio or trio."""
+
+    def __init__(self, verify: SSLContext | bool) -> None:
+        """Create the async HTTP transport. `verify` is the TLS context for HTTPS; for plain HTTP it
+        is False, which avoids loading certificates."""
+        self._pools = _Pools(httpx.AsyncClient, verify)
+        self._sockets = _Sockets(partial(_connect_waiting, self._pools))
+
+    async def ask(self, request: Request) -> Answer:
+        with _explain(request):
+            if called := await self._sockets.ask(request):
+                return called
+            answer = await self._pools.choose(request).request(**_render(request, True))
+            return Answer(answer.status_code, answer.content, answer.headers)
+
+    async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
+        with _explain(request):
+            async with self._pools.choose(request, True).stream(**_render(request)) as answer:
+                if answer.status_code >= 400:
+                    yield Answer(answer.status_code, await answer.aread(), answer.headers)
+                    return
+                pieces = answer.aiter_bytes()
+                try:
+                    async for piece in pieces:
+                        yield piece
+                except GeneratorExit:
+                    # httpx leaves its own generators open here, of which trio warns: reading from a
+                    # connection that is closed ends them.
+                    await answer.aclose()
+                    with suppress(httpx.HTTPError, httpx.StreamError, StopAsyncIteration):
+                        await anext(pieces)
+                    raise
+
+    async def sleep(self, seconds: float) -> None:
+        import anyio
+
+        await anyio.sleep(seconds)
+
+    async def close(self) -> None:
+        self._sockets.forget()
+        for client in self._pools.take_all():
+            await client.aclose()
+
+
+class Blocking:
+    """The blocking HTTP transport. Its coroutines never suspend, so they need no event loop."""
+
+    def __init__(self, verify: SSLContext | bool) -> None:
+        self._pools = _Pools(httpx.Client, verify)
+        self._sockets = _Sockets(partial(_connect_blocking, self._pools))
+
+    async def ask(self, request: Request) -> Answer:
+        with _explain(request):
+            if called := await self._sockets.ask(request):
+                return called
+            answer = self._pools.choose(request).request(**_render(request))
+            return Answer(answer.status_code, answer.content, answer.headers)
+
+    async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
+        client = self._pools.choose(request, True)
+        with _explain(request), client.stream(**_render(request)) as answer:
+            if answer.status_code >= 400:
+                yield Answer(answer.status_code, answer.read(), answer.headers)
+                return
+            for piece in answer.iter_bytes():
+                yield piece
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    async def close(self) -> None:
+        self._sockets.forget()
+        for client in self._pools.take_all():
+            client.close()
+
+
+async def _connect_waiting(pools: _Pools[httpx.AsyncClient], request: Request) -> CallSocket | None:
+    client = pools.choose(request, True)
+    answer = await client.send(client.build_request(**_render(request)), stream=True)
+    if answer.status_code != 101:
+        await answer.aclose()
+        return None
+    stream = answer.extensions["network_stream"]
+    has_ended = partial(stream.get_extra_info, "is_readable")
+    return CallSocket(partial(stream.read, READ_BYTES), stream.write, answer.aclose, has_ended)
+
+
+async def _connect_blocking(pools: _Pools[httpx.Client], request: Request) -> CallSocket | None:
+    client = pools.choose(request, True)
+    answer = client.send(client.build_request(**_render(request)), stream=True)
+    if answer.status_code != 101:
+        answer.close()
+        return None
+    stream = answer.extensions["network_stream"]
+    steps = (partial(stream.read, READ_BYTES), stream.write, answer.close)
+    read, write, close = (partial(_do, step) for step in steps)
+    return CallSocket(read, write, close, partial(stream.get_extra_info, "is_readable"))
+
+
+async def _do(step: Callable[..., Any], *arguments: object) -> Any:
+    return step(*arguments)
+
+
+def finish(work: Awaitable[T]) -> T:
+    """Run a coroutine that uses the `Blocking` transport to completion, and return its result."""
+    try:
+        work.__await__().send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    raise AssertionError("the blocking client awaited something that needs an event loop")
+
+
+def iterate(source: AsyncGenerator[T, None]) -> Iterator[T]:
+    """Turn an async generator that uses the `Blocking` transport into an ordinary iterator."""
+    try:
+        while True:
+            yield finish(anext(source))
+    except StopAsyncIteration:
+        return
+    finally:
+        finish(source.aclose())
+
+
+def _render(request: Request, is_async: bool = False) -> dict[str, Any]:
+    if isinstance(upload := request.content, Upload):
+        headers = {**request.headers, "content-length": str(upload.size)}
+        answer_s = ANSWER_S_MAX + upload.size / _STORED_BYTES_PER_S
+        plain = _render(replace(request, headers=headers, content=b"", answer_s=answer_s))
+        return plain | {"content": upload.stream() if is_async else upload.read()}
+    return {
+        "method": request.method,
+        "url": request.url,
+        "headers": request.headers,
+        "params": {key: value for key, value in request.params.items() if value is not None},
+        "content": request.content,
+        "timeout": httpx.Timeout(
+            request.answer_s or ANSWER_S_MAX, connect=CONNECT_S_MAX, pool=None
+        ),
+    }
+
+
+def tell_late(request: Request) -> NoAnswer:
+    """Make the error for a request that timed out and that the node may still be processing."""
+    detail = f"the node did not answer {request.method} {urlsplit(request.url).path} in time"
+    return NoAnswer(detail, request.url, request.headers.get("idempotency-key"), is_late=True)
+
+
+@contextmanager
+def _explain(request: Request) -> Iterator[None]:
+    try:
+        yield
+    except (httpx.ConnectError, httpx.ConnectTimeout) as error:
+        remedy = "check that the node is running: econode status"
+        if "CERTIFICATE_VERIFY_FAILED" in str(error):
+            remedy = "trust the node's certificate authority with ca_file=... or SSL_CERT_FILE"
+        detail = f"the node cannot be reached: {error}"
+        raise NotRunning("not-running", detail, request.url, remedy) from error
+    except (httpx.InvalidURL, httpx.UnsupportedProtocol) as error:
+        remedy = "use the form http://HOST:PORT"
+        raise NotRunning("bad-url", f"not a URL: {error}", request.url, remedy) from None
+    except httpx.TimeoutException as error:
+        raise tell_late(request) from error
+    except httpx.TransportError as error:
+        key = request.headers.get("idempotency-key")
+        detail = f"the node's response was lost: {error or type(error).__name__}"
+        raise NoAnswer(detail, request.url, key) from error

@@ -1,0 +1,29 @@
+"""Waits until somebody sells a capability, while the node publishes a wish for it."""
+
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from econode.client.caller import Caller
+from econode.errors import Error, NoAnswer, NotRunning
+
+RENEW_S = 1.0
+NO_SELLER_REMEDY = "wait longer, raise the budget, or ask an owner to offer it; nothing was paid"
+
+
+async def wait_for_seller(caller: Caller, wish: Mapping[str, Any], seconds: float) -> None:
+    """Raises Error (`no-seller`) after `seconds`."""
+    until, lack = time.monotonic() + seconds, ""
+    while True:
+        try:
+            lack = (await caller.ask_json("PUT", "/v1/market/wishes", body=wish))["lack"]
+        except (NoAnswer, NotRunning):
+            if not lack:  # else the node may be restarting
+                raise
+            lack = "your own node does not answer"
+        if not lack:
+            return
+        if not time.monotonic() < until:
+            detail = f"no seller came within {seconds:g} s: {lack}"
+            raise Error("no-seller", detail, wish["capability"], NO_SELLER_REMEDY)
+        await caller.sleep(RENEW_S)

@@ -1,0 +1,20 @@
+"""Recognises inputs and results that name files. The module needs only the standard library."""
+
+import re
+from pathlib import PurePath
+
+from econode.formats.file_list import LABEL, InvalidFileList, NamedFile, decode_with_files
+
+
+def find_files(data: bytes) -> list[NamedFile]:
+    """Return the files that a task's input or result names; none for any other bytes."""
+    try:
+        return decode_with_files(data)[0] if data.startswith(LABEL) else []
+    except InvalidFileList:
+        return []
+
+
+def find_extension(name: str) -> str:
+    """Return the extension of a stranger's file name, with its dot, if it is a plain one."""
+    extension = PurePath(name).suffix
+    return extension if re.fullmatch(r"\.[A-Za-z0-9]{1,12}", extension) else ""

@@ -1,0 +1,69 @@
+"""Runs a job in one loop: submits as there is room, and follows the tasks meanwhile."""
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from typing import Any
+
+from econode.errors import Error
+from econode.jobs.feeder import Feeder, Parcel
+from econode.jobs.follower import Follower
+from econode.jobs.scheduler import AHEAD, Room
+from econode.outcomes import OpenTask
+
+WAIT_S = 0.5
+"""Seconds between two attempts to open a task while other jobs hold the credits."""
+
+
+async def submit_all(feeder: Feeder[Any]) -> AsyncGenerator[Parcel[Any], None]:
+    """Yield a single task for each input, as fast as credits allow. Raises the first fault."""
+    while feeder.has_more:
+        if (parcels := await feeder.advance(Room(AHEAD))) is None:
+            await feeder.caller.sleep(WAIT_S)
+        for parcel in parcels or ():
+            if parcel.fault is not None:
+                raise parcel.fault
+            yield parcel
+
+
+async def drive(
+    feeder: Feeder[Any], follower: Follower
+) -> AsyncGenerator[Parcel[Any] | OpenTask, None]:
+    """Yield the inputs as they get a task or a fault, and the tasks as `Follower.next` gives them.
+
+    The caller answers a delivered task, or takes it from the follower. An Error that prevents
+    further tasks is raised after the open ones have ended.
+    """
+    stopped: Error | None = None
+    async with aclosing(follower):
+        while follower.tasks or (feeder.has_more and not stopped):
+            parcels = None
+            try:
+                if feeder.has_more and not stopped and (room := await feeder.find_room()):
+                    parcels = await feeder.advance(room)
+            except Error as error:
+                stopped = error
+            for parcel in parcels or ():
+                if parcel.fault is None:
+                    _follow(feeder, follower, parcel)
+                yield parcel
+            if parcels is None and follower.tasks:
+                yield (opened := await follower.next())
+                if opened.task not in follower.tasks:
+                    like = None if opened.is_earlier else opened.task
+                    feeder.scheduler.note_ended(like, len(opened.inputs), opened.size_bytes)
+            elif parcels is None and not stopped:
+                await feeder.caller.sleep(WAIT_S)
+    if stopped:
+        raise stopped
+
+
+def _follow(feeder: Feeder[Any], follower: Follower, parcel: Parcel[Any]) -> None:
+    if known := follower.tasks.get(parcel.task):  # further inputs of an earlier attempt's pack
+        pairs = zip(known.inputs, parcel.inputs, strict=True)
+        known.inputs = [old if new.number < 0 else new for old, new in pairs]
+        return
+    opened = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
+    if parcel.position is None:
+        opened.is_earlier = True
+        feeder.scheduler.note_adopted(len(parcel.inputs), parcel.size_bytes)
+    follower.add(opened, parcel.position, parcel.committee)

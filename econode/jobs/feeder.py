@@ -1,0 +1,370 @@
+"""Reads a job's inputs, uploads them, and submits the tasks that the scheduler has room for."""
+
+import time
+import uuid
+import warnings
+from base64 import b64encode
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import accumulate, islice
+from typing import Any, Generic, NamedTuple, TypeVar
+
+from econode.client.blobs import put_all
+from econode.client.caller import Caller
+from econode.client.files import FileCalls
+from econode.errors import Error, NoAnswer, NotRunning, Refused
+from econode.formats.file_calls import find_files
+from econode.formats.file_list import FILES_MAX
+from econode.formats.pack_format import PACK_BYTES_MAX, encode_items
+from econode.jobs.record import Record, warn
+from econode.jobs.scheduler import CHARGED, Advice, Pace, Room, Scheduler
+
+INPUT_BYTES_MAX = 64 << 20
+"""The size of the largest input that a committee accepts."""
+SEAL_BYTES = 76
+"""The number of bytes that encryption adds to an input."""
+REQUEST_BYTES_MAX = 16 << 20
+"""A request takes no further inputs once they reach this size, because the committee's members must
+download all of them before the node responds."""
+READ_S_MAX = 0.5
+"""How long inputs are read for the packs of one request: a slow source gets smaller packs."""
+TASKS_PER_REQUEST = 64
+ATTEMPTS = 3
+"""How often to try opening tasks when a concurrent request has just used up the credits."""
+RETRY_PARTS = 8
+"""Inputs that a pack gave no result for are submitted again in so many tasks, or each alone if one
+request holds them."""
+_MARKS_PER_REQUEST, _LOOK_S = 32_768, 0.05
+_PLAN, _PLANNED_MAX = "/v1/tasks/plan", 100_000
+T = TypeVar("T")
+
+
+def is_away(error: Error) -> bool:
+    """Whether the node or its committee did not respond, so that a request is still undecided."""
+    return isinstance(error, NoAnswer | NotRunning) or getattr(error, "status", 0) in (429, 503)
+
+
+class Item(NamedTuple, Generic[T]):
+    """One input of a batch of tasks: its index, the value that the caller gave, and its bytes. The
+    index is -1 for a place in an earlier attempt's pack that this attempt does not need."""
+
+    number: int
+    given: T
+    data: bytes
+    mark: bytes = b""
+
+
+@dataclass(slots=True)
+class Parcel(Generic[T]):
+    """The inputs of a batch that share one task: one input, or a pack of many.
+
+    It has either the id of that task (`task`) or the error that prevented submitting it (`fault`).
+    The task of an earlier attempt has no `position` in its committee's log.
+    """
+
+    inputs: Sequence[Item[T]]
+    size_bytes: int = 0
+    digest: str = ""
+    task: str = ""
+    fault: Exception | None = None
+    position: int | None = None
+    committee: str = ""
+
+
+class Feeder(Generic[T]):
+    """Reads inputs, uploads them to the node and opens tasks for them.
+
+    `request` is the body of `POST /v1/tasks` without the tasks. Feeders with the same idempotency
+    `key` open each task only once, as long as they make no packs. With `anywhere` the node may
+    choose the committee of each request.
+    """
+
+    def __init__(
+        self,
+        caller: Caller,
+        capability: str,
+        inputs: Iterable[T],
+        read: Callable[[T], bytes],
+        request: dict[str, Any],
+        *,
+        sealed: bool,
+        key: str | None,
+        anywhere: bool = False,
+        params: Mapping[str, object] | None = None,
+        hurry: bool = False,
+    ) -> None:
+        self._hurry, self._calls = hurry, FileCalls(caller, capability, params, sealed)
+        self.count_put: Callable[[], int] = lambda: self._calls.put_bytes
+        self.hear: Callable[[str | Refused], None] | None = None
+        """Gets the node's notes and the refusals that are waited out. Its owner warns of costs."""
+        self.caller, self._capability, self._read = caller, capability, read
+        self._request, self._sealed, self._key = request, sealed, key
+        self._params = {"anywhere": "true"} if anywhere else None
+        self._coming = enumerate(inputs)
+        self._again: deque[Sequence[Item[T]]] = deque()
+        self._stored: deque[Parcel[T]] = deque()
+        self._is_read = False
+        self._adopted: dict[str, list[Item[Any]]] = {}
+        self._adopted_bytes, self._is_planned = 0, False
+        self.join(None, Scheduler(Pace(may_pack=False)))
+        self.count = 0
+        """The number of inputs that were read so far."""
+        self.position: int | None = None
+        """The log position at which the first tasks were opened; their events come after it."""
+        self.opened: Any = None
+        """The node's response to the last request that opened tasks."""
+        self._rest: Room | None = None
+        """For the tasks of the last request that the node has left for another committee."""
+        self.charged = 0
+        """The number of refused requests that cost a fee."""
+        self.undecided: tuple[str, dict[str, Any]] | None = None
+        """The key and the body of a request without a response. `advance` repeats it."""
+
+    def join(
+        self, record: Record | None, scheduler: Scheduler, mark: Callable[[T], bytes] | None = None
+    ) -> None:
+        """Make the tasks those of an open job. With a `mark` for each input, it can be resumed."""
+        self._record, self.scheduler = record, scheduler
+        self._mark = mark if record and (record.run or record.earlier) else None
+        self._total: int | None = record.order.get("total") if record else None
+        scheduler.end_absence()
+
+    @property
+    def has_more(self) -> bool:
+        return bool(self._stored or self._again or self._adopted) or not self._is_read
+
+    def read_on(self) -> None:
+        """Ask the inputs' iterator again, although it has ended before."""
+        self._is_read = False
+
+    def put_back(self, inputs: Sequence[Item[T]]) -> None:
+        """Queue inputs again whose shared task (a pack) was refused or gave them no result. They go
+        into smaller tasks, before any new input."""
+        inputs = [each for each in inputs if each.number >= 0]
+        size = 1 if len(inputs) <= TASKS_PER_REQUEST else -(-len(inputs) // RETRY_PARTS)
+        self._again += (inputs[start : start + size] for start in range(0, len(inputs), size))
+
+    async def find_room(self, left: int | None = None) -> Room | None:
+        """Ask the scheduler, with new advice if it wants some. `left` inputs have no task yet."""
+        if self._rest:
+            return self._rest
+        scheduler, left = self.scheduler, max(0, self._total - self.count) if self._total else left
+        scheduler.credits = self._record.credits if self._record else None
+        wants_advice = scheduler.wants_advice()
+        while wants_advice:
+            params = {"like": ",".join(scheduler.like), "left": left, **(self._params or {})}
+            try:
+                size = await self.caller.ask_json("GET", "/v1/packs/size", params)
+            except Refused as refused:
+                if refused.status != 404:
+                    raise
+                scheduler.pace = scheduler.pace._replace(may_pack=False)  # a release without packs
+                break
+            advice = Advice(size["items"], size["slots"], size["measuring"], size.get("run_us", 0))
+            scheduler.note_advice(advice, time.monotonic())
+            if wants_advice := scheduler.is_waiting(time.monotonic()):
+                await self.caller.sleep(_LOOK_S)
+        return scheduler.find_room()
+
+    async def advance(self, room: Room) -> list[Parcel[T]] | None:
+        """Submit further tasks of the batch. Returns their inputs, each with its task or error.
+
+        Returns None if the next task must wait for credits or sellers. Raises Error for a failure
+        that would affect every input.
+        """
+        if time.monotonic() < self.scheduler.paused_s:
+            return None
+        if not self._stored:
+            found = await self._store(Room(min(room.tasks, TASKS_PER_REQUEST), room.items))
+            if (found := found + await self._take_adopted()) or not self._stored:
+                return found
+        await self._warn_of_cost()
+        count = len(self.undecided[1]["tasks"]) if self.undecided else room.tasks
+        if self._mark:
+            sums = accumulate(len(parcel.inputs) for parcel in self._stored)
+            count = min(count, sum(each <= _MARKS_PER_REQUEST for each in sums))
+        part, self._rest = list(self._stored)[:count], None
+        try:
+            done = self.opened = await self._open(part, room.run_us)
+        except Refused as refused:
+            return self._note_refusal(refused, part)
+        if self.position is None:
+            self.position = done["position"]
+        chosen = done.get("committee")  # older nodes name none
+        if chosen is not None and len(done["tasks"]) < len(part):
+            self._rest = room._replace(tasks=len(part) - len(done["tasks"]))
+        for at, (parcel, task) in enumerate(zip(self._stored, done["tasks"], strict=False)):
+            parcel.task, parcel.position = task, done["position"]
+            parcel.committee = "" if chosen in (None, "main") else chosen
+            reserved = sum(done.get("reserved", ())[at : at + 1])
+            sizes = len(parcel.inputs), parcel.size_bytes
+            self.scheduler.note_opened(task, *sizes, parcel.committee, reserved)
+        for note in done.get("notes", ()):
+            if self.hear:
+                self.hear(note)
+        await self._ask_to_hurry(done["tasks"])
+        return [self._stored.popleft() for _ in done["tasks"]]
+
+    async def _take_adopted(self) -> list[Parcel[T]]:
+        adopted, self._adopted, self._adopted_bytes = self._adopted, {}, 0
+        await self._ask_to_hurry([*adopted])
+        return [Parcel(x, sum(len(y.data) for y in x), task=task) for task, x in adopted.items()]
+
+    async def _warn_of_cost(self) -> None:
+        total = (self._total or 0) - (len(self._record.earlier) if self._record else 0)
+        if total > self.scheduler.pace.first and not (self._is_planned or self.hear):
+            self._is_planned = True
+            size, count = self._stored[0].size_bytes, min(total, _PLANNED_MAX)
+            body = {**self._request, "capability": self._capability, "count": count}
+            with suppress(Refused):  # opening the tasks says it, in its own words
+                plan = await self.caller.ask_json("POST", _PLAN, body=body | {"input_bytes": size})
+                if shortfall := plan.get("forecast", {}).get("shortfall"):
+                    warnings.warn(shortfall, stacklevel=1)
+
+    async def _ask_to_hurry(self, tasks: list[str]) -> None:
+        """The tasks are open, so a failure here must not lose them."""
+        if not (self._hurry and tasks):
+            return
+        try:
+            notes = (await self.caller.ask_json("POST", "/v1/hurry", body={"tasks": tasks}))[
+                "notes"
+            ]
+        except Error as error:
+            notes = [f"slow tasks get no second copy: {error}"]
+        for note in notes:
+            (self.hear or warn)(note)
+
+    def _note_refusal(self, refused: Refused, part: list[Parcel[T]]) -> list[Parcel[T]] | None:
+        self.charged += refused.type in CHARGED
+        has_begun = self.position is not None and self._key is None  # a key keeps its refusal
+        has_pack, now_s = any(len(parcel.inputs) > 1 for parcel in part), time.monotonic()
+        verdict = self.scheduler.judge(refused.type, now_s, has_pack=has_pack, has_begun=has_begun)
+        if verdict == "wait":
+            return self.hear(refused) if self.hear else None
+        if verdict == "split":
+            for parcel in [self._stored.popleft() for _ in part]:
+                if len(parcel.inputs) > 1:
+                    self.put_back(parcel.inputs)
+                else:
+                    self._stored.append(parcel)
+            return []
+        if verdict == "stop":
+            raise refused
+        self._stored[0].fault = refused
+        return [self._stored.popleft()]
+
+    async def _store(self, room: Room) -> list[Parcel[T]]:
+        """Upload the inputs of further tasks to the node. Returns the inputs that are unreadable or
+        too large. After a failed upload, the next call has the same inputs again."""
+        taken: list[Sequence[Item[T]]] = []
+        good: list[Parcel[T]] = []
+        faulty: list[Parcel[T]] = []
+        contents: list[bytes] = []
+        until_s = time.monotonic() + READ_S_MAX if room.items > 1 else float("inf")
+        is_pooled = self._request.get("options", {}).get("pool")  # one request shares the bonus
+        bytes_max, put = float("inf") if is_pooled else REQUEST_BYTES_MAX, self.count_put()
+        while len(good) + len(faulty) < room.tasks and len(self._adopted) < TASKS_PER_REQUEST:
+            if not self._again and (self._is_read or (good and time.monotonic() > until_s)):
+                break
+            inputs = (
+                self._again.popleft() if self._again else await self._take(room, until_s, faulty)
+            )
+            if inputs:
+                taken.append(inputs)
+                items = [each.data for each in inputs]
+                contents.append(items[0] if len(items) == 1 else encode_items(items))
+                # Only the inputs of packs are ever submitted again.
+                kept = inputs if len(inputs) > 1 else [inputs[0]._replace(data=b"")]
+                good.append(Parcel(kept, len(contents[-1])))
+            if sum(map(len, contents)) + self._adopted_bytes + self.count_put() - put >= bytes_max:
+                break  # so a large file's task waits for no further file
+        try:
+            digests = await put_all(self.caller, contents, self._sealed)
+        except Error:
+            self._again.extendleft(reversed(taken))
+            if faulty:  # nothing else would tell of them
+                return faulty
+            raise
+        for parcel, digest in zip(good, digests, strict=True):
+            parcel.digest = digest
+        self._stored += good
+        return faulty
+
+    async def _take(self, room: Room, until_s: float, faulty: list[Parcel[T]]) -> list[Item[T]]:
+        """Read the inputs of one task. One that does not fit into the pack gets the next task."""
+        inputs: list[Item[T]] = []
+        size, end = 0, self.count + room.items
+        named: set[tuple[bytes, int]] = set()
+        for number, given in islice(self._coming, room.items):
+            self.count = number + 1
+            try:
+                mark = self._mark(given) if self._mark else b""
+                if mark and await self._adopt(Item(number, given, b"", mark)):
+                    if self._adopted_bytes > REQUEST_BYTES_MAX:
+                        return inputs
+                    continue
+                item = Item(number, given, await self._read_checked(given), mark)
+            except (OSError, TypeError, ValueError, Refused) as fault:
+                faulty.append(Parcel([Item(number, given, b"")], fault=fault))
+                continue
+            known, size = len(named), size + len(item.data)
+            named.update(file[:2] for file in find_files(item.data))
+            if (size > PACK_BYTES_MAX or len(named) > FILES_MAX) and inputs:
+                self._again.append([item])
+                return inputs
+            inputs.append(item)
+            is_full = 2 * len(named) - known > FILES_MAX  # if the next adds as many files
+            if size > PACK_BYTES_MAX or is_full or time.monotonic() > until_s:
+                return inputs
+        self._is_read = self.count < end
+        return inputs
+
+    async def _adopt(self, item: Item[T]) -> bool:
+        """Give an input its place in the task of an earlier attempt, if it has one."""
+        if self._record is None or (placed := self._record.earlier.get(item.mark)) is None:
+            return False
+        if placed.items > 1:
+            item = item._replace(data=await self._read_checked(item.given))
+        if placed.task not in self._adopted:
+            self._adopted[placed.task] = [Item(-1, None, b"")] * placed.items
+        self._adopted[placed.task][placed.number] = item
+        self._adopted_bytes += len(item.data)
+        return True
+
+    async def _read_checked(self, given: T) -> bytes:
+        data = await self._calls.convert(given, self._read)
+        if len(data) > (bytes_max := INPUT_BYTES_MAX - SEAL_BYTES * self._sealed):
+            detail = f"expected an input of at most {bytes_max} bytes, got {len(data)} bytes"
+            raise Refused(413, "too-large", detail, "", "split the input into several tasks")
+        return data
+
+    async def _open(self, part: list[Parcel[T]], run_us: int, attempts: int = ATTEMPTS) -> Any:
+        tasks: list[dict[str, Any]] = [
+            {"capability": self._capability, "input": parcel.digest}
+            | ({"items": len(parcel.inputs)} if len(parcel.inputs) > 1 else {})
+            | ({"run_us": run_us} if run_us else {})
+            for parcel in part
+        ]
+        body = {**self._request, "tasks": tasks, "paced": True}
+        if self._record and self._record.run:
+            body["run"] = self._record.run
+            for task, parcel in zip(tasks, part, strict=True) if self._mark else ():
+                task["marks"] = b64encode(b"".join(x.mark for x in parcel.inputs)).decode()
+        key = None if self._key is None else f"{self._key}.{part[0].inputs[0].number}"
+        (sent, body), self.undecided = self.undecided or (key or uuid.uuid4().hex, body), None
+        try:
+            return await self.caller.ask_json(
+                "POST", "/v1/tasks", self._params, body=body, key=sent
+            )
+        except Error as error:
+            self.undecided = (sent, body) if is_away(error) else None
+            if error.type == "invalid-request" and "unknown field `paced`" in error.detail:
+                detail = "the node runs an older release than this client, and opened no task"
+                remedy = "upgrade Econode on the node's machine, and restart the node"
+                raise Refused(400, "node-too-old", detail, "", remedy) from None
+            is_raced = error.type in ("insufficient-credits", "too-many-tasks")
+            if not is_raced or key is not None or attempts == 1:
+                raise
+        return await self._open(part, run_us, attempts - 1)

@@ -1,0 +1,135 @@
+"""Follows tasks to their ends, in any committee: by the logs' events, or else by asking."""
+
+import threading
+import time
+from collections import deque
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import Any
+
+from econode.client.caller import NO_STREAM, Caller
+from econode.errors import Refused
+from econode.outcomes import OpenTask
+
+FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
+STREAMS_MAX = 8
+"""The most event streams that one process opens to wait for tasks; further followers poll."""
+POLL_S, POLL_S_MAX = 0.5, 5.0
+_EVENTS_S = 20
+"""How long one request waits for events from several committees."""
+_streams = threading.Semaphore(STREAMS_MAX)
+
+
+class Follower:
+    """Follows `tasks` until it is closed. `hear` gets each fact first, and None before each round
+    of asking. With `is_whole` it also hears facts that concern no task."""
+
+    def __init__(
+        self,
+        caller: Caller,
+        hear: Callable[[Any], None] = lambda _: None,
+        *,
+        is_whole: bool = False,
+    ) -> None:
+        self._caller, self._hear, self._is_whole = caller, hear, is_whole
+        self.tasks: dict[str, OpenTask] = {}
+        self._starts: dict[str, int] = {}
+        """By committee, the position after which to read; "" is the connection's committee."""
+        self._due: deque[OpenTask] = deque()
+        self._events, self._began_s = self._read_events(), time.monotonic()
+
+    async def aclose(self) -> None:
+        await self._events.aclose()
+
+    def add(self, opened: OpenTask, position: int | None, committee: str = "") -> None:
+        """Follow a task that ends after this `position`; without one it may have ended."""
+        self.tasks[opened.task] = opened
+        if position is None:
+            self._due.append(opened)
+        else:
+            self._starts.setdefault(committee, position)
+
+    async def next(self) -> OpenTask:
+        """Wait for a task that has ended, or whose result was delivered and awaits an answer."""
+        while True:
+            while self._due:
+                if (opened := self._due.popleft()).task in self.tasks and await self._look(opened):
+                    return opened
+            if (event := await anext(self._events, None)) is None:
+                age_s = time.monotonic() - self._began_s
+                await self._caller.sleep(min(POLL_S + age_s / 20, POLL_S_MAX))
+                self._hear(None)
+                self._due += list(self.tasks.values())
+                continue
+            self._hear(fact := event["fact"])
+            if (found := self.tasks.get(event["id"])) is None:
+                continue
+            found.note_fact(fact)
+            if fact["kind"] == "output_held" and fact["deadline_ms"] is not None:
+                if not found.seen_until or event["position"] > found.seen_until:
+                    found.state = "delivered"
+                    return found
+            elif fact["kind"] == "task_ended":
+                if fact["outcome"] == "settled" or len(found.inputs) > 1:
+                    found.state = fact["outcome"]
+                    return self.tasks.pop(found.task, found)
+                self._due.append(found)
+
+    async def _look(self, opened: OpenTask) -> bool:
+        """Ask for a task's state. A second copy that has won takes its place."""
+        found = await self._caller.ask_json("GET", f"/v1/tasks/{opened.task}")
+        if opened.task != found["id"]:
+            self.tasks[found["id"]] = self.tasks.pop(opened.task, opened)
+            opened.task, opened.is_answered, opened.refused = found["id"], False, set()
+        opened.update(found)
+        if opened.state in FINAL_STATES:
+            self.tasks.pop(opened.task, None)
+            return True
+        if (committee := found.get("committee") or "") not in self._starts:
+            self._starts[committee] = await self._read_position(committee)
+            return await self._look(opened)  # it may have ended before that position
+        if is_new := opened.state == "delivered" and not opened.is_answered:
+            opened.seen_until = await self._read_position(committee)
+        return is_new
+
+    async def _read_position(self, committee: str) -> int:
+        caller = self._caller.at(committee) if committee else self._caller
+        return int((await caller.ask_json("GET", "/v1/status"))["position"])
+
+    async def _read_events(self) -> AsyncGenerator[Any, None]:
+        """Ends only if no stream is free."""
+        if _streams.acquire(blocking=False):
+            try:
+                async with aclosing(self._read_logs()) as events:
+                    async for event in events:
+                        yield event
+            except Refused as refused:
+                if refused.type != NO_STREAM:
+                    raise
+            finally:
+                _streams.release()
+
+    async def _read_logs(self) -> AsyncGenerator[Any, None]:
+        """Committees may be added between two events."""
+        caller, starts, after = self._caller, self._starts, dict[str, str]()
+        if starts.keys() == {""}:
+            params: dict[str, Any] = {
+                "topic": "entries" if self._is_whole else "tasks",
+                "from": starts[""] + 1,
+            }
+            async with aclosing(caller.follow("/v1/events", params, queues=False)) as events:
+                async for _, event in events:
+                    for fact in event["facts"] if self._is_whole else [event["fact"]]:
+                        yield {"id": fact.get("task"), **event, "fact": fact}
+                    if len(starts) > 1:
+                        item = "" if self._is_whole else f".{event['item']}"
+                        after[caller.committee] = f"{event['position']}{item}"
+                        break
+        while True:  # the blocking client cannot read several streams at once
+            for name, start in starts.items():
+                after.setdefault(name or caller.committee, str(start))
+            params = {"after": [f"{x}@{id_}" for x, id_ in after.items()], "seconds": _EVENTS_S}
+            page = await caller.ask_json("GET", "/v1/task-events", params)
+            after = dict(each.rsplit("@", 1) for each in page["after"])
+            for event in page["events"]:
+                yield event

@@ -1,0 +1,136 @@
+"""A job as its node records it: the program's side, and the client `node.jobs`."""
+
+import time
+import uuid
+import warnings
+from base64 import b64decode
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, NamedTuple
+from urllib.parse import quote
+
+from econode import responses
+from econode.client.caller import Caller
+from econode.client.namespace import Namespace
+from econode.errors import Refused
+
+MARK_BYTES = 16
+_PATH, _NAME_CHARS, _REPORT_S = "/v1/jobs", 100, 2.0
+
+
+class Placed(NamedTuple):
+    """The task of an input, the input's number in it, and the count of its inputs."""
+
+    task: str
+    number: int
+    items: int
+
+
+def warn(text: str) -> None:
+    with suppress(Warning):  # tasks may be open, and must not be lost
+        warnings.warn(text, stacklevel=1)
+
+
+class Record:
+    """One attempt at a job; `order` has the fields of `POST /v1/jobs`. `earlier` gets the tasks of
+    earlier attempts with its key, by the marks of their inputs."""
+
+    def __init__(self, caller: Caller, tell: Callable[[str], None] = warn, **order: Any) -> None:
+        self._caller, self.tell, self.order = caller, tell, order
+        self.run: str | None = uuid.uuid4().hex
+        self.shown: Any = None
+        self.earlier: dict[bytes, Placed] = {}
+        self._reported_s = time.monotonic()
+
+    @property
+    def credits(self) -> int | None:
+        """The rest of the budget, as last heard."""
+        budget = self.shown and self.shown["budget"]
+        return None if budget is None else max(0, budget - self.shown["paid"])
+
+    async def open(self) -> None:
+        """Begin the attempt, unless that is done. Raises Error."""
+        if self.shown or not self.run:
+            return
+        name = self.order["name"][:_NAME_CHARS].encode(errors="replace").decode()
+        try:
+            body = {**self.order, "name": name, "run": self.run}
+            shown = await self._caller.ask_json("POST", _PATH, body=body)
+        except Refused as refused:
+            if refused.status != 404:
+                raise
+            detail, remedy = "the node runs an older release", "upgrade Econode there, and restart"
+            if self.order.get("budget") is not None:
+                detail += ", which keeps no job's budget"
+                raise Refused(400, "node-too-old", detail, "", remedy) from None
+            if self.order.get("key"):
+                self.tell(f"{detail}, so this job would pay again after an interruption: {remedy}")
+            self.run = None
+            return
+        params = {"resumable": True, "limit": 1_000, "cursor": "0" if shown["tasks"] else None}
+        while params["cursor"]:
+            page = await self._caller.ask_json("GET", f"{_PATH}/{shown['id']}/tasks", params)
+            for task in page["tasks"]:
+                marks = b64decode(task["marks"])
+                for at in range(task["items"]):
+                    mark = marks[at * MARK_BYTES : (at + 1) * MARK_BYTES]
+                    self.earlier[mark] = Placed(task["id"], at, task["items"])
+            params["cursor"] = page["next"]
+        self.shown = shown
+
+    async def report(self, *, closed: bool = False, **counts: int | None) -> None:
+        """Tell the node of the progress, if that is due. Raises Error while the node is away."""
+        if self.shown and (closed or time.monotonic() >= self._reported_s + _REPORT_S):
+            self._reported_s, body = time.monotonic(), {"run": self.run, "closed": closed, **counts}
+            with suppress(Refused):  # the next request for tasks is told why
+                self.shown = await self._caller.ask_json("PUT", _PATH, body=body)
+
+
+class AsyncJobs:
+    """Async client of a node's jobs, as `node.jobs`. A job is all tasks of one `map`,
+    submission, graph or Executor."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller = caller
+
+    async def list(self, *, limit: int = 100, cursor: str | None = None) -> responses.JobPage:
+        """List the jobs of the last 30 days.
+
+        Args:
+            limit: The most jobs on the page. Default: 100.
+            cursor: The `next` of the previous page. Default: the first page.
+
+        Returns:
+            A page of jobs, the newest first.
+        """
+        params = {"limit": limit, "cursor": cursor}
+        page: responses.JobPage = await self._caller.ask_json("GET", _PATH, params)
+        return page
+
+    async def get(self, job: str) -> responses.JobShown:
+        """Read a job's progress and cost.
+
+        Args:
+            job: The job's id, or a unique prefix of it.
+
+        Returns:
+            The job.
+        """
+        found: responses.JobShown = await self._caller.ask_json("GET", f"{_PATH}/{quote(job, '')}")
+        return found
+
+    async def cancel(self, job: str) -> responses.JobShown:
+        """Cancel a job. Tasks that sellers have begun cost a share of their price.
+
+        Args:
+            job: The job's id, or a unique prefix of it.
+
+        Returns:
+            The job, whose tasks may not all have ended yet.
+        """
+        path = f"{_PATH}/{quote(job, '')}/cancel"
+        found: responses.JobShown = await self._caller.ask_json("POST", path)
+        return found
+
+
+jobs = Namespace(AsyncJobs)

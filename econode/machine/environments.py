@@ -1,0 +1,312 @@
+"""Locks the packages that a function needs, so that every worker installs the same wheels.
+
+A lock is data: names, versions and SHA-256 hashes, as JSON with one spelling. It cannot name an
+index, a URL, a path or an option. The module needs only the standard library when it is imported.
+"""
+
+import codecs
+import hashlib
+import json
+import os
+import re
+import subprocess
+import tempfile
+import time
+import tomllib
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+from urllib.parse import unquote, urlsplit
+
+from econode.errors import Error
+from econode.machine import package_index
+from econode.machine.cache_folder import find_cache
+
+CAPABILITY_VERSION = f"{package_index.PYTHON}-{package_index.MACHINE}-2"
+"""The version of the capability `native` that runs this Python's pickles and locks. Raise its last
+number with each change of the numeric profile, or of the formats of input and result."""
+LOCK_BYTES_MAX = 1 << 20
+PACKAGES_MAX = 1_024
+KEPT_SECONDS_MAX = 86_400
+"""An equal request gets the lock from the cache for so long, without asking the index."""
+_LOCKING_SECONDS_MAX = 900
+_FORMAT = "econode/lock/1"
+_NAME = re.compile(r"[a-z0-9]{1,100}(-[a-z0-9]{1,100}){0,20}")
+_VERSION = re.compile(
+    r"(?=.{1,100}$)([0-9]+!)?[0-9]+(\.[0-9]+)*((a|b|rc)[0-9]+)?(\.post[0-9]+)?(\.dev[0-9]+)?"
+    r"(\+[a-z0-9]+(\.[a-z0-9]+)*)?"
+)
+_HASH = re.compile(r"[0-9a-f]{64}")
+_PYTHON, _MACHINE = re.compile(r"3\.[0-9]{1,2}"), re.compile(r"[a-z0-9_]{1,16}")
+_HASH_OPTION = re.compile(r"\s+--hash[= ]\s*sha256:([0-9a-f]{64})(?!\S)")
+_INCLUDE = re.compile(r"(?:-r\s*|--requirement[=\s]\s*)(.+)")
+_ARCHIVES = (".whl", ".zip", ".tar", ".gz", ".tgz", ".bz2", ".xz", ".egg", ".txt", ".toml")
+_HEADER = re.compile(r"(?m)^# /// script$\s(?P<content>(^#(| .*)$\s)+?)^# ///$")
+_BY_NAME = "name a package of the index that has wheels, such as pandas or pandas>=3"
+
+
+class Package(NamedTuple):
+    """A locked package. `hashes` are those of its wheels for the lock's platform, in hex."""
+
+    name: str
+    version: str
+    hashes: tuple[str, ...]
+
+
+class Lock(NamedTuple):
+    """The packages of an environment, for Python's minor version and a processor architecture."""
+
+    python: str
+    machine: str
+    packages: tuple[Package, ...]
+
+    def encode(self) -> bytes:
+        """Return the lock's bytes, in which packages and hashes are sorted."""
+        packages = sorted((name, version, sorted({*of})) for name, version, of in self.packages)
+        fields = [_FORMAT, self.python, self.machine, packages]
+        return json.dumps(fields, separators=(",", ":")).encode()
+
+
+def decode_lock(data: bytes) -> Lock:
+    """Read a lock from a stranger. Raises Error for all but the bytes that `Lock.encode` writes."""
+    if len(data) > LOCK_BYTES_MAX:
+        raise _refuse_lock(f"expected at most {LOCK_BYTES_MAX} bytes, got {len(data)}")
+    try:
+        _, python, machine, entries = json.loads(data.decode("ascii"))
+        packages = tuple(
+            Package(
+                _expect(_NAME, name, "a package's name"),
+                _expect(_VERSION, version, f"a version of {name}"),
+                tuple(_expect(_HASH, each, f"a SHA-256 hash of {name}") for each in hashes),
+            )
+            for name, version, hashes in entries
+        )
+    except (ValueError, TypeError, RecursionError):
+        raise _refuse_lock(f"expected the format {_FORMAT}, got {data[:40]!r}") from None
+    python = _expect(_PYTHON, python, "a version of Python")
+    lock = Lock(python, _expect(_MACHINE, machine, "an architecture"), packages)
+    if not len({each.name for each in packages if each.hashes}) == len(packages) <= PACKAGES_MAX:
+        raise _refuse_lock(f"expected up to {PACKAGES_MAX} different packages, each with a hash")
+    if lock.encode() != data:
+        raise _refuse_lock(f"expected the format {_FORMAT}, sorted and without spaces")
+    return lock
+
+
+def _expect(pattern: re.Pattern[str], value: object, what: str) -> str:
+    if not isinstance(value, str) or not pattern.fullmatch(value):
+        raise _refuse_lock(f"expected {what}, got {value!r:.100}")
+    return value
+
+
+def _refuse_lock(detail: str) -> Error:
+    remedy = "make it with econode.machine.environments.make_lock"
+    return Error("invalid-lock", f"the environment's lock is invalid: {detail}", remedy=remedy)
+
+
+def make_lock(requirements: Sequence[str], prefer: Mapping[str, str] = {}) -> bytes:
+    """Resolve requirements to a lock for this Python's minor version and this architecture.
+
+    cloudpickle is always included. A requirement may end with `--hash=sha256:...`, which the lock
+    then obeys. The versions in `prefer` are taken where the requirements allow them and the index
+    has their wheels; for a build such as 2.0+cpu that it lacks, the release 2.0. Raises Error.
+    """
+    if isinstance(requirements, str):
+        detail = f"expected a list of requirements, got the text {requirements!r}"
+        raise Error("invalid-requirement", detail, remedy=f"write [{requirements!r}]")
+    wanted = sorted({_parse(each, "packages") for each in (*requirements, "cloudpickle")})
+    pairs = ((_normalize(name), version) for name, version in prefer.items())
+    pins = sorted(f"{n}=={v}" for n, v in pairs if _NAME.fullmatch(n) and _VERSION.fullmatch(v))
+    command, environment = package_index.make_command("compile")
+    index = sorted(each for each in environment.items() if each[0].startswith("UV_"))
+    request = json.dumps([wanted, pins, command[1:], index]).encode()
+    path = find_cache() / "locks" / hashlib.sha256(request).hexdigest()
+    with suppress(OSError, Error):  # absent or damaged
+        if path.is_absolute() and _is_fresh(path):
+            return decode_lock(path.read_bytes()).encode()
+    lines = [text for _, text, _ in wanted]
+    entries = _resolve(command, environment, lines, pins)
+    if (releases := _drop_missing_builds(pins, entries)) != pins:
+        entries = _resolve(command, environment, lines, releases)
+    packages = tuple(_make_package(entry, wanted) for entry in entries)
+    data = Lock(package_index.PYTHON, package_index.MACHINE, packages).encode()
+    decode_lock(data)
+    if path.is_absolute():
+        with suppress(OSError):  # without a cache the next request asks the index again
+            _keep(path, data)
+    return data
+
+
+def _drop_missing_builds(pins: list[str], entries: list[dict[str, Any]]) -> list[str]:
+    """Where a preferred build was passed over, prefer the release for all that are not locked."""
+    locked = {each["name"]: f"{each['name']}=={each.get('version')}" for each in entries}
+    if all(locked.get(pin.partition("=")[0], pin) == pin for pin in pins if "+" in pin):
+        return pins
+    return [pin if pin in locked.values() else pin.partition("+")[0] for pin in pins]
+
+
+def _is_fresh(path: Path) -> bool:
+    return abs(time.time() - path.stat().st_mtime) < KEPT_SECONDS_MAX
+
+
+def _keep(path: Path, data: bytes) -> None:
+    find_cache().mkdir(mode=0o700, parents=True, exist_ok=True)
+    path.parent.mkdir(mode=0o700, exist_ok=True)
+    with tempfile.NamedTemporaryFile(dir=path.parent, delete=False) as file:
+        file.write(data)
+    os.replace(file.name, path)
+    for other in path.parent.iterdir():
+        if not _is_fresh(other):
+            other.unlink()
+
+
+def _resolve(
+    command: list[str], environment: dict[str, str], lines: list[str], pins: list[str]
+) -> list[dict[str, Any]]:
+    """Returns the packages of a `pylock.toml`. uv takes preferred versions from an earlier output
+    in the format of requirements, but names the wheels of one platform only in that other one."""
+
+    def run(given: str, *options: str) -> str:
+        try:
+            done = subprocess.run(
+                [*command, "-", "--no-header", "--no-annotate", *options],
+                input=given.encode(),
+                capture_output=True,
+                cwd=package_index.FOLDER,
+                env=environment,
+                timeout=_LOCKING_SECONDS_MAX,
+            )
+        except (OSError, subprocess.TimeoutExpired) as error:
+            raise Error("cannot-lock", f"uv did not finish: {error}", remedy="try again") from None
+        if done.returncode:
+            said = " ".join(done.stderr.decode(errors="replace").split()).removeprefix("error: ")
+            said = said.removesuffix(".")
+            raise Error(
+                "cannot-lock",
+                f"the packages cannot be locked for Python {package_index.PYTHON}: {said}",
+                remedy="check their names and versions, and that the index can be reached; a"
+                " package that is published only as source cannot be used",
+            )
+        return Path(options[-1]).read_text()
+
+    with tempfile.TemporaryDirectory(prefix="econode-lock-") as folder:
+        Path(folder, "pins.txt").write_text("\n".join(pins))
+        resolved = run("\n".join(lines), "-o", f"{folder}/pins.txt")
+        text = run(resolved, "--no-deps", "--generate-hashes", "-o", f"{folder}/pylock.toml")
+        entries: list[dict[str, Any]] = tomllib.loads(text).get("packages", [])
+        for entry in entries:
+            entry["wheels"] = [_read_hash(each, folder) for each in entry.get("wheels", ())]
+    return entries
+
+
+def _read_hash(wheel: dict[str, Any], folder: str) -> str:
+    """An index that is a folder states no hashes."""
+    if found := wheel.get("hashes", {}).get("sha256"):
+        return str(found)
+    url = urlsplit(wheel.get("url", "file:"))
+    if url.scheme != "file":
+        return ""
+    with Path(folder, wheel.get("path") or unquote(url.path)).open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def _make_package(entry: dict[str, Any], wanted: list[tuple[str, str, tuple[str, ...]]]) -> Package:
+    name, hashes = entry["name"], set(filter(None, entry["wheels"]))
+    if given := {each for other, _, listed in wanted if other == name for each in listed}:
+        hashes &= given
+    if not hashes:
+        which = "one of the given hashes" if given else "a SHA-256 hash"
+        detail = f"the index has no wheel of {name} {entry.get('version', '')} with {which}"
+        raise Error("cannot-lock", detail, remedy="choose another version, or correct the hashes")
+    return Package(name, entry["version"], tuple(hashes))
+
+
+def _normalize(name: str) -> str:
+    return re.sub(r"[-_.]+", "-", name).lower()
+
+
+def _parse(line: object, where: str) -> tuple[str, str, tuple[str, ...]]:
+    """Returns a requirement's name, its text for uv, and its hashes. Raises Error."""
+    from packaging.requirements import InvalidRequirement, Requirement
+
+    def refuse(kind: str, remedy: str = _BY_NAME) -> Error:
+        detail = f"expected a package's name and versions, got {kind}{line!r:.200}"
+        return Error("invalid-requirement", detail, where, remedy)
+
+    if not isinstance(line, str) or not (text := " ".join(line.split())).isprintable():
+        raise refuse("")
+    if text.startswith("-"):
+        raise refuse("the option ", "remove it; each machine's uv or pip settings name its index")
+    bare = _HASH_OPTION.sub("", text)
+    if re.search(r"[/\\@]|^[.~]", bare.partition(";")[0]):
+        raise refuse("the URL or path ")
+    try:
+        requirement = Requirement(bare)
+    except InvalidRequirement:
+        raise refuse("") from None
+    if requirement.name.lower().endswith(_ARCHIVES) and not requirement.specifier:
+        raise refuse("the file ")
+    requirement.name = _normalize(requirement.name)
+    return requirement.name, str(requirement), tuple(sorted(_HASH_OPTION.findall(text)))
+
+
+def read_requirements(path: str | os.PathLike[str]) -> list[str]:
+    """Read a requirements file, with the files that it includes by `-r`, for `make_lock`. A
+    requirement keeps its `--hash` options. Raises Error, which names the file and the line."""
+    return list(dict.fromkeys(_read_file(Path(path), set())))
+
+
+def _read_file(path: Path, seen: set[str]) -> Iterator[str]:
+    try:
+        data = path.read_bytes()
+        is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        lines = data.decode("utf-16" if is_wide else "utf-8-sig", "replace").splitlines()
+    except (OSError, ValueError) as error:
+        detail = f"the requirements file cannot be read: {getattr(error, 'strerror', error)}"
+        raise Error("invalid-requirement", detail, str(path), "check its path") from None
+    if os.path.realpath(path) in seen:
+        return
+    seen.add(os.path.realpath(path))
+    begun, first = "", 0
+    for number, line in enumerate([*lines, ""], 1):
+        first = first if begun else number
+        text = begun + re.sub(r"(^|\s)#.*", "", line).rstrip()
+        begun = text[:-1] if text.endswith("\\") else ""
+        if text.endswith("\\") or not (text := " ".join(text.split())):
+            continue
+        if (included := _INCLUDE.fullmatch(text)) and "://" not in text:
+            yield from _read_file(path.parent / included[1].strip("\"'"), seen)
+        else:
+            _parse(text, f"{path}, line {first}")
+            yield text
+
+
+def read_script_header(source: str) -> list[str]:
+    """Return the dependencies in a script's `# /// script` block (PEP 723); none without one.
+    Raises Error, also if the block demands another Python than this one."""
+    from packaging.specifiers import SpecifierSet
+
+    def refuse(detail: str, remedy: str = 'write it as # dependencies = ["pandas"]') -> Error:
+        return Error("invalid-requirement", detail, "the script's `# /// script` block", remedy)
+
+    source = "\n".join(line.rstrip() for line in source.removeprefix("\ufeff").splitlines())
+    blocks = [found["content"] for found in _HEADER.finditer(source)]
+    if not blocks and not re.search(r"(?m)^# /// script$(?!\n# ///$)", source):
+        return []
+    if len(blocks) != 1:
+        remedy = "keep one, with only comment lines up to its last line, `# ///`"
+        raise refuse(f"expected one closed block, got {len(blocks)}", remedy)
+    try:
+        header = tomllib.loads("\n".join(line[2:] for line in blocks[0].split("\n")))
+        pythons = SpecifierSet(str(header.get("requires-python", "")))
+    except (ValueError, RecursionError) as error:
+        raise refuse(f"the block is invalid: {error}") from None
+    if not any(f"{package_index.PYTHON}.{patch}" in pythons for patch in range(40)):
+        detail = f"the script requires Python {pythons}, and this is {package_index.PYTHON}"
+        raise refuse(detail, "run Econode with such a Python, or change requires-python")
+    found = header.get("dependencies", [])
+    if not isinstance(found, list):
+        raise refuse(f"expected a list as dependencies, got {found!r:.200}")
+    for each in found:
+        _parse(each, "the script's dependencies")
+    return found

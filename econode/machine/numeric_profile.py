@@ -1,0 +1,35 @@
+"""The settings that make the numbers of native code equal on different processors."""
+
+from pathlib import Path
+
+from econode.machine.package_index import MACHINE
+
+CPU_INFO = Path("/proc/cpuinfo")
+PROCESSOR_FLAGS = {"x86_64": ("avx2", "fma")}.get(MACHINE, ())
+
+_KERNELS = {
+    "x86_64": {
+        "OPENBLAS_CORETYPE": "Haswell",
+        "ARROW_USER_SIMD_LEVEL": "AVX2",
+        # numpy 2.4 renamed the features, and each version skips the names that it does not know.
+        "NPY_DISABLE_CPU_FEATURES": "X86_V4,AVX512_ICL,AVX512_SPR,AVX512F,AVX512CD,AVX512_SKX,"
+        "AVX512_CLX,AVX512_CNL",
+    },
+    "aarch64": {"OPENBLAS_CORETYPE": "ARMV8", "NPY_DISABLE_CPU_FEATURES": "SVE"},
+}
+NUMERIC_PROFILE = {
+    "PYTHONHASHSEED": "0",
+    "OMP_NUM_THREADS": "1",
+    "OPENBLAS_NUM_THREADS": "1",
+    "MKL_NUM_THREADS": "1",
+    "TZ": "UTC",
+    "LANG": "C.UTF-8",
+    **_KERNELS.get(MACHINE, {}),
+}
+"""Environment variables of each run. A change needs a new `CAPABILITY_VERSION`."""
+
+
+def list_missing_flags() -> list[str]:
+    """List the instruction sets that the profile needs and this processor lacks."""
+    flags = set(CPU_INFO.read_text().split()) if CPU_INFO.exists() else set()
+    return [flag.upper() for flag in PROCESSOR_FLAGS if flag not in flags]

@@ -1,0 +1,130 @@
+"""Calls a buyer's pickled function. It runs only in the sandbox, or on the buyer's own machine.
+
+An input of the capability `native` is a list of files (`file_list.py`): the environment's lock, the
+pickled function, and the files that the call reads. Its body is the pickle of the positional and
+the keyword arguments. The function finds each file at `locate(file)`, below its working folder.
+
+The result is a list of the files that the function returned. Its body is a value of
+`econode.values`: `(RETURNED, value)` or `(RAISED, type, builtin base type, message, traceback)`.
+An Executor's function is a `Runner`, with arguments of its own (`econode.runtime.job`). It may also
+give `(PICKLED, why the value cannot travel safely, its pickle or None)`.
+The module needs only the standard library.
+"""
+
+import errno
+import pickle
+import traceback
+from abc import ABC, abstractmethod
+from pathlib import Path, PurePath
+from typing import Any
+
+from econode import values
+from econode.formats.file_list import FILES_MAX, NamedFile, check_name
+
+CAPABILITY = "native"
+ACCEPTED_CAPABILITY = "native-accepted"
+"""The same work without verifiers, for a buyer that has only one seller."""
+TOLERANCE = 1e-9
+"""The default share by which the floats of two runs may differ."""
+RETURNED, RAISED, PICKLED = "returned", "raised", "pickled"
+SHARED_FOLDER = ".shared"
+TEXT_CHARS_MAX = 20_000
+NO_GPUS = "the sandbox of native functions has no GPUs"
+OPEN_FILES, THREADS, DISK_SPACE = "open files", "threads", "disk space"
+_SHORTAGES = {
+    **dict.fromkeys((errno.EMFILE, errno.ENFILE), OPEN_FILES),
+    **dict.fromkeys((errno.ENOSPC, errno.EDQUOT, errno.EFBIG), DISK_SPACE),
+}
+
+
+class Shortage(Exception):
+    """The machine has run out of what the argument names. Another one may run the same call."""
+
+
+def raise_shortage(error: BaseException) -> None:
+    """Raise MemoryError or Shortage if `error` is the machine's answer and not the function's."""
+    if isinstance(error, MemoryError | Shortage):
+        raise error
+    if isinstance(error, OSError) and error.errno == errno.ENOMEM:
+        raise MemoryError from error
+    if isinstance(error, OSError) and type(error.errno) is int and error.errno in _SHORTAGES:
+        raise Shortage(_SHORTAGES[error.errno]) from error
+    if type(error) is RuntimeError and _tell(error) == "can't start new thread":
+        raise Shortage(THREADS) from error
+
+
+def locate(file: NamedFile) -> Path:
+    """Return the path at which a function reads a shared file. It is the same on every machine."""
+    return Path(SHARED_FOLDER, file.root.hex()[:32], file.name)
+
+
+class Runner(ABC):
+    """A pickled function that makes its calls' results itself."""
+
+    @abstractmethod
+    def run(self, arguments: bytes) -> tuple[bytes, list[Path]]:
+        """As `Function.call`."""
+
+
+class Attachments:
+    """Numbers the `files` that a result names, which lie in the present working folder."""
+
+    def __init__(self) -> None:
+        self.folder, self.files = Path.cwd(), list[Path]()
+
+    def __call__(self, path: PurePath) -> int:
+        found = Path(path).resolve()
+        if (
+            not found.is_relative_to(self.folder)
+            or not found.is_file()
+            or len(self.files) == FILES_MAX
+        ):
+            raise values.Unsendable(
+                f"the path {str(path)!r} cannot be returned: a result may hold the paths of up to"
+                f" {FILES_MAX} files that the function wrote; for a mere name return a str"
+            )
+        check_name(found.name)
+        self.files.append(found.relative_to(self.folder))
+        return len(self.files) - 1
+
+
+class Function:
+    """A pickled function. Each call gets a copy of its own. Unpickling runs its code."""
+
+    def __init__(self, pickled: bytes) -> None:
+        self._pickled = pickled
+        self._runner: Runner | None = None
+
+    def call(self, arguments: bytes, *options: Any) -> tuple[bytes, list[Path]]:
+        """Call the function in the present working folder; a `Runner` gets the `options`. Returns
+        the body of the result, and the files that it names, relative to that folder. Raises only
+        as `raise_shortage` does."""
+        try:
+            function = self._runner or pickle.loads(self._pickled)
+            if isinstance(function, Runner):
+                self._runner = function
+                return function.run(arguments, *options)
+            attach, (positional, keywords) = Attachments(), pickle.loads(arguments)
+            return values.encode(
+                (RETURNED, function(*positional, **keywords)), attach
+            ), attach.files
+        except BaseException as error:  # whatever the buyer's code raises is its result
+            return values.encode(describe_failure(error)), []
+
+
+def _tell(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:  # `__str__` is the buyer's code, too
+        return ""
+
+
+def describe_failure(error: BaseException) -> tuple[Any, ...]:
+    """Messages and tracebacks may hold a machine's paths and addresses, so checks skip them.
+    Raises as `raise_shortage` does."""
+    raise_shortage(error)
+    kind, frames = type(error), error.__traceback__
+    lines = traceback.format_exception(kind, error, frames and frames.tb_next)
+    texts = _tell(error)[:TEXT_CHARS_MAX], "".join(lines)[-TEXT_CHARS_MAX:]
+    base = next(each.__name__ for each in kind.__mro__ if each.__module__ == "builtins")
+    return RAISED, kind.__name__, base, *map(values.Unchecked, texts)

@@ -1,0 +1,82 @@
+"""The serving end of a line: a connection on which the node sends a program one call after another.
+
+The node opens it with `GET /calls`, which is answered with status 101. After that both sides write
+frames: a length of four bytes, big-endian, and so many bytes. The node's frame is an input. The
+program's frames begin with `p` for a piece of the result, and then `o` for its rest, or `f` for a
+failure. Closing the line cancels the call. This module needs only the standard library.
+"""
+
+import contextlib
+import json
+import socket
+import threading
+from collections.abc import Callable
+from io import BufferedIOBase
+from queue import SimpleQueue
+
+from econode.selling.calling import DETAIL_CHARS_MAX, RunFailed
+from econode.selling.runs import Control
+
+PATH, PROTOCOL = "/calls", "econode-calls"
+LENGTH_BYTES = 4
+CALL = "call"
+"""Stands for the task's id in the report on a call."""
+
+
+def make_frame(data: bytes) -> bytes:
+    return len(data).to_bytes(LENGTH_BYTES, "big") + data
+
+
+def make_reply(outcome: bytes | RunFailed) -> bytes:
+    """`o` and the result, or `f` and the arguments of the `RunFailed` as JSON."""
+    if isinstance(outcome, bytes):
+        return b"o" + outcome
+    why = (outcome.is_passing, outcome.rejection, outcome.limit)
+    return b"f" + json.dumps([outcome.reason, outcome.detail[:DETAIL_CHARS_MAX], *why]).encode()
+
+
+class Line:
+    """Runs the calls of one connection with `answer`. A thread of its own reads, so that it sees
+    the end of the connection during a run."""
+
+    def __init__(
+        self, connection: socket.socket, answer: Callable[[bytes, Control], bytes | RunFailed]
+    ) -> None:
+        self._connection, self._answer = connection, answer
+        self._calls: SimpleQueue[tuple[bytes, Control] | None] = SimpleQueue()
+        self._sent = 0
+
+    def serve(self, source: BufferedIOBase, input_bytes_max: int) -> None:
+        """Returns when the node has closed the line."""
+        self._connection.settimeout(None)
+        threading.Thread(target=self._read, args=(source, input_bytes_max), daemon=True).start()
+        try:
+            while (call := self._calls.get()) is not None:
+                call[1].emit, self._sent = self._send_piece, 0
+                outcome = self._answer(*call)
+                rest = outcome[self._sent :] if isinstance(outcome, bytes) else outcome
+                self._send(make_reply(rest))
+        finally:
+            with contextlib.suppress(OSError):  # the node has closed it
+                self._connection.shutdown(socket.SHUT_RDWR)
+
+    def _read(self, source: BufferedIOBase, size_max: int) -> None:
+        control = Control()
+        with contextlib.suppress(OSError, ValueError):  # ValueError: closed meanwhile
+            while len(head := source.read(LENGTH_BYTES)) == LENGTH_BYTES:
+                size = int.from_bytes(head, "big")
+                if size > size_max or len(data := source.read(size)) < size:
+                    break
+                control = Control(CALL)
+                self._calls.put((data, control))
+        control.cancel()
+        self._calls.put(None)
+
+    def _send_piece(self, piece: bytes) -> None:
+        if piece:
+            self._sent += len(piece)
+            self._send(b"p" + piece)
+
+    def _send(self, data: bytes) -> None:
+        with contextlib.suppress(OSError):  # the node has hung up, which cancels the run
+            self._connection.sendall(make_frame(data))

@@ -1,0 +1,323 @@
+"""Calls a function that runs tasks for other nodes, and decides whether a failure is the fault of
+the task's input or of this machine.
+
+The node's workers, `econode serve` and `econode.capability` all use this module, so a function
+rejects an input with the same code however it is offered. The module needs only the standard
+library.
+"""
+
+import errno
+import inspect
+import os
+import re
+import threading
+import time
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing
+from functools import partial
+from typing import Any
+
+from econode.selling.runs import get_control
+
+DETAIL_CHARS_MAX = 1_000
+MESSAGE_CHARS_MAX = 500
+CODE_CHARS_MAX = 64
+CAUSES_MAX = 32
+"""The most exceptions that are examined in one exception chain or group."""
+GATHER_S = 0.005
+"""The longest that a yielded piece waits for further ones."""
+REJECTING_STATUSES = (400, 413, 415, 422)
+_SHELL_CODES = frozenset((126, 127, *range(129, 160)))
+"""A shell's exit codes for a program that could not start or was killed by a signal."""
+
+_LIMIT_OF_ERRNO = {
+    errno.ENOMEM: "memory_bytes",
+    errno.EFBIG: "file_bytes_max",
+    errno.EMFILE: "files_max",
+    errno.EAGAIN: "processes_max",
+}
+_MACHINE_ERRNOS = frozenset(
+    (
+        *(errno.ENOSPC, errno.EDQUOT, errno.ENFILE, errno.EIO, errno.EROFS, errno.ESTALE),
+        *(errno.ENETDOWN, errno.ENETUNREACH, errno.EHOSTDOWN, errno.EHOSTUNREACH),
+        *(errno.ECONNREFUSED, errno.ECONNRESET, errno.ETIMEDOUT, errno.EACCES),
+    )
+)
+_MACHINE_CLASS = re.compile(
+    r"\w*(MemoryError|Connect(ion\w*)?Error|Timeout\w*)|BrokenPipeError|ImportError"
+    r"|ModuleNotFoundError|KeyboardInterrupt|BrokenProcessPool|gaierror|SSLError"
+)
+"""Names of exception classes that point to the machine rather than the input. Names are matched
+because libraries define their own classes, such as httpx.ConnectError."""
+_NO_MEMORY = re.compile(
+    r"MemoryError|[Oo]ut of memory|memory exhausted|bad_alloc|memory allocation of \d+ bytes failed"
+)
+_NO_NATIVE_THREAD = re.compile("failed to create new OS thread|unable to create native thread")
+"""Messages of native runtimes that cannot start a thread. A stack trace follows them, so all lines
+of standard error are searched."""
+_NO_THREAD = "can't start new thread"
+_NO_LIBRARY = "cannot open shared object file"
+
+Run = Callable[[bytes], bytes]
+"""A function that computes a task's result from its input. It may raise any exception."""
+
+
+class RunFailed(Exception):
+    """Raised when the program that runs a task ends without a result.
+
+    Args:
+        reason: The kind of failure: crashed, timeout, memory, output or unreachable.
+        detail: A description of the failure.
+        is_passing: Whether the failure is transient, so that the same input may work later.
+        rejection: If the input is at fault, the code that every honest machine reports for it.
+        limit: If the run hit a limit, that limit's key in the [limits] configuration.
+    """
+
+    def __init__(
+        self,
+        reason: str,
+        detail: str,
+        is_passing: bool = False,
+        rejection: str | None = None,
+        limit: str | None = None,
+    ) -> None:
+        super().__init__(reason, detail, is_passing, rejection, limit)  # all of it, to be pickled
+        self.reason, self.detail, self.is_passing = reason, detail, is_passing
+        self.rejection, self.limit = rejection, limit
+
+    def __str__(self) -> str:
+        return self.detail
+
+
+def name_limit(what: str, limit: str, value: float) -> str:
+    """Append the name and the value of an exceeded limit to the failure message `what`."""
+    return f"{what} (limit {limit} = {int(value) if value == int(value) else value})"
+
+
+def fail_at_limit(reason: str, what: str, limit: str, limits: object) -> RunFailed:
+    """Make the failure of a run that exceeded `limit`, which is an attribute of `limits`, or else
+    the machine's own."""
+    if not isinstance(value := getattr(limits, limit, None), int | float):
+        return RunFailed(reason, what)
+    return RunFailed(reason, name_limit(what, limit, value), limit=limit)
+
+
+def fail_in_time(seconds_max: float) -> RunFailed:
+    """Make the exception that reports that a task's program exceeded its time limit."""
+    return RunFailed(
+        "timeout", name_limit("the program ran too long", "wall_s", seconds_max), limit="wall_s"
+    )
+
+
+def fail_in_output(size: int | None, bytes_max: int) -> RunFailed:
+    """Make the exception that reports that a task's result is too large. `size` is None if the
+    result was not read in full."""
+    what = "the result is too large" + ("" if size is None else f": {size} bytes")
+    detail = name_limit(what, "output_bytes_max", bytes_max)
+    return RunFailed("output", detail, limit="output_bytes_max")
+
+
+def takes_text(function: Callable[..., Any]) -> bool:
+    """Return whether the function's first parameter is annotated as `str`; if not, it gets
+    bytes."""
+    try:
+        parameters = inspect.signature(function).parameters.values()
+    except (ValueError, TypeError):  # written in C
+        return False
+    return next((each.annotation in (str, "str", "'str'") for each in parameters), False)
+
+
+def call(function: Callable[..., Any], data: bytes) -> bytes:
+    """Call the function that runs a task on the task's input, converting between text and bytes as
+    needed.
+
+    Raises RunFailed for an input or a result of the wrong type, and passes the function's own
+    exceptions on.
+    """
+    return prepare(function)(data)
+
+
+def prepare(function: Callable[..., Any]) -> Run:
+    """Wrap the function that runs a task so that it takes and returns bytes, as `call` does. Its
+    signature is read only once."""
+    return partial(_convert, function, takes_text(function))
+
+
+def _convert(function: Callable[..., Any], is_text: bool, data: bytes) -> bytes:
+    given: bytes | str = data
+    if is_text:
+        try:
+            given = data.decode()
+        except UnicodeDecodeError:
+            detail = "the input is not UTF-8 text"
+            raise RunFailed("crashed", detail, rejection="UnicodeDecodeError") from None
+    output = function(given)
+    if not isinstance(output, Generator):
+        return _encode(output)
+    pieces = _Pieces(get_control().emit)
+    try:
+        with closing(output):
+            for piece in map(_encode, output):
+                pieces.add(piece)
+    finally:
+        pieces.flush()
+    return bytes(pieces.whole)
+
+
+class _Pieces:
+    """Passes on what a function yields. Pieces that follow one another closely go together: each
+    costs the nodes on its way far more than it costs the function."""
+
+    def __init__(self, emit: Callable[[bytes], object]) -> None:
+        self.whole, self._emit = bytearray(), emit
+        self._sent, self._sent_s = 0, float("-inf")
+        self._lock = threading.RLock()
+        self._timer: threading.Timer | None = None
+
+    def add(self, piece: bytes) -> None:
+        with self._lock:
+            self.whole += piece
+            if time.monotonic() - self._sent_s > GATHER_S:
+                self.flush()
+            elif self._timer is None:
+                self._timer = threading.Timer(GATHER_S, self.flush)
+                try:
+                    self._timer.start()
+                except RuntimeError:  # no thread is allowed
+                    self.flush()
+
+    def flush(self) -> None:
+        """Pass on the pieces that wait."""
+        with self._lock:
+            if self._timer is not None:
+                self._timer.cancel()
+            rest, self._timer = bytes(self.whole[self._sent :]), None
+            if rest:
+                self._sent = len(self.whole)
+                self._emit(rest)
+                self._sent_s = time.monotonic()
+
+
+def _encode(output: object) -> bytes:
+    if isinstance(output, str):
+        return output.encode()
+    if isinstance(output, bytes | bytearray | memoryview):
+        return bytes(output)
+    raise RunFailed("crashed", f"the function returned {type(output).__name__}, not bytes or str")
+
+
+def attempt(run: Run, data: bytes) -> bytes | RunFailed:
+    """Call `run`, the function that runs a task, on the task's input. Returns the result, or a
+    `RunFailed` that describes any exception that the function raised."""
+    try:
+        return run(data)
+    except RunFailed as failed:
+        return failed
+    except MemoryError:
+        return RunFailed("memory", "out of memory", limit="memory_bytes")
+    except BaseException as error:  # the user's code may raise anything, SystemExit too
+        causes = list(_list_causes(error))
+        limit = next(filter(None, map(_find_limit, causes)), None)
+        if limit or any(map(_is_machine_trouble, causes)):
+            return RunFailed("crashed", describe(error), limit=limit)
+        return RunFailed("crashed", describe(error), rejection=make_code(type(error).__name__))
+
+
+def describe(error: BaseException) -> str:
+    """Format an exception as its type, its message and the innermost line of the user's code."""
+    where, trace = "", error.__traceback__
+    while trace is not None:
+        file = trace.tb_frame.f_code.co_filename
+        if not file.startswith(os.path.dirname(os.path.dirname(__file__)) + os.sep):
+            where = f" ({os.path.basename(file)}:{trace.tb_lineno})"
+        trace = trace.tb_next
+    return f"{type(error).__name__}: {_read_message(error)}{where}"
+
+
+def make_code(text: str) -> str:
+    """Turn a text into a short code that tells the buyer why a task's input was rejected: 1 to 64
+    printable ASCII characters."""
+    return re.sub(r"[^ -~]", "_", text[:CODE_CHARS_MAX]).strip() or "_"
+
+
+def classify_exit(code: int | None, errors: str = "") -> tuple[str | None, str | None]:
+    """Decide from the exit code of a task's program whether the program rejected its input or
+    exceeded a resource limit.
+
+    `errors` is the end of the process's standard error. Returns (rejection code, name of the
+    limit); both are None if a signal or a fault of the machine ended the program.
+    """
+    if code is None or code <= 0 or code in _SHELL_CODES:
+        return None, None
+    return classify_message(f"exit {code}", errors)
+
+
+def classify_message(code: str, errors: str) -> tuple[str | None, str | None]:
+    """Decide from a failed program's error output whether it rejected its input or exceeded a
+    resource limit. Returns (rejection code, name of the limit).
+
+    The result is a rejection with the given `code`, unless the output (`errors`) ends with a known
+    message about an exceeded limit or a fault of the machine.
+    """
+    line = errors.rstrip().rpartition("\n")[2].strip()
+    name = line.partition(":")[0].rpartition(".")[2]
+    for number, limit in _LIMIT_OF_ERRNO.items():
+        if _tells_of(line, number):
+            return None, limit
+    if _NO_MEMORY.search(errors):
+        return None, "memory_bytes"
+    if line.endswith(_NO_THREAD) or _NO_NATIVE_THREAD.search(errors):
+        return None, "processes_max"
+    if _MACHINE_CLASS.fullmatch(name) or any(_tells_of(line, each) for each in _MACHINE_ERRNOS):
+        return None, None
+    return code, None
+
+
+def _tells_of(line: str, number: int) -> bool:
+    words = os.strerror(number)
+    return line.endswith(f": {words}") or f": [Errno {number}] {words}" in line
+
+
+def _read_message(error: BaseException) -> str:
+    try:
+        return str(error)[:MESSAGE_CHARS_MAX]
+    except Exception:  # a user's __str__ may raise anything
+        return "(its message cannot be shown)"
+
+
+def _list_causes(error: BaseException) -> Iterator[BaseException]:
+    """Yield an exception and its causes, because libraries wrap the system's errors in their
+    own."""
+    waiting = [error]
+    for _ in range(CAUSES_MAX):
+        if not waiting:
+            return
+        each = waiting.pop()
+        yield each
+        waiting += filter(None, [each.__cause__ or each.__context__])
+        if isinstance(each, BaseExceptionGroup):
+            waiting += each.exceptions[:CAUSES_MAX]
+
+
+def _find_limit(error: BaseException) -> str | None:
+    if isinstance(error, MemoryError):
+        return "memory_bytes"
+    if isinstance(error, RuntimeError) and _read_message(error) == _NO_THREAD:
+        return "processes_max"
+    return _LIMIT_OF_ERRNO.get(error.errno or 0) if isinstance(error, OSError) else None
+
+
+def _is_machine_trouble(error: BaseException) -> bool:
+    names = [kind.__name__ for kind in type(error).__mro__]
+    if any(map(_MACHINE_CLASS.fullmatch, names)):
+        return True
+    if "CalledProcessError" in names:
+        code = getattr(error, "returncode", None)
+        return not isinstance(code, int) or classify_exit(code)[0] is None
+    if not isinstance(error, OSError):
+        return False
+    trace = error.__traceback__
+    while trace is not None and trace.tb_next is not None:
+        trace = trace.tb_next
+    is_start = trace is not None and trace.tb_frame.f_code.co_name == "_execute_child"
+    return is_start or error.errno in _MACHINE_ERRNOS or _NO_LIBRARY in _read_message(error)

@@ -1,0 +1,72 @@
+"""Turns a worker process's replies and exit codes into a run's output, or into its failure."""
+
+import json
+import signal
+from dataclasses import dataclass
+
+from econode.selling import worker
+from econode.selling.calling import RunFailed, classify_exit, fail_at_limit, make_code
+from econode.selling.rlimits import name_signal
+
+REPORT_BYTES_MAX = 256
+_PASSING_SIGNALS = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+"""Come from outside, as a rule: an operator, or a machine without memory."""
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """How a worker's child ended. `code` is negative for a signal, None when nobody knows."""
+
+    code: int | None
+    strays: int = 0
+
+    def describe(self) -> str:
+        if self.code is None:
+            return "the worker was killed"
+        if self.code < 0:
+            return f"killed by {name_signal(-self.code)}"
+        return f"exit code {self.code}"
+
+
+def read_report(line: bytes) -> Ended:
+    """The supervisor's report, which it writes in one piece, or not at all if it is killed."""
+    try:
+        report = json.loads(line)
+        return Ended(int(report["code"]), int(report["strays"]))
+    except ValueError:
+        return Ended(None)
+
+
+def read_reply(status: bytes, payload: bytes, limits: object) -> bytes | RunFailed:
+    """The outcome in a Python worker's reply. `limits` has an attribute for each limit."""
+    if status == worker.STATUS_OUTPUT:
+        return payload
+    text = payload.decode(errors="replace")
+    if status in (worker.STATUS_REJECTED, worker.STATUS_LIMIT) and text.count("\n") >= 4:
+        reason, passing, code, limit, detail = text.split("\n", 4)
+        failed = fail_at_limit(reason, detail, limit, limits)
+        failed.is_passing, failed.rejection = bool(passing), make_code(code) if code else None
+        return failed
+    if status == worker.STATUS_MEMORY:
+        return fail_at_limit("memory", text, "memory_bytes", limits)
+    if status == worker.STATUS_FLOOD:
+        return RunFailed("output", text, limit="output_bytes_max")
+    if status == worker.STATUS_UNREACHABLE:
+        return RunFailed("unreachable", text, True)
+    return RunFailed("crashed", text)
+
+
+def explain_end(ended: Ended, errors: str, limits: object) -> RunFailed:
+    """Why a process ended without output. `errors` is the end of its standard error."""
+    if ended.code == -worker.CPU_SIGNAL:
+        return fail_at_limit("timeout", "the program used too much CPU time", "cpu_s", limits)
+    if ended.code == -signal.SIGXFSZ:
+        return fail_at_limit("crashed", "it wrote too large a file", "file_bytes_max", limits)
+    detail = ended.describe() + (f": {errors.strip()[-512:]}" if errors.strip() else "")
+    rejection, limit = classify_exit(ended.code, errors)
+    if limit is not None:
+        return fail_at_limit(
+            "memory" if limit == "memory_bytes" else "crashed", detail, limit, limits
+        )
+    is_passing = ended.code is None or -ended.code in _PASSING_SIGNALS
+    return RunFailed("crashed", detail, is_passing, rejection)

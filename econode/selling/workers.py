@@ -1,0 +1,228 @@
+"""Runs a function that serves tasks in a pool of processes, and replaces processes that crash or
+hang.
+
+The processes are those of a node (`worker.py`). Needs only the standard library.
+"""
+
+import json
+import os
+import select
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from queue import LifoQueue
+from types import SimpleNamespace
+
+from econode.selling import worker as child
+from econode.selling.calling import fail_in_time
+from econode.selling.runs import Control, get_control
+from econode.selling.serving import (
+    CannotServe,
+    RunFailed,
+)
+from econode.selling.worker_failures import REPORT_BYTES_MAX, explain_end, read_reply, read_report
+
+START_SECONDS_MAX = 300.0
+"""The time that a worker has to import the function, which may load a large model."""
+END_SECONDS = 2.0
+_WAIT_SECONDS_MAX = 3_600.0
+"""The longest single wait for a worker, because poll(2) rejects timeouts above 24 days."""
+_PIPE_BYTES_MAX = 1 << 16
+
+
+@dataclass(frozen=True, slots=True)
+class Described:
+    """Facts about a Python function that a worker process has loaded: its name, its description and
+    whether it takes text. They are used to offer the function to other nodes as paid work."""
+
+    name: str
+    specification: str
+    takes_text: bool
+
+
+class Workers:
+    """A pool of processes that each load the same Python function and run tasks with it.
+
+    Args:
+        target: The function, as `module:function`.
+        folder: The directory to import the module from.
+        jobs: The maximum number of processes.
+        seconds_max: The time limit of one run. A run that exceeds it or is cancelled is killed,
+            with its child processes.
+        limits: Resource limits for each process, with keys from `econode.selling.rlimits.KEYS`.
+    """
+
+    def __init__(
+        self,
+        target: str,
+        folder: Path,
+        jobs: int,
+        seconds_max: float,
+        limits: Mapping[str, int] | None = None,
+    ) -> None:
+        self._seconds_max = seconds_max
+        self._start = partial(_Worker, target, folder, dict(limits or {}))
+        self._places: LifoQueue[_Worker | None] = LifoQueue()
+        """One slot per job: an idle worker, or None if the worker is yet to be started."""
+        for _ in range(jobs):
+            self._places.put(None)
+        self._jobs = jobs
+
+    def start(self) -> Described:
+        """Start the first worker process, and return the name, description and input type of the
+        function that it loaded. Raises CannotServe if loading fails."""
+        self._places.get()
+        worker = None
+        try:
+            worker = self._start()
+            return worker.described
+        finally:
+            self._places.put(worker)
+
+    def run(self, data: bytes) -> bytes:
+        """Run the function on one input as soon as a worker is free. Raises RunFailed."""
+        worker = self._places.get()
+        kept = None
+        try:
+            worker = worker or self._start()
+            control = get_control()
+            with control.stopped_by(worker.kill):
+                outcome = worker.run(data, self._seconds_max, control)
+            kept = None if control.is_cancelled else worker
+        except CannotServe as error:
+            raise RunFailed("unreachable", str(error), is_passing=True) from None
+        finally:
+            if kept is None and worker is not None:
+                worker.close()
+            self._places.put(kept)
+        if isinstance(outcome, bytes):
+            return outcome
+        raise outcome
+
+    def close(self) -> None:
+        """Stop the idle workers. Busy workers stop when this process exits."""
+        for _ in range(self._jobs):
+            if self._places.empty():
+                return
+            worker = self._places.get()
+            if worker is not None:
+                worker.close(END_SECONDS)
+
+
+class _Worker:
+    """One worker process. The constructor raises CannotServe if the function cannot be loaded."""
+
+    def __init__(self, target: str, folder: Path, limits: dict[str, int]) -> None:
+        self._limits, self._unread = SimpleNamespace(**limits), bytearray()
+        self._control, theirs = socket.socketpair()
+        with theirs, open(os.dup(2), "wb") as output:  # what it prints is no answer of the command
+            main = getattr(sys.modules["__main__"], "__file__", "")
+            own = {"target": target, "folder": folder, "main": main, "output": output.fileno()}
+            config = {"control": theirs.fileno(), "sys_path": sys.path, "limits": limits}
+            self._process = process = subprocess.Popen(
+                [
+                    sys.executable,
+                    "-P",
+                    child.__file__,
+                    json.dumps(config | {"attended": own}, default=str),
+                ],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                pass_fds=(theirs.fileno(), output.fileno()),
+                start_new_session=True,  # Ctrl-C is for this process, which lets the run finish
+            )
+        pipes = (process.stdin, process.stdout, process.stderr)
+        self._requests, self._replies, self._errors = filter(None, pipes)
+        os.set_blocking(self._errors.fileno(), False)
+        self._poll = select.poll()
+        for pipe in (self._replies, self._errors):
+            self._poll.register(pipe, select.POLLIN)
+        try:
+            found = self._receive(START_SECONDS_MAX, Control())
+        except RunFailed as failed:
+            found = RunFailed(failed.reason, f"{target} cannot be loaded: {failed}")
+        if isinstance(found, RunFailed):
+            self.close()
+            raise CannotServe(found.detail)
+        self.described = Described(*json.loads(found))
+
+    def run(self, data: bytes, seconds_max: float, control: Control) -> bytes | RunFailed:
+        """Run the function on one input and return the outcome.
+
+        Raises RunFailed if the process died or timed out, and so cannot be reused.
+        """
+        self._pass_errors(Control())  # written between two runs: no business of this one's buyer
+        with suppress(BrokenPipeError):  # its report tells why
+            self._requests.writelines((child.make_head("", len(data)), data))
+            self._requests.flush()
+        return self._receive(seconds_max, control)
+
+    def _receive(self, seconds_max: float, control: Control) -> bytes | RunFailed:
+        read = partial(self._read, time.monotonic() + seconds_max, seconds_max, control)
+        while True:
+            status, size = child.REPLY.unpack(read(child.REPLY.size))
+            if status == child.STATUS_PIECE:
+                control.emit(read(size))
+            elif status == child.STATUS_PROGRESS:
+                control.report(int.from_bytes(read(size)))
+            else:
+                payload = read(size)
+                self._pass_errors(control)
+                return read_reply(status, payload, self._limits)
+
+    def _read(self, until: float, seconds_max: float, control: Control, size: int) -> bytes:
+        while len(self._unread) < size:
+            if (left_s := until - time.monotonic()) <= 0:
+                raise fail_in_time(seconds_max)
+            ready = dict(self._poll.poll(1_000 * min(left_s, _WAIT_SECONDS_MAX)))
+            if self._errors.fileno() in ready and not self._pass_errors(control):
+                self._poll.unregister(self._errors)
+            if self._replies.fileno() in ready:
+                if not (more := os.read(self._replies.fileno(), _PIPE_BYTES_MAX)):
+                    raise explain_end(read_report(self._await_end(END_SECONDS)), "", self._limits)
+                self._unread += more
+        data = bytes(memoryview(self._unread)[:size])
+        del self._unread[:size]
+        return data
+
+    def _pass_errors(self, control: Control) -> bool:
+        """Copy the worker's pending error output to this process's standard error and to the
+        running task's log. Returns False once the worker has closed the stream."""
+        try:
+            data = os.read(self._errors.fileno(), _PIPE_BYTES_MAX)
+        except BlockingIOError:
+            return True
+        control.errors.write(data)
+        with suppress(OSError), open(2, "wb", closefd=False) as ours:
+            ours.write(data)
+        return bool(data)
+
+    def _await_end(self, seconds_max: float) -> bytes:
+        self._control.settimeout(seconds_max)
+        try:
+            return self._control.recv(REPORT_BYTES_MAX)
+        except OSError:
+            return b""
+
+    def kill(self) -> None:
+        """Kill the worker process and its children. Safe to call from any thread."""
+        with suppress(OSError):
+            self._control.shutdown(socket.SHUT_WR)
+
+    def close(self, patience_s: float = 0.0) -> None:
+        """Stop the worker, allowing it `patience_s` seconds to exit cleanly before it is killed."""
+        with self._process, self._control:
+            with suppress(BrokenPipeError):
+                self._requests.close()
+            self._await_end(patience_s)
+            self.kill()
+            self._await_end(END_SECONDS)
+            self._process.kill()
+            self._pass_errors(Control())

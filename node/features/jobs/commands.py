@@ -1,0 +1,108 @@
+"""The commands `econode job list`, `show` and `cancel`."""
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from node.commands import common
+from node.commands.common import HomeOption, JsonOption, open_client, shorten, show
+from node.commands.reading import read_id
+from node.machine.local_time import tell_day
+
+if TYPE_CHECKING:
+    from node.features.jobs.schemas import JobShown
+
+_Job = Annotated[
+    str,
+    typer.Argument(
+        metavar="ID", help="A job's id, or a prefix of 4 digits or more.", parser=read_id
+    ),
+]
+_LISTED = ("job", "name", "state", "done", "failed", "left", "paid", "begun")
+
+app = common.make_app("""Follow and cancel jobs.
+
+A job is all tasks of one `map`, `task submit`, graph or Executor.
+""")
+
+
+@app.command("list")
+def _list(
+    limit: common.LimitOption = common.PAGE_DEFAULT,
+    cursor: common.CursorOption = None,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """List jobs, the newest first.
+
+    \b
+    Example:
+      econode job list
+    """
+    from node.features.jobs.routes import LIST
+
+    with open_client(home) as client:
+        page = client.call(LIST, limit=limit, cursor=cursor)
+    rows = [[told[name] for name in _LISTED] for told in map(_describe, page.jobs)]
+    show(page, json, lambda: common.render_table(_LISTED, rows) if rows else ["no jobs"])
+    if page.next is not None:
+        common.hint_next("--cursor", page.next, json)
+
+
+@app.command("show")
+def _show(job: _Job, home: HomeOption = None, json: JsonOption = False) -> None:
+    """Show a job's progress and cost.
+
+    \b
+    Example:
+      econode job show 3f9a
+    """
+    from node.features.jobs.routes import SHOW
+
+    with open_client(home) as client:
+        _tell(client.call(SHOW, prefix=job), json)
+
+
+@app.command("cancel")
+def _cancel(job: _Job, home: HomeOption = None, json: JsonOption = False) -> None:
+    """Cancel a job and its open tasks.
+
+    A task that a seller has begun costs a share of its price.
+
+    \b
+    Example:
+      econode job cancel 3f9a
+    """
+    from node.features.jobs.routes import CANCEL
+
+    with open_client(home) as client:
+        _tell(client.call(CANCEL, prefix=job), json)
+
+
+def _tell(job: "JobShown", json: bool) -> None:
+    pairs = [pair for pair in _describe(job).items() if pair[1] is not None]
+    show(job, json, lambda: common.render_pairs(pairs))
+
+
+def _describe(job: "JobShown") -> dict[str, object]:
+    from datetime import timedelta
+
+    return {
+        "job": shorten(job.id),
+        "name": job.name,
+        "kind": job.kind,
+        "state": job.state,
+        "done": job.done if job.total is None else f"{job.done} of {job.total}",
+        "failed": job.failed,
+        "last failure": job.reason or None,
+        "left": job.left_ms and str(timedelta(seconds=min(job.left_ms // 1_000, 10**9))),
+        "tasks": f"{job.tasks}, {job.open_tasks} open",
+        "paid": job.paid,
+        "held": job.held,
+        "budget": job.budget,
+        "begun": tell_day(job.created_ms),
+    }
+
+
+def register(root: typer.Typer) -> None:
+    root.add_typer(app, name="job")

@@ -1,0 +1,8 @@
+"""Declares the feature `jobs` to the node."""
+
+from node.feature import Feature
+from node.features.jobs.handlers import JobHandlers
+from node.features.jobs.service import Jobs
+from node.features.jobs.store import FILE
+
+FEATURE = Feature(handlers=JobHandlers, per_node=(Jobs,), databases=(FILE,), works_light=True)

@@ -1,0 +1,65 @@
+"""Handlers of the routes about jobs."""
+
+from typing import Annotated
+
+from fastapi import Query, Request, Response
+
+from node.api.bodies import answer, parse
+from node.api.checks import Prefix
+from node.api.handlers.base import Handlers, handles
+from node.features.jobs import routes
+from node.features.jobs.schemas import JobOrder, JobReport
+from node.features.jobs.service import Jobs
+
+Limit = Annotated[int, Query(ge=1, le=1_000)]
+Before = Annotated[
+    str | None,
+    Query(
+        pattern="^[0-9]{1,18}$",
+        description="The `next` of the previous page; omit it for the first page.",
+    ),
+]
+
+
+class JobHandlers(Handlers):
+    """Answers the routes about jobs."""
+
+    @handles(routes.OPEN)
+    async def _open(self, request: Request) -> Response:
+        """Begin a job, or resume an earlier one."""
+        return answer(await self._node.services[Jobs].open(parse(await request.body(), JobOrder)))
+
+    @handles(routes.REPORT)
+    async def _report(self, request: Request) -> Response:
+        """Report a job's progress, as its program counts it."""
+        told = parse(await request.body(), JobReport)
+        return answer(self._node.services[Jobs].report(told))
+
+    @handles(routes.LIST)
+    async def _list(self, limit: Limit = 100, cursor: Before = None) -> Response:
+        """List this node's jobs of the last 30 days, the newest first."""
+        return answer(await self._node.services[Jobs].list_jobs(limit, cursor))
+
+    @handles(routes.SHOW)
+    async def _show(self, prefix: Prefix) -> Response:
+        """Get the progress and the cost of a job."""
+        return answer(await self._node.services[Jobs].show(prefix.lower()))
+
+    @handles(routes.TASKS)
+    async def _tasks(
+        self,
+        prefix: Prefix,
+        limit: Limit = 100,
+        cursor: Before = None,
+        resumable: Annotated[
+            bool, Query(description="Only tasks that a later attempt should use, with their marks.")
+        ] = False,
+    ) -> Response:
+        """List the tasks of a job, the oldest first."""
+        jobs = self._node.services[Jobs]
+        return answer(await jobs.list_tasks(prefix.lower(), limit, cursor, resumable))
+
+    @handles(routes.CANCEL)
+    async def _cancel(self, prefix: Prefix) -> Response:
+        """Cancel a job: refuse its further tasks, and cancel the open ones where possible."""
+        return answer(await self._node.services[Jobs].cancel(prefix.lower()))

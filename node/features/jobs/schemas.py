@@ -1,0 +1,100 @@
+"""Requests and responses about jobs."""
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from node.schemas.answer import Answer
+from node.schemas.service import RunId
+
+NAME_CHARS_MAX = 100
+Kind = Literal["map", "submit", "graph", "executor"]
+State = Literal["running", "stopped", "done", "failed", "cancelled"]
+_Count = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
+
+
+class JobOrder(Answer, frozen=True, forbid_unknown_fields=True):
+    """A request to begin a job, or to resume the one with this `key`.
+
+    `run` is a random id of this attempt; requests for tasks name it, and those of earlier attempts
+    are refused from now on. `total` is the number of inputs. `budget` limits the credits of all
+    attempts together.
+    """
+
+    run: RunId
+    name: Annotated[str, msgspec.Meta(max_length=NAME_CHARS_MAX)]
+    kind: Kind = "map"
+    key: Annotated[str, msgspec.Meta(min_length=1, max_length=1_024)] | None = None
+    total: _Count | None = None
+    budget: _Count | None = None
+
+
+class JobReport(Answer, frozen=True, forbid_unknown_fields=True):
+    """A program's count of its job's inputs: all, those with a result, and those that failed.
+
+    Without counts the node goes by the tasks. `closed`: the program will submit nothing more.
+    """
+
+    run: RunId
+    total: _Count | None = None
+    done: _Count | None = None
+    failed: _Count | None = None
+    closed: bool = False
+
+
+class JobShown(Answer, frozen=True):
+    """The progress and the cost of a job: the tasks of one `map`, submission, graph or Executor.
+
+    `total`, `done` and `failed` count inputs. `paid` includes fees; `held` is what the `open_tasks`
+    may still cost. In the state `stopped`, no task is open and the program has been silent for a
+    minute. `reason` says why a task last failed. `left_ms` assumes the present attempt's speed.
+    """
+
+    id: str
+    name: str
+    kind: Kind
+    state: State
+    total: int | None
+    done: int
+    failed: int
+    tasks: int
+    open_tasks: int
+    budget: int | None
+    paid: int
+    held: int
+    created_ms: int
+    changed_ms: int
+    left_ms: int | None
+    reason: str
+
+
+class JobPage(Answer, frozen=True):
+    """A page of jobs, the newest first."""
+
+    jobs: tuple[JobShown, ...]
+    next: str | None = None
+
+
+class JobTask(Answer, frozen=True):
+    """One task of a job, with the number of its inputs.
+
+    `marks` are those that the request gave. The other fields are set once the task has ended;
+    `awarded_ms` is when its last seller won it.
+    """
+
+    id: str
+    items: int
+    state: Literal["open", "settled", "failed", "cancelled"]
+    paid: int
+    seller: str | None
+    opened_ms: int
+    awarded_ms: int | None
+    ended_ms: int | None
+    marks: bytes = b""
+
+
+class JobTasks(Answer, frozen=True):
+    """A page of a job's tasks, the oldest first."""
+
+    tasks: tuple[JobTask, ...]
+    next: str | None = None

@@ -1,0 +1,221 @@
+"""Begins, lists and cancels jobs, and admits their requests for tasks."""
+
+import hashlib
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from itertools import islice
+
+import trio
+from msgspec.structs import replace
+
+from identity.errors import EconodeError
+from node.features.jobs.schemas import JobOrder, JobPage, JobReport, JobShown, JobTasks
+from node.features.jobs.settling import Settling
+from node.features.jobs.store import FILE, Entry, Job, JobStore, Record
+from node.grants import purse
+from node.grants.book import GrantBook
+from node.machine.clock import read_clock_ms
+from node.place import NodeContext, Place
+from node.problem import Problem, not_found
+from node.services import once
+from protocols.bounded import put_newest
+from protocols.economy.operations.tasks import CancelTask
+
+JOBS_MAX = 10_000
+"""The jobs of the owner, or of one token, that are kept beside those with open tasks."""
+KEPT_MS = 30 * 24 * 3_600_000
+TAKEN_BACK_UNTIL = ("queued", "bid_commit", "bid_reveal", "lease")
+"""Stages in which the committee lets a buyer cancel its task."""
+_LOOK_SECONDS, _DECIDE_SECONDS = 1.0, 20.0
+
+
+class Jobs:
+    """This node's jobs in all committees. Awaitable methods raise Problem."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._store = node, JobStore(node.home.path / FILE)
+        self.settling = Settling(node, self._store)
+        self.cancellers: dict[bytes, Callable[[], Awaitable[None]]] = {}
+        """For the jobs that this node runs, and whose tasks it therefore cancels elsewhere."""
+        self._jobs: dict[bytes, Job] = {}
+        self._runs: dict[str, Job] = {}
+        self._asked: dict[tuple[str, int], None] = {}
+        self._damage: Problem | None = None
+
+    async def load(self) -> None:
+        try:
+            self._jobs = await self._store.read_all()
+        except Problem as problem:
+            self._damage, problem.status = problem, 409
+        for job in self._jobs.values():
+            self._runs[job.record.order.run] = job
+            for entry in job.open.values():
+                self.settling.follow(job, entry)
+
+    def list_alarms(self) -> list[str]:
+        return [f"{self._damage.detail}; {self._damage.remedy}"] if self._damage else []
+
+    async def run(self) -> None:
+        try:
+            while True:
+                await trio.sleep(_LOOK_SECONDS)
+                for job in list(self.settling.busy):
+                    await self.settling.settle(job)
+                    await self._cancel_tasks(job)
+                with suppress(Problem):  # the next request is told
+                    await self._store.flush()
+        finally:
+            with trio.CancelScope(shield=True), suppress(Problem):
+                await self._store.flush()
+                await self._store.close()
+
+    async def open(self, order: JobOrder) -> JobShown:
+        """Returns once no earlier attempt can open a task that is not listed."""
+        grant = asker.grant.id if (asker := purse.ASKER.get()) else None
+        id_ = hashlib.sha256(ascii((grant, order.key or order.run)).encode()).digest()
+        job = self.begin(id_, grant, order)
+        await self._store.flush()
+        with trio.move_on_after(_DECIDE_SECONDS):
+            async with job.turn:
+                while (shown := await self._describe(job)) and job.record.undecided:
+                    await trio.sleep(_LOOK_SECONDS / 10)
+                job.record.began = read_clock_ms(), shown.done
+                return shown
+        detail = "the committee has not yet decided on the last request of the interrupted job"
+        remedy = "try again; `econode status` shows whether the committee makes progress"
+        raise Problem("job-undecided", detail, remedy=remedy, status=503)
+
+    def begin(self, id_: bytes, grant: int | None, order: JobOrder) -> Job:
+        """Make the order's attempt the present one of a new or known job. Raises Problem."""
+        if self._damage:
+            raise self._damage
+        now_ms, report = read_clock_ms(), JobReport(order.run)
+        if self._runs.get(order.run) not in (None, job := self._jobs.get(id_)):
+            raise Problem("key-reused", "another job has this `run`", where="run", status=422)
+        if job is None:
+            self._forget_old(grant, now_ms)
+            number = next((x.record.number + 1 for x in reversed(self._jobs.values())), 1)
+            record = Record(id_, number, grant, order, report, now_ms, now_ms, (now_ms, 0))
+            job = self._jobs[id_] = Job(record, {}, trio.Lock())
+        elif (record := job.record).order.run != order.run:
+            del self._runs[record.order.run]
+            record.order, record.report, record.changed_ms = order, report, now_ms
+            record.is_cancelled, record.failed = False, 0
+        self._runs[order.run] = job
+        self._store.put(id_, record)
+        return job
+
+    def _forget_old(self, grant: int | None, now_ms: int) -> None:
+        """Beyond the bound, the jobs that nobody will resume go first."""
+        idle = [x.record for x in self._jobs.values() if not (x.open or x.turn.locked())]
+        idle = [each for each in idle if each.id not in self.cancellers]
+        old = {each.id for each in idle if each.changed_ms < now_ms - KEPT_MS}
+        if len(own := [each for each in idle if each.grant == grant]) >= JOBS_MAX:
+            old.add(min(own, key=lambda each: (not each.report.closed, each.changed_ms)).id)
+        for id_ in old:
+            del self._runs[self._jobs.pop(id_).record.order.run]
+            self._store.put(id_, None)
+
+    def report(self, told: JobReport) -> JobShown:
+        job = self.get_run(told.run)
+        job.record.report, job.record.changed_ms = told, read_clock_ms()
+        self._store.put(job.record.id, job.record)
+        return job.describe(read_clock_ms())
+
+    def get_run(self, run: str) -> Job:
+        """The job whose present attempt this is. Raises Problem."""
+        if run not in self._runs:
+            detail = "another program has resumed this job, or the node has forgotten it"
+            remedy = "see `econode job list`; jobs that run at one time need different keys"
+            raise self._damage or Problem("job-replaced", detail, remedy=remedy, status=409)
+        return self._runs[run]
+
+    @asynccontextmanager
+    async def admit(self, run: str | None) -> AsyncIterator[Job | None]:
+        """The job for which the block may open tasks."""
+        if run is None:
+            yield None
+            return
+        async with (job := self.get_run(run)).turn:
+            if self.get_run(run).record.is_cancelled and not once.is_repeated():
+                raise Problem("job-cancelled", "the job was cancelled", status=409)
+            if job.record.order.budget is not None:
+                await self.settling.settle(job)
+            if job.record.order.budget is not None or job.record.order.key:
+                await self._store.flush()
+            job.record.changed_ms = read_clock_ms()
+            yield job
+
+    async def list_jobs(self, limit: int, cursor: str | None) -> JobPage:
+        jobs = reversed(self._jobs.values())
+        page = [*islice((x for x in jobs if not cursor or x.record.number < int(cursor)), limit)]
+        following = str(page[-1].record.number) if len(page) == limit else None
+        return JobPage(tuple([await self._describe(each) for each in page]), following)
+
+    async def show(self, prefix: str) -> JobShown:
+        return await self._describe(self._find(prefix))
+
+    async def list_tasks(
+        self, prefix: str, limit: int, cursor: str | None, is_resumed: bool
+    ) -> JobTasks:
+        await self.settling.settle(job := self._find(prefix))
+        page, has_more = await self._store.read_tasks(job.record.id, int(cursor or 0), limit)
+        if is_resumed:
+            tasks = [each.shown for each in page if await self._is_of_use(each)]
+        else:
+            tasks = [replace(each.shown, marks=b"") for each in page]
+        return JobTasks(tuple(tasks), str(page[-1].number) if has_more else None)
+
+    async def _is_of_use(self, entry: Entry) -> bool:
+        """A failure that was paid for, such as a rejected input, would be the same again."""
+        task = entry.shown
+        if task.state == "open":
+            return not entry.is_copy
+        if task.state != "settled" and (entry.is_copy or task.state != "failed" or not task.paid):
+            return False
+        return await self._node.ledger.get_task(entry.committee, bytes.fromhex(task.id)) is not None
+
+    async def cancel(self, prefix: str) -> JobShown:
+        job = self._find(prefix)
+        if (await self._describe(job)).state in ("running", "stopped"):
+            job.record.is_cancelled = True
+            self._store.put(job.record.id, job.record)
+            if canceller := self.cancellers.get(job.record.id):
+                await canceller()
+            await self._cancel_tasks(job)
+            await self._store.flush()
+        return await self._describe(job)
+
+    async def _cancel_tasks(self, job: Job) -> None:
+        if not job.record.is_cancelled or job.record.id in self.cancellers:
+            return
+        grants = self._node.services[GrantBook]
+        for each in [x for x in job.open.values() if x.request not in job.record.undecided]:
+            place, id_ = self._node.places.get(each.committee), each.shown.id
+            task = place and place.chain.state.books.tasks.get(bytes.fromhex(id_))
+            if not (place and task and job.record.is_cancelled):
+                continue
+            if task.stage in TAKEN_BACK_UNTIL and (id_, task.round) not in self._asked:
+                put_newest(self._asked, (id_, task.round), None, JOBS_MAX)
+                self.note_fee(place, task.id)
+                with suppress(EconodeError):  # the task then runs to its end
+                    await purse.cancel(place, CancelTask(task.id), grants, job.record.grant)
+
+    def note_fee(self, place: Place, task: bytes) -> None:
+        """An operation about this open task costs a fee."""
+        if found := self.settling.tasks.get(task.hex()):
+            found[0].record.paid += place.chain.state.parameters.operation_fee
+
+    async def _describe(self, job: Job) -> JobShown:
+        if job.open:
+            await self.settling.settle(job)
+        return job.describe(read_clock_ms())
+
+    def _find(self, prefix: str) -> Job:
+        found = [job for id_, job in self._jobs.items() if id_.hex().startswith(prefix)]
+        if len(found) > 1:
+            detail = f"the ids of several jobs begin with {prefix}"
+            raise Problem("ambiguous", detail, remedy="give more digits")
+        if not found:
+            raise self._damage or not_found("job", prefix, "`econode job list` shows all jobs")
+        return found[0]

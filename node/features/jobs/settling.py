@@ -1,0 +1,143 @@
+"""Records the tasks that are signed for jobs, and learns from the ledger what became of them."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+import trio
+from msgspec.structs import replace
+
+from crdt.tasks import TaskRow
+from identity.keys import compute_peer_id
+from node.consensus.account import Ordered
+from node.features.jobs.schemas import JobTask
+from node.features.jobs.store import Entry, Job, JobStore
+from node.grants.costs import compute_task_most
+from node.ledger.history import read_ended
+from node.machine.clock import read_clock_ms
+from node.place import NodeContext, Place
+from node.problem import Problem
+from node.services import once
+from protocols.economy.model import compute_task_id
+from protocols.economy.operations.operation import OpenTasks
+from protocols.requests import parse_request
+
+
+class Settling:
+    """`busy` are the jobs with open tasks, and `tasks` those tasks by their ids."""
+
+    def __init__(self, node: NodeContext, store: JobStore) -> None:
+        self._node, self._store, self._turn = node, store, trio.Lock()
+        self.busy: set[Job] = set()
+        self.tasks: dict[str, tuple[Job, Entry]] = {}
+        self._signed: dict[bytes, Ordered] = {}
+
+    def follow(self, job: Job, entry: Entry) -> None:
+        job.open[entry.number], self.tasks[entry.shown.id] = entry, (job, entry)
+        self.busy.add(job)
+
+    async def record(
+        self,
+        job: Job,
+        place: Place,
+        marks: Sequence[bytes],
+        ordered: Ordered,
+        is_copy: bool = False,
+    ) -> None:
+        """Note a signed operation that opens tasks. With marks it is on disk before it is sent."""
+        record, request, node = job.record, ordered.request, self._node
+        body, nonce = request.operation.body, request.operation.nonce
+        assert isinstance(body, OpenTasks)
+        record.undecided[request.digest] = once.Begun(
+            place.id, place.chain.get_position(), request.data
+        )
+        self._signed[request.digest] = ordered
+        record.paid += place.chain.state.parameters.operation_fee + body.pool
+        for at, spec in enumerate(body.tasks):
+            id_ = compute_task_id(node.network, place.id, node.key.public, nonce, at).hex()
+            times = place.estimate_agreed_ms(), None, None
+            shown = JobTask(
+                id_, spec.terms.items or 1, "open", 0, None, *times, *marks[at : at + 1]
+            )
+            record.numbered, record.tasks = record.numbered + 1, record.tasks + 1
+            most = compute_task_most(place, spec)
+            entry = Entry(record.numbered, shown, place.id, request.digest, most, is_copy)
+            self.follow(job, entry)
+            self._store.put_task(record, entry.number, entry)
+        if any(marks) or record.order.budget is not None:
+            with suppress(Problem):  # it is signed, so it must go out; the next request is refused
+                await self._store.flush()
+
+    async def settle(self, job: Job) -> None:
+        """Bring the job up to the ledger. It waits for no committee."""
+        async with self._turn:
+            for digest, begun in list(job.record.undecided.items()):
+                await self._decide(job, digest, begun)
+            for place in list(self._node.places.values()):
+                running = place.chain.state.books.tasks
+                ended = {
+                    id_: each
+                    for each in job.open.values()
+                    if each.committee == place.id and each.request not in job.record.undecided
+                    if (id_ := bytes.fromhex(each.shown.id)) not in running
+                }
+                if ended and not place.seat.catch_up.is_behind():
+                    await place.flush()
+                    path = self._node.home.ledger_path
+                    found = await trio.to_thread.run_sync(read_ended, path, place.id, [*ended])
+                    for id_, each in ended.items():
+                        self._end(job, each, *found.get(id_, (None, each.most, None)))
+            if not job.open:
+                self.busy.discard(job)
+
+    async def _decide(self, job: Job, digest: bytes, begun: once.Begun) -> None:
+        if (place := self._node.places.get(begun.committee)) is None:
+            return
+        ordered = self._signed.get(digest)
+        request = ordered.request if ordered else parse_request(begun.statement, place.committee)[0]
+        if not (ordered and ordered.position):
+            is_past = place.chain.get_next_nonce(request.signer) > request.operation.nonce
+            if not is_past or place.seat.catch_up.is_behind():
+                if ordered is None:
+                    place.account.resume(begun.statement)
+                return
+            try:
+                ordered = await once.recall(place, begun)
+            except Problem:  # the log is not held, so the state tells whether the tasks exist
+                ordered = Ordered(request)
+        record, body = job.record, request.operation.body
+        del record.undecided[digest]
+        self._signed.pop(digest, None)
+        self._store.put(record.id, record)
+        if (ordered is None or ordered.rejected) and isinstance(body, OpenTasks):
+            record.paid -= (
+                body.pool + (ordered is None) * place.chain.state.parameters.operation_fee
+            )
+            for each in [each for each in job.open.values() if each.request == digest]:
+                record.tasks -= 1
+                self._drop(job, each, None)
+
+    def _end(
+        self, job: Job, entry: Entry, row: TaskRow | None, paid: int, awarded_ms: int | None
+    ) -> None:
+        """Without a `row` the node has skipped the task's end, and counts all it could cost."""
+        record, state = job.record, row.state if row else "failed"
+        record.paid, record.changed_ms = record.paid + paid, read_clock_ms()
+        record.done += entry.shown.items * (state == "settled")
+        if state == "failed" and not entry.is_copy:
+            record.failed += entry.shown.items == 1  # the inputs of a pack get other tasks
+            record.reason = row.reason if row else "this node's ledger lacks the end of a task"
+        entry.shown = replace(
+            entry.shown,
+            state=state,
+            paid=paid,
+            seller=compute_peer_id(row.winner) if row and row.winner else None,
+            awarded_ms=awarded_ms,
+            ended_ms=row.ended_ms if row else None,
+        )
+        self._drop(job, entry, entry)
+
+    def _drop(self, job: Job, entry: Entry, kept: Entry | None) -> None:
+        del job.open[entry.number]
+        if self.tasks.get(entry.shown.id) == (job, entry):  # a lost operation's ids are used again
+            del self.tasks[entry.shown.id]
+        self._store.put_task(job.record, entry.number, kept)

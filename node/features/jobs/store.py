@@ -1,0 +1,207 @@
+"""The records of jobs, and their file. Jobs and open tasks are in memory, too."""
+
+import sqlite3
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+import trio
+from msgspec.msgpack import decode, encode
+
+from node.features.jobs.schemas import JobOrder, JobReport, JobShown, JobTask, State
+from node.machine.database import open_private
+from node.machine.disk_words import explain
+from node.problem import Problem
+from node.services.once import Begun
+
+FILE = "jobs.sqlite3"
+SILENT_MS = 60_000
+_PAGE_BYTES = 4 << 20
+_TABLES = (
+    "CREATE TABLE jobs (id BLOB PRIMARY KEY, data BLOB NOT NULL) STRICT",
+    (
+        "CREATE TABLE tasks (job BLOB NOT NULL, number INTEGER NOT NULL, is_open INTEGER NOT NULL,"
+        " data BLOB NOT NULL, PRIMARY KEY (job, number)) STRICT"
+    ),
+    "CREATE INDEX open_tasks ON tasks (job) WHERE is_open",
+)
+T = TypeVar("T")
+
+
+class Entry(msgspec.Struct, eq=False):
+    """A task of a job, which can cost `most`. `request` is the digest of the operation that opens
+    it. A second copy does not count as progress unless it wins."""
+
+    number: int
+    shown: JobTask
+    committee: bytes
+    request: bytes
+    most: int
+    is_copy: bool
+
+
+class Record(msgspec.Struct):
+    """A job. `undecided` are its signed operations whose outcome is not known, by their digests."""
+
+    id: bytes
+    number: int
+    grant: int | None
+    order: JobOrder
+    report: JobReport
+    created_ms: int
+    changed_ms: int
+    began: tuple[int, int] = (0, 0)
+    """The time at which the present attempt began, and the inputs that were done by then."""
+    is_cancelled: bool = False
+    numbered: int = 0
+    tasks: int = 0
+    done: int = 0
+    failed: int = 0
+    paid: int = 0
+    reason: str = ""
+    undecided: dict[bytes, Begun] = {}
+
+
+@dataclass(slots=True, eq=False)
+class Job:
+    """A job with its open tasks. Whoever opens tasks for it holds `turn`."""
+
+    record: Record
+    open: dict[int, Entry]
+    turn: trio.Lock
+
+    @property
+    def held(self) -> int:
+        return sum(each.most for each in self.open.values())
+
+    @property
+    def left(self) -> int | None:
+        """The credits of its budget that are not paid yet."""
+        budget = self.record.order.budget
+        return None if budget is None else max(0, budget - self.record.paid)
+
+    def describe(self, now_ms: int) -> JobShown:
+        record, report, order = self.record, self.record.report, self.record.order
+        total = order.total if report.total is None else report.total
+        done = max(report.done or 0, record.done if total is None else min(record.done, total))
+        done = report.done if report.closed and report.done is not None else done
+        failed = record.failed if report.failed is None else report.failed
+        is_short = total is not None and done + failed < total
+        state: State = "failed" if failed else "stopped" if is_short else "done"
+        if record.is_cancelled:
+            state = "cancelled"
+        elif self.open or not report.closed:
+            state = "running" if self.open or now_ms < record.changed_ms + SILENT_MS else "stopped"
+        (began_ms, before), left_ms = record.began, None
+        if state == "running" and total is not None and done > before:
+            left_ms = max(0, now_ms - began_ms) * max(0, total - done - failed) // (done - before)
+        return JobShown(
+            *(record.id.hex(), order.name, order.kind, state, total, done, failed),
+            *(record.tasks, len(self.open), order.budget, record.paid, self.held),
+            *(record.created_ms, record.changed_ms, left_ms, record.reason),
+        )
+
+
+class JobStore:
+    """Queues changes until `flush`. What cannot be written stays queued. Awaitable methods raise
+    Problem."""
+
+    def __init__(self, path: Path) -> None:
+        self.path, self._turn = path, trio.Lock()
+        self._db: sqlite3.Connection | None = None
+        self._jobs: dict[bytes, Record | None] = {}
+        self._tasks: dict[tuple[bytes, int], Entry | None] = {}
+
+    def put(self, id_: bytes, record: Record | None) -> None:
+        self._jobs[id_] = record
+
+    def put_task(self, record: Record, number: int, entry: Entry | None) -> None:
+        self._jobs[record.id], self._tasks[record.id, number] = record, entry
+
+    async def read_all(self) -> dict[bytes, Job]:
+        def read(db: sqlite3.Connection) -> dict[bytes, Job]:
+            records = [decode(data, type=Record) for (data,) in db.execute("SELECT data FROM jobs")]
+            records.sort(key=lambda each: each.number)
+            jobs = {each.id: Job(each, {}, trio.Lock()) for each in records}
+            for id_, number, data in db.execute(
+                "SELECT job, number, data FROM tasks WHERE is_open"
+            ):
+                jobs[id_].open[number] = decode(data, type=Entry)
+            return jobs
+
+        async with self._turn:
+            return await self._use(read) if self.path.exists() else {}
+
+    async def read_tasks(self, job: bytes, after: int, limit: int) -> tuple[list[Entry], bool]:
+        """A page, and whether more follow."""
+
+        def read(db: sqlite3.Connection) -> tuple[list[Entry], bool]:
+            found, size = list[Entry](), 0
+            query = "SELECT data FROM tasks WHERE job = ? AND number > ? ORDER BY number"
+            for (data,) in db.execute(query, (job, after)):
+                if len(found) == limit or size > _PAGE_BYTES:
+                    return found, True
+                found.append(decode(data, type=Entry))
+                size += len(data)
+            return found, False
+
+        await self.flush()
+        async with self._turn:
+            return await self._use(read)
+
+    async def flush(self) -> None:
+        with trio.CancelScope(shield=True):
+            async with self._turn:
+                jobs, tasks, self._jobs, self._tasks = self._jobs, self._tasks, {}, {}
+                statements = _list_statements(jobs, tasks)
+                try:
+                    if jobs:
+                        await self._use(lambda db: _write(db, statements))
+                except Problem:
+                    self._jobs, self._tasks = jobs | self._jobs, tasks | self._tasks
+                    raise
+
+    async def close(self) -> None:
+        async with self._turn:
+            if self._db is not None:
+                self._db.close()
+            self._db = None
+
+    async def _use(self, work: Callable[[sqlite3.Connection], T]) -> T:
+        def run() -> T:
+            self._db = self._db or open_private(self.path, _TABLES, 1, "newer-jobs")
+            return work(self._db)
+
+        try:
+            return await trio.to_thread.run_sync(run)
+        except (OSError, sqlite3.Error) as error:
+            reason, remedy = explain(error, self.path)
+        except (msgspec.DecodeError, KeyError) as error:
+            reason, remedy = f"it is damaged: {error}", ""
+        remedy = remedy or "move the file away, and restart; interrupted jobs then pay again"
+        detail = f"cannot use the record of jobs: {reason}"
+        raise Problem("jobs-not-kept", detail, where=str(self.path), remedy=remedy, status=503)
+
+
+def _list_statements(
+    jobs: dict[bytes, Record | None], tasks: dict[tuple[bytes, int], Entry | None]
+) -> dict[str, list[Any]]:
+    gone = [(id_,) for id_, each in jobs.items() if not each]
+    return {
+        "REPLACE INTO jobs VALUES (?, ?)": [(x.id, encode(x)) for x in jobs.values() if x],
+        "REPLACE INTO tasks VALUES (?, ?, ?, ?)": [
+            (*key, x.shown.state == "open", encode(x)) for key, x in tasks.items() if x
+        ],
+        "DELETE FROM tasks WHERE job = ? AND number = ?": [x for x in tasks if not tasks[x]],
+        "DELETE FROM tasks WHERE job = ?": gone,
+        "DELETE FROM jobs WHERE id = ?": gone,
+    }
+
+
+def _write(db: sqlite3.Connection, statements: dict[str, list[Any]]) -> None:
+    with db:
+        db.execute("BEGIN")
+        for statement, rows in statements.items():
+            db.executemany(statement, rows)

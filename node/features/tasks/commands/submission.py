@@ -1,0 +1,269 @@
+"""Runs the files of `econode task submit` as a job, and shows what became of them."""
+
+from collections.abc import Sequence
+from contextlib import closing, nullcontext, suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+import typer
+
+from econode.client.transport import finish, iterate
+from econode.errors import Error, Refused
+from econode.jobs.driver import drive, submit_all
+from econode.jobs.feeder import REQUEST_BYTES_MAX, TASKS_PER_REQUEST, Feeder, Item, Parcel
+from econode.jobs.record import Record
+from econode.jobs.scheduler import AHEAD, Pace, Scheduler
+from econode.outcomes import OpenTask
+from node.client.client import NodeClient
+from node.client.http import explain
+from node.commands.common import MAIN, hint, open_client, open_home, render_table, shorten, show
+from node.features.tasks.commands import funding
+from node.features.tasks.commands.batch import Batch, open_batch
+from node.features.tasks.commands.files import Uploads, measure, plan_call, show_sending
+from node.features.tasks.commands.inputs import AGAIN, Sent, find_files, read_file, tell_part
+from node.features.tasks.commands.outcomes import DONE, Saved, plan_saving, show_ended
+from node.features.tasks.commands.prices import check_before_paying, tell_unwanted
+from node.features.tasks.commands.reading import Statuses
+from node.features.tasks.commands.verdicts import Terms
+from node.features.tasks.commands.wait import Progress, Watch, tell_goes_on, tell_unsure
+from node.problem import Problem
+from node.schemas.service import Task, TaskRequest
+
+
+class Wanted(NamedTuple):
+    """The options that say which files are submitted, as what job, and where the results go."""
+
+    inputs: list[Path]
+    folder: Path | None
+    skip: int
+    out: Path | None
+    force: bool
+    params: list[str]
+    wait: bool
+    hurry: bool
+    name: str | None
+    budget: int | None
+    json: bool
+
+
+def run(terms: Terms, wanted: Wanted, committee: str | None, home: Path | None) -> None:
+    """Exits with 1 if a task failed. Without a `committee` the node may choose among several."""
+    there = MAIN if committee is None else committee
+    call = plan_call(home, there, terms.capability, wanted.params)
+    files = find_files(wanted.inputs, wanted.folder, wanted.skip, wanted.json, call is not None)
+    if terms.options.pool and len(files) > TASKS_PER_REQUEST:
+        raise Problem(
+            "too-many-files",
+            f"a bonus pool is for at most {TASKS_PER_REQUEST} tasks (the pool is the"
+            " credits set aside for a batch's bonuses)",
+            remedy="submit smaller batches, each with its own pool; nothing was submitted",
+        )
+    named = [path and path.resolve() for path in (wanted.folder, *wanted.inputs)]
+    command = (there, terms, named, wanted.skip, *wanted.params)
+    with (
+        open_client(home, there) as client,
+        open_batch(open_home(home).path, command, files) as batch,
+    ):
+        is_well = _Submission(client, terms, wanted, batch, call).run(committee is None)
+    if not is_well:
+        raise typer.Exit(1)
+
+
+class _Submission:
+    """`call` is the body of each input of a command with files."""
+
+    def __init__(
+        self, client: NodeClient, terms: Terms, wanted: Wanted, batch: Batch, call: bytes | None
+    ) -> None:
+        self._client, self._terms, self._wanted, self._call = client, terms, wanted, call
+        self._batch, self._files, self._json = batch, batch.files, wanted.json
+        self._progress, self._sent = Progress("submitting", len(batch.files)), Sent()
+        self._uploads = Uploads(client, batch.files, terms.sealed, self._progress.note)
+        self._ids: dict[int, str] = {}
+        self._ended: dict[int, Task] = {}
+        self._saved: Saved | None = None
+        self._told: set[str] = set()
+
+    def run(self, is_anywhere: bool) -> bool:
+        """Returns whether all went well."""
+        client, files, json = self._client, self._files, self._json
+        try:
+            if self._terms.funded_by in (None, client.committee):
+                with explain(self._batch.note):
+                    self._run_job(is_anywhere and len(files) > 1 and not self._wanted.hurry)
+            else:
+                self._fund()
+            if not self._wanted.wait:
+                self._show_sent()
+                return True
+            ended = [task for _, task in sorted(self._ended.items())]
+            if not (is_well := show_ended(client, ended, files, self._saved, json)):
+                tell_unwanted(client, ended, json)
+        except (Problem, KeyboardInterrupt) as error:
+            self._tell_stopped(error)
+            raise
+        return is_well
+
+    def _run_job(self, is_anywhere: bool) -> None:
+        client, terms, wanted, batch = self._client, self._terms, self._wanted, self._batch
+        total, name = len(self._files), wanted.name or terms.capability
+        order = {"name": name, "key": batch.note.key, "total": total, "budget": wanted.budget}
+        record = Record(client.caller, self._tell, kind="submit", **order)
+        if batch.is_begun:
+            finish(record.open())
+        paid = batch.recall(client, record.earlier)
+        self._saved = plan_saving(wanted.out, wanted.force, self._files, wanted.folder, paid)
+        if paid:
+            found = f"{len(paid)} of {total} tasks of an interrupted run of this command"
+            hint(f"resuming {found}; they are not paid again", False)
+        size = measure(self._files[0]) if self._call is None else 0
+        is_run_again = total > len(paid) and check_before_paying(
+            client, terms, total - len(paid), self._json, size
+        )
+        finish(record.open())
+        # The owner accepts each unchecked result by its own id.
+        pace = Pace(is_run_again and total > AHEAD and not wanted.hurry)
+        request = {"budget": terms.budget, "duration_ms": terms.duration_ms}
+        feeder = Feeder(
+            *(client.caller, terms.capability, range(total), self._read),
+            {**request, "options": msgspec.to_builtins(terms.options)},
+            sealed=terms.sealed,
+            key=None,
+            anywhere=is_anywhere,
+            hurry=wanted.hurry,
+        )
+        feeder.join(record, Scheduler(pace), batch.mark)
+        feeder.count_put, feeder.hear = lambda: self._uploads.done, self._hear
+        was_begun, batch.is_begun, has_answer = batch.is_begun, True, True
+        try:
+            self._follow(feeder, record) if wanted.wait else self._leave(feeder)
+        except Error as error:
+            if has_answer := isinstance(error, Refused) and not feeder.undecided:
+                batch.is_begun = was_begun or bool(self._ids) or error.type == "outcome-unknown"
+            raise
+        finally:
+            with suppress(Error):  # the results count more than the list of jobs
+                if has_answer:
+                    is_whole = len(self._ended) == total
+                    finish(record.report(closed=True, **(self._count() if is_whole else {})))
+        if record.shown and total > 1 and not wanted.wait:
+            hint(f"see the progress: `econode job show {shorten(record.shown['id'])}`", self._json)
+
+    def _leave(self, feeder: Feeder[int]) -> None:
+        with self._progress:
+            for parcel in iterate(submit_all(feeder)):
+                self._progress.advance(len(self._note_opened(parcel)))
+
+    def _follow(self, feeder: Feeder[int], record: Record) -> None:
+        client, progress = self._client, self._progress
+        watch = Watch(client, progress)
+        sending = nullcontext() if self._call is None else show_sending(client, progress.note_idly)
+        events: Any = iterate(drive(feeder, watch.follower))
+        with progress, sending, closing(events):
+            for each in events:
+                if isinstance(each, OpenTask):
+                    before = len(self._ended)
+                    self._note_ended(feeder, each)
+                    watch.drop(each, len(self._ended) - before)
+                    finish(record.report(done=len(self._ended)))
+                elif each.fault is not None:
+                    raise each.fault
+                else:
+                    self._note_opened(each)
+                    watch.phases.add(each.task)
+
+    def _note_opened(self, parcel: Parcel[int] | OpenTask) -> dict[int, str]:
+        items: Sequence[Item[Any]] = parcel.inputs
+        names = {
+            item.number: f"{parcel.task}.{at}" if len(parcel.inputs) > 1 else parcel.task
+            for at, item in enumerate(items)
+            if item.number >= 0
+        }
+        self._ids |= names
+        return names
+
+    def _note_ended(self, feeder: Feeder[Any], opened: OpenTask) -> None:
+        if len(opened.inputs) == 1 and self._ids[opened.inputs[0].number] != opened.task:
+            asked = "; accept or reject it, or it is paid in full" * (opened.state == "delivered")
+            hint(f"the second copy {opened.task[:12]} won{asked}", self._json)
+        statuses = Statuses(self._client)
+        for number, name in self._note_opened(opened).items():
+            if (task := statuses.read(name)).left_out:
+                del self._ids[number]
+                continue
+            self._ended[number] = task
+            if self._saved is not None and task.state in DONE:
+                self._saved.save_one(self._client, number, name)  # `show_ended` tells of failures
+        feeder.put_back([item for item in opened.inputs if item.number not in self._ids])
+
+    def _count(self) -> dict[str, int]:
+        done = sum(task.state in DONE for task in self._ended.values())
+        return {"done": done, "failed": len(self._ended) - done}
+
+    def _fund(self) -> None:
+        """Another committee pays, and the tasks open when its credits arrive."""
+        client, sent, files, wanted = self._client, self._sent, self._files, self._wanted
+        name, budget, duration_ms, options, payer, sealed = self._terms
+        self._saved = plan_saving(wanted.out, wanted.force, files, wanted.folder)
+        with client.together(), self._progress:
+            while sent.count < len(files):
+                part, size = [], 0
+                for number in range(sent.count, min(len(files), sent.count + TASKS_PER_REQUEST)):
+                    if size < REQUEST_BYTES_MAX or options.pool:
+                        part.append(number)
+                        size += measure(files[number])
+                tasks = [
+                    TaskRequest(name, x) for x in client.put_blobs(map(self._read, part), sealed)
+                ]
+                sent.fundings.append(
+                    client.fund_tasks(tasks, budget, duration_ms, payer or "", options)
+                )
+                sent.count += len(part)
+                self._progress.advance(len(part))
+        ended = funding.follow(client, sent.fundings, self._json, to_end=wanted.wait)
+        self._ids = dict(enumerate(task for each in ended for task in each.tasks))
+        if wanted.wait:
+            self._ended = {number: client.task(task) for number, task in self._ids.items()}
+
+    def _read(self, number: int) -> bytes:
+        if self._call is None:
+            return read_file(self._files[number], self._terms.options.questions)
+        return self._uploads.put(self._files[number], self._call)
+
+    def _tell(self, text: str, topic: str = "") -> None:
+        if (topic or text) not in self._told:
+            self._told.add(topic or text)
+            hint(text, False)
+
+    def _hear(self, news: str | Refused) -> None:
+        if isinstance(news, str):
+            self._tell(news)
+        else:
+            then = "as tasks end" if news.type == "must-wait" else "if sellers return"
+            self._tell(f"waiting: {news.detail}; the rest is submitted {then}", "waiting")
+
+    def _show_sent(self) -> None:
+        pairs = [(task, self._files[number]) for number, task in sorted(self._ids.items())]
+        document = [{"id": task, "input": str(file)} for task, file in pairs]
+        rows = [(shorten(task), file) for task, file in pairs]
+        show({"tasks": document}, self._json, lambda: render_table(("task", "input"), rows))
+
+    def _tell_stopped(self, error: Problem | KeyboardInterrupt) -> None:
+        sent, ids, files = self._sent, self._ids, self._files
+        sent.ids, sent.stopped = [task for _, task in sorted(ids.items())], error
+        sent.count, is_noted = (
+            sent.count or len(ids),
+            self._batch.note.is_kept and not sent.fundings,
+        )
+        if 0 < sent.count < len(files):
+            order = sorted(range(len(files)), key=lambda number: number not in ids)
+            tell_part(sent, [files[x] for x in order], self._wanted.skip, self._json, is_noted)
+        if isinstance(error, KeyboardInterrupt) and not sent.count:
+            tell_unsure()
+        elif isinstance(error, KeyboardInterrupt):
+            if ids:
+                self._show_sent()
+            tell_goes_on(sent.ids or [each.id for each in sent.fundings], self._json)
+            if is_noted:
+                hint(AGAIN, self._json)

@@ -1,0 +1,122 @@
+"""The interface of a runner, and what the executor gives it."""
+
+from abc import ABC, abstractmethod
+from bisect import bisect_right
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, field
+from itertools import accumulate
+from pathlib import Path
+from secrets import token_hex
+
+import trio
+
+import node
+from econode.machine.machine_size import count_cores
+from econode.selling import worker
+from node.home.capability import CapabilitySpec
+from node.work.context import RunContext
+from node.work.items import Ran
+from node.work.limits import Limits
+from node.work.run_logs import RunLog
+from node.work.worker_process import WorkerProcess
+
+THREADS_PER_CORE = 4
+"""The threads per core allowed for in one run's pools: BLAS, OpenMP and the like."""
+_ITEM_BYTES = 32
+"""More than a request needs for each of several inputs, and for its head."""
+
+
+@dataclass(slots=True)
+class Shop:
+    """What the runners of one executor share. `kept` idle workers stay: work is expected."""
+
+    folder: Path
+    scratch: Path
+    limits: Limits
+    workers: int
+    environment_bytes_max: int
+    kept: int = 1
+    runners: list["Runner"] = field(default_factory=list)
+
+    def find(self, spec: CapabilitySpec, but: "Runner | None" = None) -> "Runner":
+        return next(each for each in self.runners if each is not but and each.takes(spec))
+
+    async def start_process(
+        self, argv: Sequence[str] | None = None, bounds_addresses: bool = False
+    ) -> WorkerProcess:
+        """A command, or else a Python worker, with the limits and a private folder."""
+        limits, path = asdict(self.limits), (str(Path(node.__file__).parents[1]), str(self.folder))
+        # The kernel counts the threads of the other workers' runs against this one's limit.
+        limits["processes_max"] += (self.workers - 1) * THREADS_PER_CORE * count_cores()
+        folder = self.scratch / token_hex(8)
+        return await WorkerProcess.start(
+            folder, limits, argv=argv, sys_path=path, bounds_addresses=bounds_addresses
+        )
+
+
+@dataclass(slots=True)
+class Run:
+    """The run of one input, or of all items of a pack."""
+
+    spec: CapabilitySpec
+    limits: Limits
+    name: bytes | None
+    lease_ms: int
+    context: RunContext
+    log: RunLog
+    is_lent: bool
+    timer: trio.CancelScope = field(init=False)
+    """Ends the present call when its time is up."""
+    folder: Path | None = None
+    """Set by the runner: where the program may write its progress."""
+    takes_several: bool = False
+    """Set by a runner that learns it from the program's first response."""
+
+    def fit(self, items: Sequence[bytes]) -> Sequence[bytes]:
+        """The first items, as many as one request holds."""
+        sizes = list(accumulate(len(item) + _ITEM_BYTES for item in items))
+        room = min(worker.SEVERAL_BYTES, self.limits.input_bytes_max) - _ITEM_BYTES
+        return items[: bisect_right(sizes, room)]
+
+
+class Runner(ABC):
+    """Runs one kind of program. The executor queues, times and cancels its calls."""
+
+    def __init__(self, shop: Shop) -> None:
+        self.shop = shop
+
+    @abstractmethod
+    def takes(self, spec: CapabilitySpec) -> bool:
+        """Whether the capability is of this kind."""
+
+    @abstractmethod
+    async def call(self, run: Run, data: bytes) -> Ran:
+        """The outcome for one input. May also raise RunFailed, or OSError if nothing starts."""
+
+    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran] | None:
+        """The outcomes for the first items, from one turn of the program. Empty if the turn failed
+        as a whole; None if the program takes one input at a time."""
+        return None
+
+    def refuse(self, run: Run, data: bytes) -> Ran | None:
+        """The outcome of an input that is not run."""
+        return None
+
+    def get_wall_s(self, run: Run) -> float:
+        return run.limits.wall_s
+
+    def shows_health(self, ran: Ran) -> bool:
+        """False for an outcome that a buyer can cause at will, other than a rejection or limit."""
+        return True
+
+    async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
+        """Prepare for the runner's configured capabilities, which may be none."""
+        return
+
+    def forget(self, capability_id: bytes) -> None:
+        """A lent program is gone."""
+        return
+
+    async def close(self) -> None:
+        """End everything, after the last call."""
+        return

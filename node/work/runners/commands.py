@@ -1,0 +1,48 @@
+"""Runs commands: input on stdin, output on stdout, exit code 0."""
+
+import shutil
+from collections.abc import Sequence
+from functools import partial
+
+from econode.selling.calling import RunFailed, fail_in_output
+from econode.selling.worker_failures import explain_end
+from node.home.capability import CapabilitySpec
+from node.machine.programs import resolve_program
+from node.work.items import Ran
+from node.work.runners.base import Run, Runner
+from node.work.runners.files import run_call
+from node.work.worker_process import OutputFlood
+
+
+class Commands(Runner):
+    def takes(self, spec: CapabilitySpec) -> bool:
+        return spec.kind == "command"
+
+    async def call(self, run: Run, data: bytes) -> Ran:
+        if run.spec.command is None:
+            return await self.run_words(run, data, run.spec.target)
+        start = partial(self.run_words, run, b"")
+        return await run_call(run.spec.command, self.shop.folder, start, data)
+
+    async def run_words(self, run: Run, data: bytes, words: Sequence[str]) -> bytes:
+        """The output of a command, which runs within the limits. Raises RunFailed."""
+        program, *arguments = words
+        program = resolve_program(program, self.shop.folder)
+        if shutil.which(program) is None:
+            raise RunFailed("unreachable", f"no program {program}", True)
+        arguments = [argument.replace("{folder}", str(self.shop.folder)) for argument in arguments]
+        process = await self.shop.start_process([program, *arguments])
+        run.folder = process.folder
+        try:
+            output, complaint, ended = await process.command(
+                data, run.limits.output_bytes_max, run.log.errors.write
+            )
+        except OutputFlood:
+            raise fail_in_output(None, run.limits.output_bytes_max) from None
+        finally:
+            await process.close()
+        if ended.code != 0:
+            raise explain_end(ended, complaint, run.limits)
+        if ended.strays:
+            raise RunFailed("crashed", "left a child process running")
+        return output

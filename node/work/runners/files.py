@@ -1,0 +1,146 @@
+"""Runs commands that read a file and write one, such as `ffmpeg -i {input} {output}`.
+
+The node prepares a folder and stores the output (`Staged`). The command runs in that folder
+(`run_call`), perhaps in the process of `econode serve`, which is given only the folder's path.
+"""
+
+import os
+import shutil
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from secrets import token_hex
+
+import msgspec
+import trio
+
+from econode.formats.file_calls import find_extension, find_files
+from econode.formats.file_list import decode_with_files, encode_with_files
+from econode.selling.calling import RunFailed, fail_in_output
+from econode.selling.runs import get_control
+from node.home.capability import CapabilitySpec
+from node.home.file_command import FileCommand, InvalidParameter
+from node.native.folders import Reserve
+from node.work.context import NO_FILE
+from node.work.items import Ran
+from node.work.runners.base import Run, Runner
+from node.work.worker_process import remove_tree
+
+_SOURCE = ".source"
+_SOURCE_TIME_S = 946_684_800
+"""Archives record their input's time, so it is the same on all workers. Zip begins in 1980."""
+_COPY_BYTES = 1 << 20
+_IN_FOLDER = 'cd "$1" && shift && exec "$@" >&2'
+_INTO_FILE = 'cd "$1" && exec >"$2" && shift 2 && exec "$@"'
+"""Constant scripts: the command's words reach them as arguments, and are never parsed."""
+
+
+class _Call(msgspec.Struct, frozen=True):
+    folder: str
+    extension: str
+    params: dict[str, str]
+
+
+class Staged(Runner):
+    """Fetches and stores the files around the call of another runner."""
+
+    def takes(self, spec: CapabilitySpec) -> bool:
+        return spec.stages_files
+
+    async def call(self, run: Run, data: bytes) -> Ran:
+        return await _run_staged(self.shop.find(run.spec, but=self), run, data)
+
+
+async def _run_staged(runner: Runner, run: Run, data: bytes) -> Ran:
+    """The result for an input that names a file: it names the output. Any other input is the
+    file's content, and gets the output's. Raises RunFailed or OSError."""
+    context, output_bytes_max = run.context.pausing(run.timer), run.limits.output_bytes_max
+    named, folder = find_files(data), runner.shop.scratch / token_hex(8)
+    try:
+        body = decode_with_files(data)[1] if named else b""
+        params = msgspec.json.decode(body or b"{}", type=dict[str, str])
+    except ValueError as error:
+        raise _reject("InvalidParameter", f"expected a JSON object of texts: {error}") from None
+    if len(named) > 1:
+        raise _reject("InvalidInput", f"expected one file, got {len(named)}")
+    folder.mkdir(mode=0o700)
+    try:
+        if named:
+            await trio.to_thread.run_sync(_copy, await context.fetch(named[0]), folder / _SOURCE)
+        else:
+            await trio.to_thread.run_sync((folder / _SOURCE).write_bytes, data)
+        (folder / _SOURCE).chmod(0o644)
+        os.utime(folder / _SOURCE, (_SOURCE_TIME_S, _SOURCE_TIME_S))
+        wanted = _Call(str(folder), find_extension(named[0].name) if named else "", params)
+        if isinstance(name := await runner.call(run, msgspec.json.encode(wanted)), RunFailed):
+            return name
+        output = folder / Path(name.decode(errors="replace")).name
+        if output.is_symlink() or not output.is_file():
+            raise _reject("NoOutput", "the command wrote no output file")
+        if named:
+            return encode_with_files([await context.keep(output)], b"")
+        if (size := output.stat().st_size) > output_bytes_max:
+            raise fail_in_output(size, output_bytes_max)
+        return await trio.to_thread.run_sync(output.read_bytes)
+    finally:
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(remove_tree, folder)
+
+
+def _copy(stored: Path, target: Path) -> None:
+    """Through a link of either kind a command could change the stored file, and `tar` or `gzip`
+    would treat it differently. Runs in a thread of trio. Raises RunFailed."""
+    try:
+        if Reserve(target.parent).is_touched(size := stored.stat().st_size):
+            detail = f"the worker's disk has no room for a copy of the input's {size} bytes"
+            raise RunFailed(NO_FILE, detail)
+        with stored.open("rb") as source, target.open("xb") as copy:
+            while copy.write(source.read(_COPY_BYTES)):
+                trio.from_thread.check_cancelled()
+    except OSError as error:
+        raise RunFailed(NO_FILE, f"the worker cannot copy the input: {error.strerror}") from None
+
+
+async def run_call(
+    command: FileCommand,
+    folder: Path,
+    run: Callable[[tuple[str, ...]], Awaitable[bytes]],
+    data: bytes,
+) -> bytes:
+    """Have `run` run the command for a call of `Staged`; returns the output's name. `folder` is
+    the owner's. Raises RunFailed or OSError."""
+    call = msgspec.json.decode(data, type=_Call)
+    try:
+        (program, *words), source, output = command.fill(call.extension, call.params)
+    except InvalidParameter as error:
+        raise _reject("InvalidParameter", str(error)) from None
+    program = str(folder / program) if "/" in program else program
+    if shutil.which(program) is None:
+        raise RunFailed("unreachable", f"no program {program}", True)
+    Path(call.folder, _SOURCE).rename(Path(call.folder, source))
+    if command.is_redirected:
+        await run(("/bin/sh", "-c", _INTO_FILE, "sh", call.folder, output, program, *words))
+    else:
+        await run(("/bin/sh", "-c", _IN_FOLDER, "sh", call.folder, program, *words))
+    return output.encode()
+
+
+def run_measured(run: Callable[[bytes], bytes], data: bytes) -> bytes:
+    """Have `run` answer a call of `Staged`, and give the sizes of its files to this thread's
+    `Control`. The input is measured first, since the command may change it."""
+    folder, control = Path(msgspec.json.decode(data, type=_Call).folder), get_control()
+    read = _measure(folder / _SOURCE)
+    control.file_sizes = read, 0
+    name = run(data)
+    control.file_sizes = read, _measure(folder / name.decode())
+    return name
+
+
+def _measure(path: Path) -> int:
+    try:
+        return path.lstat().st_size
+    except OSError:  # the node tells of a missing file
+        return 0
+
+
+def _reject(code: str, detail: str) -> RunFailed:
+    return RunFailed("crashed", detail, rejection=code)

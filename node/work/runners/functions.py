@@ -1,0 +1,88 @@
+"""Runs Python functions (`module:function`) in workers that keep their modules imported.
+
+An `exact` function must not depend on the order of a set of text: it differs between processes.
+"""
+
+from collections.abc import Sequence
+
+import trio
+
+from econode.selling import worker
+from econode.selling.worker_failures import explain_end, read_reply
+from node.home.capability import CapabilitySpec
+from node.machine.beat import await_beat
+from node.machine.gpus import GIVEN_GPUS
+from node.work.items import Ran
+from node.work.runners.base import Run, Runner, Shop
+from node.work.worker_process import WorkerEnded, WorkerProcess
+
+IDLE_SECONDS_MAX = 60.0
+"""A worker that waits longer is ended, unless it is among the last that are kept."""
+
+
+class Functions(Runner):
+    bounds_addresses = False
+
+    def __init__(self, shop: Shop) -> None:
+        super().__init__(shop)
+        self._idle: list[tuple[float, WorkerProcess]] = []
+
+    def takes(self, spec: CapabilitySpec) -> bool:
+        return spec.kind == "python"
+
+    async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
+        if specs:
+            await self._release(await self._take(), worker.STATUS_OUTPUT)
+            nursery.start_soon(self._end_idle)
+
+    async def close(self) -> None:
+        async with trio.open_nursery() as nursery:
+            while self._idle:
+                nursery.start_soon(self._idle.pop()[1].close)
+
+    async def call(self, run: Run, data: bytes) -> Ran:
+        process, status = await self._take(), b""
+        run.folder = process.folder
+        try:
+            status, payload = await process.call(
+                str(run.spec.target), data, run.limits.output_bytes_max, run.log.errors.write
+            )
+        except WorkerEnded as error:
+            return explain_end(error.ended, "", run.limits)
+        finally:
+            await self._release(process, status)
+        return read_reply(status, payload, run.limits)
+
+    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran] | None:
+        if not (items := run.fit(items)):
+            return []
+        process, replies = await self._take(), []
+        try:
+            replies = await process.call_several(
+                str(run.spec.target), items, run.limits.output_bytes_max, run.log.errors.write
+            )
+        except WorkerEnded:
+            return []
+        finally:
+            await self._release(process, replies[-1][0] if replies else b"")
+        return [read_reply(*reply, run.limits) for reply in replies]
+
+    async def _take(self) -> WorkerProcess:
+        """The one that worked last, so that the others grow old when there is little to do. A run
+        with GPUs has its own: a process chooses its devices once, and holds on to their memory."""
+        if self._idle and not GIVEN_GPUS.get():
+            return self._idle.pop()[1]
+        return await self.shop.start_process(None, self.bounds_addresses)
+
+    async def _release(self, process: WorkerProcess, status: bytes) -> None:
+        if status in worker.SOUND and not GIVEN_GPUS.get() and await process.empty_folder():
+            self._idle.append((trio.current_time(), process))
+        else:
+            await process.close()
+
+    async def _end_idle(self) -> None:
+        while True:
+            await await_beat(IDLE_SECONDS_MAX / 4)
+            oldest_s = trio.current_time() - IDLE_SECONDS_MAX
+            while len(self._idle) > self.shop.kept and self._idle[0][0] < oldest_s:
+                await self._idle.pop(0)[1].close()

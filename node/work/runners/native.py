@@ -1,0 +1,246 @@
+"""Runs the inputs of the capability `native` (`econode.runtime.function_call`) in warm sandboxes.
+
+No outcome here counts against the capability's health: a buyer can cause each of them at will.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, fields
+from itertools import takewhile
+from pathlib import Path
+from secrets import token_hex
+from typing import NamedTuple
+
+import trio
+
+from econode.errors import Error
+from econode.formats.file_list import (
+    InvalidFileList,
+    NamedFile,
+    decode_with_files,
+    encode_with_files,
+)
+from econode.machine.environments import LOCK_BYTES_MAX, Lock, decode_lock
+from econode.machine.package_index import MACHINE, PYTHON
+from econode.runtime.function_call import NO_GPUS, locate
+from econode.selling.calling import RunFailed, fail_in_output
+from node.home.capability import CapabilitySpec
+from node.home.folder import NATIVE_NAME
+from node.machine.beat import await_beat
+from node.native import child, folders
+from node.native.environments import Environments, Held
+from node.native.process import Bounds, Reply, Sandbox
+from node.native.promise import TARGET
+from node.work.context import RunContext
+from node.work.items import Ran
+from node.work.limits import Limits
+from node.work.runners.base import Run, Runner, Shop
+
+IDLE_SECONDS_MAX = 120.0
+SPARE_IDLE_MAX = 4
+"""Idle sandboxes beyond one for each worker."""
+_SHARED_MAX = 256
+"""The files that the items of one turn read."""
+
+
+class _Key(NamedTuple):
+    """All that must be equal for two calls to share a process."""
+
+    buyer: bytes
+    lock: NamedFile
+    function: NamedFile
+    bounds: Bounds
+
+
+@dataclass(slots=True)
+class _Warm:
+    key: _Key
+    sandbox: Sandbox
+    held: Held
+    idle_since_s: float = 0.0
+
+
+def _choose_memory(context: RunContext, limits: Limits) -> int:
+    """The memory limit of a task's run: what it needs, if it says so, within `limits`."""
+    needs = context.terms.needs
+    return min(limits.memory_bytes, (needs and needs.memory_bytes) or limits.memory_bytes)
+
+
+def _reject(code: str, detail: str) -> RunFailed:
+    return RunFailed("refused", detail, rejection=code)
+
+
+def _decode(item: bytes) -> tuple[list[NamedFile], bytes]:
+    try:
+        files, arguments = decode_with_files(item)
+    except InvalidFileList as error:
+        raise _reject("InvalidFileList", f"the input is not a function's call: {error}") from None
+    if len(files) < 2:
+        detail = f"expected a lock and a function as the input's first files, got {len(files)}"
+        raise _reject("InvalidFileList", detail)
+    return files, arguments
+
+
+async def _fetch_lock(file: NamedFile, context: RunContext) -> Lock:
+    if file.size > LOCK_BYTES_MAX:
+        detail = f"expected a lock of at most {LOCK_BYTES_MAX} bytes, got {file.size}"
+        raise _reject("InvalidLock", detail)
+    try:
+        with (await context.fetch(file)).open("rb") as source:
+            lock = decode_lock(source.read(LOCK_BYTES_MAX + 1))
+    except Error as error:
+        raise _reject("InvalidLock", str(error)) from None
+    if (lock.python, lock.machine) != (PYTHON, MACHINE):
+        detail = (
+            f"expected a lock for Python {PYTHON} on {MACHINE}, got one for {lock.python} on"
+            f" {lock.machine}; use the same minor version of Python as the workers"
+        )
+        raise _reject("OtherPlatform", detail)
+    return lock
+
+
+async def _gather(
+    items: Sequence[bytes], context: RunContext
+) -> tuple[list[NamedFile], list[bytes], dict[Path, Path]]:
+    """The lock and the function of the first item, the arguments of as many items as can share its
+    turn, and the sources of their files. Raises RunFailed for the first item."""
+    code, calls, sources, size = list[NamedFile](), list[bytes](), dict[NamedFile, Path](), 0
+    for item in items:
+        size += len(item)
+        if calls and (size > child.TURN_BYTES or len(sources) > _SHARED_MAX):
+            break
+        try:
+            files, arguments = _decode(item)
+            if calls and files[:2] != code:
+                break
+            for file in files[2:]:
+                sources[file] = sources.get(file) or await context.fetch(file)
+        except RunFailed:
+            if calls:
+                break
+            raise
+        code = files[:2]
+        calls.append(arguments)
+    return code, calls, {locate(file): source for file, source in sources.items()}
+
+
+class Native(Runner):
+    """Keeps the environments and the sandboxes."""
+
+    def __init__(self, shop: Shop) -> None:
+        super().__init__(shop)
+        folder = shop.folder / NATIVE_NAME
+        self._runs, self._idle_max = folder / "runs", shop.workers + SPARE_IDLE_MAX
+        self._environments = Environments(
+            folder / "environments", shop.environment_bytes_max, self.close
+        )
+        self._idle: list[_Warm] = []
+        """The oldest first."""
+
+    def takes(self, spec: CapabilitySpec) -> bool:
+        return spec.target == TARGET
+
+    def get_wall_s(self, run: Run) -> float:
+        return float("inf")  # the sandbox times each call, without the build of its environment
+
+    def shows_health(self, ran: Ran) -> bool:
+        return False
+
+    async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
+        if specs:
+            await trio.to_thread.run_sync(folders.remove, self._runs)
+            nursery.start_soon(self._environments.run)
+            nursery.start_soon(self._end_idle)
+
+    async def _end_idle(self) -> None:
+        while True:
+            await await_beat(IDLE_SECONDS_MAX / 4)
+            oldest_s = trio.current_time() - IDLE_SECONDS_MAX
+            while self._idle and self._idle[0].idle_since_s < oldest_s:
+                await self._end(self._idle.pop(0))
+
+    async def close(self) -> None:
+        """End all idle sandboxes."""
+        while self._idle:
+            await self._end(self._idle.pop(0))
+
+    async def call(self, run: Run, data: bytes) -> Ran:
+        return (await self.call_several(run, [data]))[0]
+
+    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran]:
+        limits, context = run.limits, run.context
+        if not (items := list(takewhile(lambda data: len(data) <= limits.input_bytes_max, items))):
+            return []
+        if context.terms.needs and context.terms.needs.gpus:
+            return [_reject("NoGpus", f"{NO_GPUS}; submit the task without that need")]
+        chosen = {each.name: getattr(limits, each.name) for each in fields(Bounds)}
+        bounds = Bounds(**chosen | {"memory_bytes": _choose_memory(context, limits)})
+        warm, is_done = None, False
+        try:
+            (lock, function), calls, links = await _gather(items, context)
+            key = _Key(context.buyer, lock, function, bounds)
+            warm = self._take(key) or await self._start(key, context)
+            await warm.sandbox.share(links)
+            replies = await warm.sandbox.call(calls, run.log.errors.write)
+            ran = [await _wrap(each, warm, context) for each in replies]
+            if warm.sandbox.is_sound:
+                await warm.sandbox.tidy()
+                is_done = True
+            return ran
+        except RunFailed as failed:
+            return [failed]
+        except OSError as error:
+            detail = f"this worker cannot use its sandbox: {error.strerror}"
+            return [RunFailed("unreachable", detail, is_passing=True)]
+        finally:
+            if warm is not None and is_done:
+                await self._put(warm, limits.memory_bytes // 2)
+            elif warm is not None:
+                await self._end(warm)
+
+    def _take(self, key: _Key) -> _Warm | None:
+        for at in reversed(range(len(self._idle))):
+            if self._idle[at].key == key and self._idle[at].sandbox.is_alive():
+                return self._idle.pop(at)
+        return None
+
+    async def _start(self, key: _Key, context: RunContext) -> _Warm:
+        lock = await _fetch_lock(key.lock, context)
+        function = await context.fetch(key.function)
+        held, sandbox = await self._environments.hold(lock, key.buyer), None
+        try:
+            sandbox = Sandbox(self._runs / token_hex(8), held.packages, held.bytecode, key.bounds)
+            await trio.to_thread.run_sync(folders.link, function, sandbox.function_path)
+        except BaseException:  # whatever ends the start, nothing of it stays behind
+            if sandbox is not None:
+                await sandbox.close()
+            await self._environments.release(held)
+            raise
+        return _Warm(key, sandbox, held)
+
+    async def _put(self, warm: _Warm, bytes_max: int) -> None:
+        """Keep a sandbox for its next call. Older ones end if the idle take above `bytes_max`."""
+        warm.idle_since_s = trio.current_time()
+        self._idle.append(warm)
+        while len(self._idle) > self._idle_max or (
+            len(self._idle) > 1 and sum(x.sandbox.memory_bytes for x in self._idle) > bytes_max
+        ):
+            await self._end(self._idle.pop(0))
+
+    async def _end(self, warm: _Warm) -> None:
+        await warm.sandbox.close()
+        await self._environments.release(warm.held)
+
+
+async def _wrap(reply: Reply | RunFailed, warm: _Warm, context: RunContext) -> Ran:
+    """A call's result, with the files that it returned stored."""
+    if isinstance(reply, RunFailed):
+        return reply
+    files = []
+    if reply.names:
+        try:
+            copies = await trio.to_thread.run_sync(warm.sandbox.copy_out, reply.names)
+            files = [await context.keep(path) for path in copies]
+        except RunFailed as failed:
+            return failed
+    result, bytes_max = encode_with_files(files, reply.body), warm.key.bounds.output_bytes_max
+    return result if len(result) <= bytes_max else fail_in_output(len(result), bytes_max)

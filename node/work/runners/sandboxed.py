@@ -1,0 +1,31 @@
+"""Runs buyers' scripts and modules in the built-in sandboxes, which sell fuel."""
+
+from econode.selling.calling import RunFailed
+from node.home.capability import CapabilitySpec
+from node.scripts.forms import FUELLED, compute_sold_s, refuse_unpaid
+from node.scripts.python import ENDED_BY_SANDBOX
+from node.work.items import Ran
+from node.work.runners.base import Run, Runner
+from node.work.runners.functions import Functions
+
+
+class Sandboxed(Functions):
+    bounds_addresses = True
+    call_several = Runner.call_several
+
+    def takes(self, spec: CapabilitySpec) -> bool:
+        return spec.target in FUELLED
+
+    async def call(self, run: Run, data: bytes) -> Ran:
+        if isinstance(ran := await super().call(run, data), RunFailed):
+            ran.rejection = None  # a script's faults stand in its result
+        return ran
+
+    def refuse(self, run: Run, data: bytes) -> Ran | None:
+        return refuse_unpaid(str(run.spec.target), data, run.lease_ms)
+
+    def get_wall_s(self, run: Run) -> float:
+        return run.limits.wall_s + compute_sold_s(run.spec.target, run.lease_ms)
+
+    def shows_health(self, ran: Ran) -> bool:
+        return isinstance(ran, bytes) or ENDED_BY_SANDBOX not in ran.detail

@@ -1,0 +1,69 @@
+"""Calls HTTP services. A service limits itself; only its time and its output are bounded here."""
+
+import ssl
+from collections.abc import Sequence
+
+import httpx
+import trio
+
+from econode.client.authorities import make_context
+from econode.errors import Error
+from node.home.capability import CapabilitySpec
+from node.work.call_lines import CallLines
+from node.work.items import Ran
+from node.work.runners.base import Run, Runner, Shop
+from node.work.services import call_hosted, call_hosted_several, call_service
+
+HTTP_CONNECT_S_MAX = 10.0
+
+
+class Services(Runner):
+    def __init__(self, shop: Shop) -> None:
+        super().__init__(shop)
+        self._lines: dict[bytes, CallLines] = {}
+
+    def takes(self, spec: CapabilitySpec) -> bool:
+        return spec.kind == "http"
+
+    async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
+        is_plain = all(str(spec.target).startswith("http:") for spec in specs)
+        self._client = httpx.AsyncClient(
+            trust_env=False,  # a proxy variable must not redirect calls to the user's own service
+            follow_redirects=False,
+            timeout=httpx.Timeout(None, connect=HTTP_CONNECT_S_MAX),  # wall_s bounds the rest
+            limits=httpx.Limits(max_keepalive_connections=0),
+            verify=not is_plain and _choose_trust(),  # certificates take 30 ms to read
+        )
+
+    def forget(self, capability_id: bytes) -> None:
+        if (lines := self._lines.pop(capability_id, None)) is not None:
+            lines.close()
+
+    async def close(self) -> None:
+        while self._lines:
+            self._lines.popitem()[1].close()
+        await self._client.aclose()
+
+    async def call(self, run: Run, data: bytes) -> Ran:
+        url, bytes_max, emit = str(run.spec.target), run.limits.output_bytes_max, run.context.emit
+        if run.is_lent and run.name:
+            return await call_hosted(self._client, run, data, bytes_max, httpx.Headers())
+        if run.is_lent and emit:
+            lines = self._lines.setdefault(run.spec.id, CallLines(url))
+            if (output := await lines.call(data, bytes_max, emit)) is not None:
+                return output
+        return await call_service(self._client, url, data, run.name, bytes_max, emit=emit)
+
+    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran] | None:
+        if not run.takes_several:
+            return None
+        return await call_hosted_several(self._client, run, fit) if (fit := run.fit(items)) else []
+
+
+def _choose_trust() -> ssl.SSLContext:
+    """Trusts nobody where the owner's authorities cannot be read: each call then fails and says
+    so, and the node lives."""
+    try:
+        return make_context()
+    except Error:
+        return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

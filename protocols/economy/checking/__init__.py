@@ -1,0 +1,27 @@
+"""The ways of checking a result, one module for each.
+
+`read_checking` derives the way from a task's terms, and `Task.checking` keeps it. Other code asks
+the way who checks, what they run, and what that costs. `tasks/steps.py` has each way's stages.
+"""
+
+from msgspec import UNSET
+
+from crdt.facts.tasks import TaskTerms, Verification
+from protocols.economy.checking.accepted import Accepted
+from protocols.economy.checking.base import Checking as Checking
+from protocols.economy.checking.exact import Exact
+from protocols.economy.checking.judged import Judged
+from protocols.economy.checking.spot import SpotByMembers, SpotByWorkers
+from protocols.economy.checking.tolerance import AllWithinTolerance, SpotWithinTolerance
+from protocols.economy.checking.votes import Votes
+
+_SAMPLING = (SpotByMembers, SpotByWorkers, SpotWithinTolerance, AllWithinTolerance)
+WAYS = {way.name: way() for way in (Exact, Judged, Accepted, Votes, *_SAMPLING)}
+
+
+def read_checking(terms: TaskTerms, verification: Verification | None = None) -> Checking:
+    """The way that the terms ask for. `verification` is the committee's choice for `or_judged`."""
+    if terms.tolerance is UNSET:
+        return WAYS[terms.checks or verification or terms.verification]
+    way = SpotWithinTolerance if (terms.checks or "").startswith("spot") else AllWithinTolerance
+    return WAYS[way.name]

@@ -1,0 +1,12 @@
+"""Nobody checks: the requester says what the result is worth."""
+
+from crdt.facts.tasks import TaskTerms
+from protocols.economy.checking.base import Checking
+
+
+class Accepted(Checking):
+    name = "accepted"
+    takes_packs = returns_files = may_pay_part = True
+
+    def count_readers(self, members: int, terms: TaskTerms) -> int:
+        return 0

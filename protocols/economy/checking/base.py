@@ -1,0 +1,117 @@
+"""The questions that every way of checking answers."""
+
+from typing import TYPE_CHECKING, Literal, get_args
+
+from msgspec import UNSET, UnsetType
+
+from crdt.facts.tasks import PPM, SpotChecks, TaskTerms
+from protocols.economy import sampling
+from protocols.economy.operations.samples import SampleOpening
+from protocols.economy.refused import Refused
+from protocols.genesis import Parameters
+
+if TYPE_CHECKING:
+    from protocols.economy.books import Books
+    from protocols.economy.model import DutyKind, Task
+
+
+class Checking:
+    """A way of checking a result. It has no state. By default nobody runs the task again."""
+
+    name: str
+    sealing: "DutyKind" = "work"
+    opening: "DutyKind" = "reveal_work"
+    """The duties by which a checker commits to its verdict, and reveals it."""
+    draws_members, draws_workers = True, False
+    """Who may be a verifier. Where workers may, results fine nobody."""
+    needs_members = False
+    """Only equal results of members decide."""
+    admits_any_pair = False
+    """A task is opened as soon as two agents offer its work, whoever they are."""
+    compares_values = False
+    """A verifier needs the executor's results themselves, not only their digests."""
+    delivers_first = True
+    """Checkers get the executor's output before they reveal their verdicts."""
+    hides_output = False
+    """The ledger shows a delivered output only once it has passed."""
+    opening_phases = 1
+    """Fetching and comparing results may take so many times `delivery_phase_ms`."""
+    reruns = takes_packs = returns_files = may_pay_part = False
+
+    def __init__(self) -> None:
+        named = (each for each in get_args(SpotChecks) if each == self.name)
+        self.checks: SpotChecks | UnsetType = next(named, UNSET)
+        """`TaskTerms.checks` of an open task."""
+
+    def check_terms(self, terms: TaskTerms) -> None:
+        """Raises Refused for terms that contradict this way."""
+
+    def get_sampled(self, terms: TaskTerms) -> Literal["tasks", "items"] | None:
+        """What may go unchecked, so that a bond must cover its fine."""
+        return "tasks" if terms.audit_ppm < PPM else None
+
+    def get_check_ms(self, rules: Parameters, terms: TaskTerms) -> int:
+        """How long a checker has, once it can read the input."""
+        return terms.lease_ms or rules.work_phase_ms
+
+    def count_readers(self, members: int, terms: TaskTerms) -> int:
+        """The most checkers of one round that need the key of an encrypted input."""
+        return max(members, terms.panel)
+
+    def count_fees(self, rules: Parameters, members: int, terms: TaskTerms) -> int:
+        """The checkers that the escrow pays."""
+        return 0
+
+    def count_draws(self, fees: int, check_fee: int) -> int:
+        """The most checkers of one round, with so many `fees` in escrow."""
+        return fees
+
+    def count_first(self, missing: int) -> int:
+        """The verifiers that are drawn first, if so many members' results are `missing`."""
+        return missing
+
+    def compute_held_fee(self, terms: TaskTerms, check_fee: int) -> int:
+        """The credits in escrow for each checker."""
+        return check_fee
+
+    def compute_runs_fee(self, terms: TaskTerms, check_fee: int, runs: int) -> int:
+        """The share of `check_fee` for a verifier that ran so many items."""
+        return -(-check_fee * runs // (terms.items or 1))
+
+    def compute_bond(self, rules: Parameters, terms: TaskTerms, budget: int) -> int:
+        """The bond that makes a lie a bad bet."""
+        return 0
+
+    def compute_withholding(self, rules: Parameters, task: "Task") -> tuple[int, int]:
+        """The fine of an executor that does not deliver, and the ppm of its deposit that burn."""
+        return 0, rules.timeout_slash_ppm
+
+    def can_decide(self, books: "Books", task: "Task") -> bool:
+        """Whether the sealed verdicts may be enough without those that are missing."""
+        sealed = [key for key in task.verifiers if key in task.works and task.works[key].commitment]
+        return len(sealed) > task.terms.panel // 2
+
+    def has_rival_outputs(self, task: "Task") -> bool:
+        """Whether parties have revealed different outputs for the whole task."""
+        works = task.works.values()
+        return len({(w.output, w.output_bytes) for w in works if w.output is not None}) > 1
+
+    def list_run(self, task: "Task", salt: bytes) -> list[int]:
+        """The numbers of the items that a verifier with this secret runs now, ascending."""
+        return list(range(task.items))
+
+    def is_recheck(self, task: "Task") -> bool:
+        """Whether verifiers now reveal all results that they ran, instead of proving one."""
+        return False
+
+    def read_check(
+        self, task: "Task", signer: bytes, item: SampleOpening, sample: list[int]
+    ) -> sampling.Check | None:
+        """The verdict in a sample's opening; None where its digests say all. Raises Refused."""
+        if item.comparison is not UNSET:
+            raise Refused("item_not_proven")
+        return None
+
+    def explain_wait(self, task: "Task") -> str:
+        """Why a task whose executor is done has not ended, for its buyer."""
+        return "its result waits for its checks"

@@ -1,0 +1,35 @@
+"""Members run the task again, with the chance `audit_ppm`, and must get the same bytes."""
+
+from typing import TYPE_CHECKING
+
+from crdt.facts.tasks import PPM, TaskTerms
+from protocols.economy.checking.base import Checking
+from protocols.genesis import MEMBERS_MAX, Parameters
+
+if TYPE_CHECKING:
+    from protocols.economy.books import Books
+    from protocols.economy.model import Task
+
+
+class Exact(Checking):
+    name = "exact"
+    needs_members = reruns = takes_packs = True
+    delivers_first = False
+
+    def count_fees(self, rules: Parameters, members: int, terms: TaskTerms) -> int:
+        return members
+
+    def count_draws(self, fees: int, check_fee: int) -> int:
+        return fees if check_fee else MEMBERS_MAX
+
+    def compute_bond(self, rules: Parameters, terms: TaskTerms, budget: int) -> int:
+        """For audits with the chance p, and a liar with all the agreements that it may hold:
+        p * bond > 2 * budget * `awards_active_max`."""
+        if terms.audit_ppm == PPM:
+            return 0
+        return 2 * budget * rules.awards_active_max * PPM // terms.audit_ppm + 1
+
+    def can_decide(self, books: "Books", task: "Task") -> bool:
+        sealed = [key for key, work in task.works.items() if work.commitment is not None]
+        counted = [k for k in sealed if books.committee.is_member(k) and not books.is_banned(k)]
+        return len(counted) >= books.agreeing_min

@@ -1,0 +1,96 @@
+"""Verifiers run items again, and compare the results within a tolerance. Nobody is fined."""
+
+from typing import TYPE_CHECKING
+
+from msgspec import UNSET
+
+from crdt.facts.samples import Comparison, decode_item_set, encode_item_set
+from crdt.facts.tasks import PPM, TaskTerms
+from econode.formats.pack_format import OUTPUT
+from protocols.economy import sampling
+from protocols.economy.checking.base import Checking
+from protocols.economy.checking.spot import SpotByWorkers
+from protocols.economy.operations.samples import SampleOpening
+from protocols.economy.refused import Refused
+from protocols.economy.sampling import Check, CheckState
+from protocols.genesis import Parameters
+
+if TYPE_CHECKING:
+    from protocols.economy.model import Task
+
+
+class SpotWithinTolerance(SpotByWorkers):
+    name = "spot_within_tolerance"
+    draws_members = admits_any_pair = compares_values = returns_files = True
+    opening_phases = 2
+    is_recheck = Checking.is_recheck
+
+    def check_terms(self, terms: TaskTerms) -> None:
+        is_run_again = terms.verification in ("exact", "judged") and terms.audit_ppm == PPM
+        if terms.tolerance is UNSET or not is_run_again or terms.or_judged:
+            raise Refused("terms_not_for_tolerance")
+
+    def count_readers(self, members: int, terms: TaskTerms) -> int:
+        return sampling.WORKERS_MAX
+
+    def count_fees(self, rules: Parameters, members: int, terms: TaskTerms) -> int:
+        return sampling.WORKERS_MAX
+
+    def count_first(self, missing: int) -> int:
+        return min(missing, sampling.WORKERS_DRAWN)
+
+    def compute_withholding(self, rules: Parameters, task: "Task") -> tuple[int, int]:
+        """Nothing: the requester's code may have made the output too large to deliver."""
+        return 0, 0
+
+    def list_run(self, task: "Task", salt: bytes) -> list[int]:
+        if task.spot.disputed:
+            return [number for number in decode_item_set(task.spot.rechecks) if number < task.items]
+        return sampling.list_sample(salt, task.items)
+
+    def read_check(
+        self, task: "Task", signer: bytes, item: SampleOpening, sample: list[int]
+    ) -> Check:
+        said, compared = item.comparison or Comparison(), item.compared
+        ran = set(sample).difference(decode_item_set(said.skipped))
+        differing = set(decode_item_set(said.differing))
+        if task.terms.items:
+            ran.add(task.items)  # every verifier checks the form of a pack's output
+        if compared and compared.item == task.terms.items:
+            differing = ran
+        is_other = bool(compared and sampling.is_contradiction(compared.found, compared.claimed))
+        state: CheckState = "differs" if differing else "close" if is_other else "agrees"
+        if differing and not (compared and is_other and compared.item in differing <= ran):
+            raise Refused("item_not_proven")
+        if compared and state == "close" and {compared.found[0], compared.claimed[0]} != {OUTPUT}:
+            raise Refused("item_not_proven")
+        group = compared.found if compared else b""
+        if said.near is not UNSET:
+            joined = [each for each in list_dissents(task) if each.party == said.near]
+            joined = [each for each in joined if compared and each.item == compared.item]
+            if state != "differs" or not joined:
+                raise Refused("item_not_proven")
+            group = joined[0].group
+        sets = encode_item_set(ran), encode_item_set(differing)
+        proven = (compared.item, compared.found) if compared else (0, b"")
+        return Check(signer, state, len(sample), *sets, *proven, said.found_bytes, group)
+
+    def explain_wait(self, task: "Task") -> str:
+        if task.stage == "acceptance":
+            return "its result is compared with a verifier's, within the tolerance"
+        if task.spot.disputed:
+            return "a check differs beyond the tolerance, and those inputs are run again"
+        return Checking.explain_wait(self, task)
+
+
+class AllWithinTolerance(SpotWithinTolerance):
+    name = "all_within_tolerance"
+    compute_runs_fee = Checking.compute_runs_fee
+
+    def list_run(self, task: "Task", salt: bytes) -> list[int]:
+        return super().list_run(task, salt) if task.spot.disputed else list(range(task.items))
+
+
+def list_dissents(task: "Task") -> list[Check]:
+    """The checks whose verifiers say that their proven item differs."""
+    return [each for each in task.spot.checks if each.state == "differs"]

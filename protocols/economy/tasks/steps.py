@@ -1,0 +1,47 @@
+"""The function that ends each stage of a task, for each way of checking."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import get_args
+
+from crdt.facts import Phase
+from protocols.economy.books import Books
+from protocols.economy.model import REVEAL_STAGES, Stage, Task
+from protocols.economy.tasks import bidding, outputs, panel, spot, tolerance, verification, votes
+
+_Close = Callable[[Books, Task], None]
+
+
+def _list_steps(
+    seals: _Close, reveals: _Close, delivery: _Close, acceptance: _Close
+) -> dict[Stage, _Close]:
+    return {
+        "bid_commit": bidding.close_bids,
+        "bid_reveal": bidding.award,
+        "lease": verification.close_lease,
+        "work_commit": seals,
+        "extra_commit": seals,
+        **dict.fromkeys(REVEAL_STAGES, reveals),
+        "delivery": delivery,
+        "acceptance": acceptance,
+    }
+
+
+def _close_votes(books: Books, task: Task) -> None:
+    if votes.may_count(books, task):
+        votes.close(books, task)
+    else:
+        books.schedule(task, books.time_ms + 1)
+
+
+_whole = partial(_list_steps, verification.close_work, delivery=outputs.close_delivery)
+_sampled = partial(_list_steps, spot.close_seals, delivery=spot.close_delivery)
+STEPS: dict[str, dict[Stage, _Close]] = {
+    "exact": _whole(verification.evaluate, acceptance=outputs.close_acceptance),
+    "judged": _whole(panel.evaluate, acceptance=outputs.close_acceptance),
+    "votes": dict.fromkeys(get_args(Phase), _close_votes),
+    "spot": _sampled(spot.evaluate, acceptance=spot.close_acceptance),
+    "spot_by_workers": _sampled(spot.evaluate_workers, acceptance=spot.close_acceptance),
+    "all_within_tolerance": _sampled(tolerance.evaluate, acceptance=tolerance.close_acceptance),
+}
+STEPS |= {"accepted": STEPS["exact"], "spot_within_tolerance": STEPS["all_within_tolerance"]}

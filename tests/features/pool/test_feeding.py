@@ -1,0 +1,31 @@
+"""A feeder loses no input while its node is away."""
+
+from contextlib import suppress
+
+import pytest
+
+from econode.client.transport import finish
+from econode.errors import NotRunning
+from econode.jobs.scheduler import Room
+from econode.work import make_feeder
+
+
+class Returning:
+    """A node that misses the first request."""
+
+    is_back = False
+
+    async def ask_json(self, *_, **__):
+        if not self.is_back:
+            self.is_back = True
+            raise NotRunning("not-running", "the node has gone")
+        return {"digest": "00", "tasks": ["ab"], "position": 1}
+
+
+@pytest.mark.parametrize("inputs", [[b"a"], [object(), b"a", b"b"]])
+def test_each_input_gets_a_task_or_its_fault_after_a_failed_upload(inputs):
+    feeder, parcels = make_feeder(Returning(), "echo", inputs, {}, None), []
+    while feeder.has_more:
+        with suppress(NotRunning):
+            parcels += finish(feeder.advance(Room(1, 3)))
+    assert [item.given for each in parcels for item in each.inputs] == inputs

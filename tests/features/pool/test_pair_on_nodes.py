@@ -1,0 +1,333 @@
+"""`econode.Executor` between two owners. The partner buys, since a founder gets fees back."""
+
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import CancelledError
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+import econode
+from devnet.bench.jobs.lab import Lab
+from econode.client.caller import Caller
+from tests.features.native.seller import needs_landlock
+from tests.system.page_steps import make_address
+from tests.waiting import wait_until
+
+pytestmark = needs_landlock
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    with closing(Lab(tmp_path_factory.mktemp("pair"), ["seller", "buyer"])) as lab:
+        lab.pair()
+        yield lab
+
+
+@pytest.fixture
+def node(lab):
+    with lab.connect("buyer") as node:
+        yield node
+
+
+@pytest.fixture
+def open_pool(lab, node, tmp_path, monkeypatch):
+    """However a job ends, `spent` is what the account lost, and the seller is not fined."""
+
+    def open_pool(**options):
+        pools.append(econode.Executor(node=lab.connect("buyer"), **{"local": 0, **options}))
+        return pools[-1]
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("ECONODE_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setattr("econode.pool.executor._SETTLING_SECONDS", 60)
+    pools, before, burned = [], read_own(node), node.ask("GET", "/v1/stake")["burned"]
+    yield open_pool
+    assert sum(pool.spent for pool in pools) == before["free"] - read_own(node)["free"]
+    assert node.ask("GET", "/v1/stake")["burned"] == burned
+
+
+def read_own(node):
+    return node.ask("GET", "/v1/status")["own"]
+
+
+def wait_state(node, state):
+    wait_until(lambda: node.ask("GET", "/v1/tasks", params={"state": state})["tasks"], state, 60)
+
+
+def make_work(lab, away):
+    """A function that does `away` on the seller. At home its call 0 waits for the file `go`."""
+    home, go = str(lab.folder / "seller"), str(Path("go").absolute())
+
+    def work(number):
+        if os.getcwd().startswith(home):
+            return away(number)
+        while not (number or os.path.exists(go)):
+            time.sleep(0.02)
+        return number
+
+    return work
+
+
+def test_the_buyer_checks_a_sample_and_the_results_say_so(open_pool):
+    def write(number):
+        Path("out").write_text(str(number))
+        return Path("out")
+
+    with open_pool() as pool:
+        assert list(pool.map(abs, range(-300, 0))) == list(range(300, 0, -1))
+        future = pool.submit(write, 7)
+    assert (future.checks, pool.checks) == ("spot_by_buyer", {"spot_by_buyer": 301})
+    assert [each.read_text() for each in Path("econode-results").glob("*/*")] == ["7"]
+
+
+def test_a_seller_that_lies_after_its_first_results_is_found(lab, open_pool):
+    work = make_work(lab, lambda number: number + (number > 20))
+    with open_pool() as pool, pytest.raises(econode.NotReproducible, match="were used before"):
+        list(pool.map(work, range(1, 1_000)))
+
+
+def test_after_a_difference_the_own_machine_gives_the_results(lab, open_pool):
+    home = str(lab.folder / "seller")
+
+    def work(number):
+        is_away = os.getcwd().startswith(home)
+        sum(range(0 if is_away else 5_000_000))
+        return number + is_away
+
+    with pytest.warns(UserWarning, match="another result") as told, open_pool(local=1) as pool:  # noqa: PT031
+        futures = [pool.submit(work, 0)]
+        futures[0].result()
+        futures += [pool.submit(work, number) for number in range(1, 1_000)]
+        wait_until(lambda: len(told), "the warning", 60)
+        pool.shutdown(cancel_futures=True)
+    ended = {n: each.result() for n, each in enumerate(futures) if each.checks}
+    assert (list(ended), list(pool.checks)) == (list(ended.values()), ["own"])
+
+
+def test_what_nobody_can_check_says_so(open_pool):
+    with pytest.raises(econode.Error, match="third machine"):
+        open_pool(checks="all")
+    with open_pool(checks="none") as pool:
+        assert pool.submit(os.getpid).result() != os.getpid()
+    with pytest.warns(UserWarning, match="nobody checks"), open_pool(packages=["cowsay"]) as other:
+        other.submit(abs, 1)
+    assert pool.checks == other.checks == {"none": 1}
+
+
+def test_without_a_seller_the_own_machine_works_and_warns(lab, open_pool):
+    with lab.connect("seller") as seller:
+        avoid = [seller.ask("GET", "/v1/status")["peer_id"]]
+    with pytest.warns(UserWarning, match="works alone"), open_pool(local=1, avoid=avoid) as pool:
+        assert pool.submit(pow, 2, 10).result() == 1_024
+    assert (pool.checks, pool.spent) == ({"own": 1}, 0)
+
+
+@pytest.mark.filterwarnings("ignore:.*this machine alone")
+def test_a_call_that_crashes_the_sandbox_runs_at_home(lab, open_pool, recwarn):
+    with open_pool(local=1) as pool:
+        found = pool.map(make_work(lab, lambda _: os._exit(3)), range(2))
+        wait_until(lambda: len(recwarn), "the warning", 60)
+        Path("go").touch()
+        assert list(found) == [0, 1]
+    assert "failed on the network" in str(recwarn[0].message)
+
+
+def test_long_calls_go_out_before_the_first_has_ended(node, open_pool, monkeypatch):
+    def count_open():
+        return sum(
+            each["ended_ms"] is None
+            for each in node.ask("GET", "/v1/tasks", params={"limit": 500})["tasks"]
+        )
+
+    monkeypatch.setattr("econode.pool.network.TRIAL_SECONDS", 3_600)
+    with pytest.raises(KeyboardInterrupt), open_pool(local=2) as pool:  # noqa: PT012
+        futures = [pool.submit(time.sleep, 3_600) for _ in range(4)]
+        wait_until(lambda: count_open() == 2, "two tasks", 30)
+        raise KeyboardInterrupt
+    assert {type(each.exception(0)) for each in futures} == {CancelledError}
+
+
+def test_a_map_whose_arguments_fail_cancels_the_calls_that_are_out(node, open_pool):
+    def arguments():
+        yield 30
+        wait_state(node, "working")
+        raise OSError("unreadable")
+
+    with open_pool(checks="none") as pool, pytest.raises(OSError, match="unreadable"):
+        pool.map(time.sleep, arguments())
+    assert pool.checks == {}
+
+
+def test_the_bar_shows_a_file_on_its_way(open_pool, capsys):
+    Path("data").write_bytes(os.urandom(5_000_000))
+    with pytest.raises(KeyboardInterrupt), open_pool(progress=True) as pool:  # noqa: PT012
+        pool.submit(lambda _: threading.Event().wait(), pool.share("data"))
+        wait_until(lambda: " MB sent" in capsys.readouterr().err, "the bytes", 30)
+        raise KeyboardInterrupt
+
+
+def test_a_map_that_is_left_waits_for_no_call_that_is_out(node, open_pool):
+    with open_pool(checks="none") as pool:
+        for _ in pool.map(time.sleep, [0, 3_600]):
+            wait_state(node, "working")
+            break
+    assert pool.checks == {"none": 1}
+
+
+@pytest.mark.parametrize(
+    ("handler", "code"), [("signal.SIG_DFL", -signal.SIGTERM), ("lambda *_: sys.exit(7)", 7)]
+)
+def test_sigterm_leaves_no_task_and_no_folder(lab, node, tmp_path, handler, code):
+    program = (
+        f"import econode, signal, sys, time; signal.signal(signal.SIGTERM, {handler})\n"
+        "with econode.Executor(local=0) as pool: pool.submit(time.sleep, 3_600)"
+    )
+    env = {**os.environ, "ECONODE_HOME": str(lab.folder / "buyer"), "TMPDIR": str(tmp_path)}
+    with subprocess.Popen([sys.executable, "-c", program], env=env) as process:
+        try:
+            wait_state(node, "working")
+            process.terminate()
+            process.wait(30)
+        finally:
+            process.kill()
+    assert (process.returncode, list(tmp_path.glob("econode-pool-*"))) == (code, [])
+    wait_until(
+        lambda: not node.ask("GET", "/v1/tasks", params={"state": "working"})["tasks"],
+        "the cancellation",
+        30,
+    )
+
+
+def test_only_the_executors_threads_block_signals(open_pool):
+    def read_mask():
+        return [*map(int, signal.pthread_sigmask(signal.SIG_BLOCK, ()))]
+
+    with open_pool(local=1) as pool:
+        future, masks = pool.submit(read_mask), [read_mask()]
+        future.add_done_callback(lambda _: masks.append(read_mask()))
+        status = Path(f"/proc/self/task/{pool._buying.native_id}/status").read_text()
+    assert int(status.partition("SigBlk:")[2].split()[0], 16) >> (signal.SIGTERM - 1) & 1
+    assert [future.result(), *masks] == [[]] * 3
+
+
+def test_ctrl_c_costs_what_spent_says(node, open_pool):
+    with pytest.raises(KeyboardInterrupt), open_pool() as pool:  # noqa: PT012
+        pool.submit(time.sleep, 3_600)
+        wait_state(node, "working")
+        raise KeyboardInterrupt
+    assert 0 < pool.spent < 10
+
+
+@pytest.mark.filterwarnings("ignore:.*this machine alone")
+def test_a_job_ends_while_the_founder_is_frozen(lab, node, open_pool, monkeypatch):
+    try:
+        with open_pool(local=1) as pool:
+            found = pool.map(make_work(lab, lambda _: threading.Event().wait()), range(3))
+            wait_state(node, "working")
+            lab.nodes["seller"].send(signal.SIGSTOP)
+            Path("go").touch()
+        assert (list(found), pool.checks) == ([0, 1, 2], {"own": 3})
+        with monkeypatch.context() as patch:
+            patch.setattr("econode.pool.executor._SETTLING_SECONDS", 0)
+            with pytest.warns(UserWarning, match="still hold"):
+                assert pool.spent < 10
+    finally:
+        lab.nodes["seller"].send(signal.SIGCONT)
+
+
+@pytest.mark.filterwarnings("ignore:partners' results wait")
+@pytest.mark.parametrize("lost", ["/v1/tasks", "/v1/blobs"])
+def test_a_lost_response_opens_and_pays_one_task(node, open_pool, monkeypatch, lost):
+    async def lose_once(self, method, path, *given, **named):
+        answer = await send(self, method, path, *given, **named)
+        if method != "GET" and path == lost:
+            monkeypatch.setattr(Caller, "send", send)
+            raise econode.NoAnswer("lost", path, named.get("key"))
+        return answer
+
+    send = Caller.send
+    monkeypatch.setattr(Caller, "send", lose_once)
+    with open_pool() as pool:
+        assert pool.submit(abs, -3).result(30) == 3
+    assert Caller.send is send
+
+
+def test_a_call_whose_paid_result_cannot_be_fetched_runs_again(open_pool, monkeypatch):
+    async def refuse_once(self, method, path, *given, **named):
+        if path.endswith("/result"):
+            monkeypatch.setattr(Caller, "send", send)
+            raise econode.Refused(503, "result-unavailable", "none delivered it", "", "")
+        return await send(self, method, path, *given, **named)
+
+    send = Caller.send
+    monkeypatch.setattr(Caller, "send", refuse_once)
+    with pytest.warns(UserWarning, match="although they were paid"), open_pool() as pool:
+        assert pool.submit(abs, -3).result(30) == 3
+
+
+def test_paid_results_survive_a_restart_of_the_buyers_node(lab, node, monkeypatch, recwarn):
+    monkeypatch.setattr("econode.client.caller.PATIENCE_S", 0.5)
+    with econode.Executor(node=lab.connect("buyer"), local=0, checks="none") as pool:
+        future = pool.submit(time.sleep, 2)
+        wait_state(node, "working")
+        lab.nodes["buyer"].kill()
+        wait_until(lambda: len(recwarn), "the warning", 60)
+        lab.start("buyer")
+    assert (future.result(), "responds again" in str(recwarn[0].message)) == (None, True)
+    assert pool.spent < 20
+
+
+def test_ask_refuses_the_second_offer_too(node):
+    with pytest.raises(econode.Refused, match="only their buyer can check"):
+        node.ask("POST", "/v1/ask/plan", body={"capability": "native-accepted", "input_bytes": 1})
+
+
+def test_the_second_offer_has_no_gpus_either(node):
+    with pytest.raises(econode.Refused, match="has no GPUs"):
+        node.submit("native-accepted", b"", needs={"gpus": 1})
+
+
+def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
+    def count_failed():
+        return len(node.ask("GET", "/v1/tasks", params={"state": "failed"})["tasks"])
+
+    options = {"node": lab.connect("seller"), "local": 0, "checks": "none"}
+    with lab.connect("seller") as node, econode.Executor(**options) as pool:
+        failed, future = count_failed(), pool.submit(time.sleep, 2)
+        wait_state(node, "working")
+        lab.nodes["buyer"].kill()
+        wait_until(lambda: count_failed() > failed, "the task's failure", 90)
+        with econode.Executor(**options) as later:
+            other = later.submit(abs, -1)
+            wait_until(lambda: len(recwarn) == 2, "the warnings", 30)
+            with econode.Executor(**options) as left, pytest.raises(TimeoutError):
+                next(left.map(abs, range(3), timeout=0))
+            lab.start("buyer")
+            assert (future.result(90), other.result(90)) == (None, 1)
+    assert [str(each.message)[:23] for each in recwarn] == ["calls wait for a seller"] * 3
+
+
+def test_a_job_goes_on_while_the_second_seller_is_dead(lab, node, recwarn):
+    def run():
+        (future := pool.submit(abs, -1)).result(60)
+        return future.checks
+
+    line = lab.type("seller", "invite")["line"]
+    lab.type("third", "join", line, "--share", "--no-start", "--listen", make_address())
+    lab.start("third", "up")
+    wait_until(lambda: len(node.plan("native")["asks"]) == 2, "the second seller", 60)
+    with econode.Executor(node=lab.connect("buyer"), local=0) as pool:
+        assert run() == "spot_within_tolerance"
+        future = pool.submit(time.sleep, 3)
+        wait_state(node, "working")
+        lab.nodes["third"].kill()
+        assert (future.result(45), future.checks) == (None, "spot_by_buyer")
+        lab.start("third", "up")
+        wait_until(lambda: run() == "spot_within_tolerance", "its checks", 60)
+    assert "only one seller is left" in str(recwarn[0].message)
