@@ -48,6 +48,7 @@ nav:
           - functions.md
           - models.md
           - calls.md
+          - jobs.md
           - packs.md
           - needs.md
           - tolerance.md

@@ -155,16 +155,8 @@ class AsyncNode:
                 "use `run` for a single input"
             )
         total = len(inputs) if isinstance(inputs, Sized) else None
-        run = partial(
-            work.work_off,
-            self._caller,
-            capability,
-            ahead=ahead,
-            total=total,
-            key=key,
-            name=name,
-            budget=job_budget,
-        )
+        job = partial(work.work_off, self._caller, capability, name=name, budget=job_budget)
+        run = partial(job, ahead=ahead, total=total, key=key)
         return trace_each(f"map {capability}", inputs, lambda read: run(read, terms, accept))
 
     async def call(self, capability: str, data: Input, *, key: str | None = None) -> CallResult:

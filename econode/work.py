@@ -309,6 +309,8 @@ async def wait_behind(
 
 def read_input(given: Input) -> bytes:
     """Convert a task's input to bytes: encode a string, or read the file at a path."""
+    if type(given) is bytes:
+        return given
     if isinstance(given, str):
         return given.encode()
     if isinstance(given, PathLike):

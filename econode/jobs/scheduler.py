@@ -23,6 +23,8 @@ GROWTH = 16
 """A lazy job has at most so many times its finished inputs in progress."""
 _EARLY_SHARE = 3
 """While that bound holds, the inputs go into this part of the packs that the sellers could hold."""
+_EARLY_PACKS_MIN, _EARLY_RUN_US = 3, 1_000_000
+"""They go into fewer packs if those would run for less: each pack costs an auction and checks."""
 _UNKNOWN_SLOTS = 32
 AWAY_S_MAX, AWAY_RETRY_S = 120.0, 5.0
 """How long a job that has begun waits for sellers that withdrew, and how often it tries again."""
@@ -98,6 +100,8 @@ def choose_room(pace: Pace, load: Load, advice: Advice | None) -> Room | None:
     most, packs = _NO_BOUND if pace.ahead is None else pace.ahead, slots
     if is_growing := pace.is_lazy and pace.ahead is None:
         most, packs = max(AHEAD, GROWTH * load.ended), slots // _EARLY_SHARE
+        if advice.run_us:
+            packs = min(packs, max(_EARLY_PACKS_MIN, most * advice.run_us // _EARLY_RUN_US))
     wanted = min(advice.items, load.affordable)
     if (size := min(wanted, most // max(1, packs))) < PACK_ITEMS_MIN:
         size, count = 1, _count_singles(pace, load, advice._replace(slots=slots))
@@ -161,19 +165,15 @@ class Scheduler:
 
     def note_adopted(self, items: int, size: int) -> None:
         """The job waits for a task of an earlier attempt."""
-        self.tasks, self._items, self._bytes = (
-            self.tasks + 1,
-            self._items + items,
-            self._bytes + size,
-        )
+        self.tasks += 1
+        self._items += items
+        self._bytes += size
 
     def note_ended(self, task: str | None, items: int, size: int) -> None:
         """Name the `task` only if its run time tells of the next ones."""
-        self.tasks, self._items, self._bytes = (
-            self.tasks - 1,
-            self._items - items,
-            self._bytes - size,
-        )
+        self.tasks -= 1
+        self._items -= items
+        self._bytes -= size
         self._ended += items
         if task is not None and task not in self.like:
             self.like.append(task)

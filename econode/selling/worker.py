@@ -324,12 +324,16 @@ def _call_several(
 ) -> tuple[bytes, bytes]:
     """Files that a call leaves end the request, too: the node removes them before the next call."""
     replies, until_s = bytearray(), time.monotonic() + SEVERAL_S
+    with contextlib.suppress(OSError):  # a new file changes this time, and listing costs far more
+        os.utime(folder, (0, 0))
     for item in decode_items(data[COUNT.size :], COUNT.unpack_from(data)[0]):
         os.chdir(folder)
         status, payload = run(item)
         replies += REPLY.pack(status, len(payload)) + payload
         is_over = len(replies) > SEVERAL_BYTES or time.monotonic() > until_s
-        if is_over or status not in (STATUS_OUTPUT, STATUS_REJECTED) or os.listdir(folder):
+        if is_over or status not in (STATUS_OUTPUT, STATUS_REJECTED):
+            break
+        if os.stat(folder).st_mtime and os.listdir(folder):
             break
     return STATUS_OUTPUT, bytes(replies)
 

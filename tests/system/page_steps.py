@@ -299,6 +299,11 @@ def find_the_first_graph(desk, town):
     desk.stand_ins[ID] = do(town.nodes[0], "graph", "list")["graphs"][1]["id"][:12]
 
 
+@before("econode job show")
+def find_the_job(desk, town):
+    desk.stand_ins[ID] = do(town.nodes[0], "job", "list")["jobs"][0]["id"][:12]
+
+
 @before("econode poll vote")
 def find_the_poll(desk, town):
     desk.stand_ins[ID] = do(town.nodes[0], "poll", "list")["polls"][0]["id"][:12]

@@ -98,10 +98,12 @@ def test_a_program_that_stops_early_has_ordered_a_bounded_multiple_of_what_it_re
         (Pace(), Load(2), Advice(1, 300), Room(598)),
         (Pace(), Load(2), Advice(50, 6, run_us=9), Room(4, 50, 9)),
         (Pace(), Load(2, affordable=20), Advice(50, 6), Room(4, 20)),
+        (Pace(is_lazy=True), Load(1, ended=60), Advice(999, 48, run_us=20), Room(3, 320, 20)),
+        (Pace(is_lazy=True), Load(2, ended=60), Advice(999, 48, run_us=10**5), Room(16, 60, 10**5)),
         (Pace(first=4, depth=1.5), Load(2), Advice(1, 6), Room(7)),
     ],
 )
-def test_the_room_beside_two_tasks(pace, load, advice, room):
+def test_the_room_beside_open_tasks(pace, load, advice, room):
     assert choose_room(pace, load, advice) == room
 
 

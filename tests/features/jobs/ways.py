@@ -136,7 +136,12 @@ class Pool(Way):
         return econode.Executor(local=0, cache=True, node=self.connect(), name=self.name, **terms)
 
     def begin(self, pool, texts):
-        return pool.map(lambda text: time.sleep(600 * (text == "stuck")) or text * 2, texts)
+        def double(text):
+            while text == "stuck":
+                time.sleep(1)
+            return text * 2
+
+        return pool.map(double, texts)
 
     def run(self, texts):
         try:
