@@ -5,6 +5,7 @@ accepts only what is in bounds; a strict struct (`forbid_unknown_fields`) also r
 fields, as signed statements must (docs/protocol.md).
 """
 
+from collections.abc import Mapping
 from functools import cache
 from typing import Annotated, Any, Final, TypeVar
 
@@ -153,3 +154,11 @@ def convert(value: Any, kind: type[T]) -> T:
         return msgspec.convert(value, kind, builtin_types=(bytes,))
     except (msgspec.ValidationError, ValueError) as error:
         raise InvalidSchema(str(error)) from None
+
+
+def convert_tagged(value: object, kinds: Mapping[Any, type[T]], what: str) -> T:
+    """The one of `kinds` that the `type` in decoded CBOR names. Raises InvalidSchema."""
+    tag = value.get("type") if isinstance(value, dict) else None
+    if not isinstance(tag, str) or tag not in kinds:
+        raise InvalidSchema(f"{what} of no known type")
+    return convert(value, kinds[tag])

@@ -183,11 +183,7 @@ def read_records(read: Callable[[int], bytes]) -> Iterator[AnyRecord]:
 
 def _decode(data: bytes) -> AnyRecord:
     value = cbor.decode(data, size_max=RECORD_BYTES_MAX)
-    tag = value.get("type") if isinstance(value, dict) else None
-    kind = _KINDS.get(tag) if isinstance(tag, str) else None
-    if kind is None:
-        raise InvalidSchema("a record of no known type")
-    return schema.convert(value, kind)
+    return schema.convert_tagged(value, _KINDS, "a record")
 
 
 def _encode_head(size: int) -> bytes:

@@ -386,11 +386,7 @@ def decode_frame(frame: bytes) -> AnyHop:
     if (votes := usual.read_votes(frame)) is not None:
         return Votes(committee=votes[0], statements=votes[1])
     value = cbor.decode_hop(frame, size_max=FRAME_BYTES_MAX)
-    tag = value.get("type") if isinstance(value, dict) else None
-    kind = _HOPS.get(tag) if isinstance(tag, str) else None
-    if kind is None:
-        raise InvalidSchema("a hop message of no known type")
-    return schema.convert(value, kind)
+    return schema.convert_tagged(value, _HOPS, "a hop message")
 
 
 def encode_frame(

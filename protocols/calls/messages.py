@@ -5,7 +5,6 @@ from typing import Annotated, Literal, get_args
 import msgspec
 
 from identity import cbor, schema
-from identity.errors import InvalidSchema
 from identity.schema import U63, Digest
 from protocols.calls.rates import Rates
 from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
@@ -136,8 +135,5 @@ _KINDS: dict[object, type[CallMessage]] = {
 def decode_call_message(frame: bytes) -> CallMessage:
     """Raises InvalidBytes."""
     value = cbor.decode_hop(frame, size_max=MESSAGE_BYTES_MAX)
-    tag = value.get("type") if isinstance(value, dict) else None
-    if not isinstance(tag, str) or tag not in _KINDS:
-        raise InvalidSchema("a message about calls of no known type")
-    message: CallMessage = schema.convert(value, _KINDS[tag])
+    message: CallMessage = schema.convert_tagged(value, _KINDS, "a message about calls")
     return message

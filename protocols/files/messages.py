@@ -70,10 +70,7 @@ _KINDS: dict[object, type[FileMessage]] = {
 def decode_file_message(frame: bytes) -> FileMessage:
     """Raises InvalidBytes."""
     value = cbor.decode_hop(frame, size_max=MESSAGE_BYTES_MAX)
-    tag = value.get("type") if isinstance(value, dict) else None
-    if not isinstance(tag, str) or tag not in _KINDS:
-        raise InvalidSchema("a message about files of no known type")
-    message: FileMessage = schema.convert(value, _KINDS[tag])
+    message: FileMessage = schema.convert_tagged(value, _KINDS, "a message about files")
     if message.file.size > FILE_BYTES_MAX:
         raise InvalidSchema(f"expected at most {FILE_BYTES_MAX} bytes, got {message.file.size}")
     return message

@@ -124,10 +124,7 @@ def decode_space_message(frame: bytes) -> SpaceMessage:
     if cbor.has_more_items(frame, VALUES_MAX):
         raise InvalidSchema(f"expected a message of at most {VALUES_MAX} items, got more")
     value = cbor.decode_hop(frame, size_max=MESSAGE_BYTES_MAX)
-    tag = value.get("type") if isinstance(value, dict) else None
-    if not isinstance(tag, str) or tag not in _KINDS:
-        raise InvalidSchema("a message about spaces of no known type")
-    message: SpaceMessage = schema.convert(value, _KINDS[tag])
+    message: SpaceMessage = schema.convert_tagged(value, _KINDS, "a message about spaces")
     if isinstance(message, SpaceWantEntries) and len(message.heads) % _HEAD.size:
         raise InvalidSchema(f"expected heads of {_HEAD.size} bytes each, got {len(message.heads)}")
     return message

@@ -8,7 +8,9 @@ has only a few times as long as the executor took.
 
 from collections.abc import Iterable
 
-from crdt.facts import Phase, Progressed
+from msgspec import UNSET, UnsetType
+
+from crdt.facts import Phase, Progressed, VerifiersDrawn
 from protocols.economy.books import Books
 from protocols.economy.model import Refused, Task
 from protocols.economy.task_terms import compute_beat_ms, compute_key_ms
@@ -50,6 +52,30 @@ def begin_checks(
     _await(books, task, stage, drawn)
 
 
+def ask_drawn(
+    books: Books,
+    task: Task,
+    drawn: tuple[bytes, ...],
+    time_ms: int,
+    *,
+    escalated: bool,
+    has_substitutes: bool = False,
+) -> None:
+    """Begin the checks of the verifiers, judges or voters in `drawn`, and record the draw."""
+    stage: Phase = "extra_commit" if escalated else "work_commit"
+    begin_checks(books, task, stage, drawn, time_ms, has_substitutes=has_substitutes)
+    books.emit(
+        VerifiersDrawn(
+            task=task.id,
+            round=task.round,
+            seed=books.seed,
+            verifiers=drawn,
+            escalated=escalated,
+            deadline_ms=task.result_due_ms,
+        )
+    )
+
+
 def hurry(books: Books, task: Task, *, is_sure: bool = False) -> None:
     """Enough results are sealed to decide, so the wait for the others is bounded. `is_sure`: they
     are enough even if f of them are lies, which are quick to make."""
@@ -82,13 +108,18 @@ def hear_beat(books: Books, task: Task, signer: bytes) -> None:
         raise Refused("too_early")
     task.beats[signer] = books.time_ms
     reschedule(books, task)
+    announce_beat(books, task, min(books.time_ms + interval_ms, task.checks_ms), signer)
+
+
+def announce_beat(books: Books, task: Task, due_ms: int, party: bytes | UnsetType = UNSET) -> None:
+    """Record a heartbeat of the executor, or of the drawn `party`. The next is due at `due_ms`."""
     books.emit(
         Progressed(
             task=task.id,
             round=task.round,
             progress_ppm=task.progress_ppm,
-            deadline_ms=min(books.time_ms + interval_ms, task.checks_ms),
-            party=signer,
+            deadline_ms=due_ms,
+            party=party,
         )
     )
 

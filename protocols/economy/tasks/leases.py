@@ -1,6 +1,6 @@
 """Agreements under way: heartbeats while the executor works, and cancellation by the requester."""
 
-from crdt.facts import AgreementCancelled, Progressed
+from crdt.facts import AgreementCancelled
 from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.model import OrderedOperation, Refused, Task, compute_share
 from protocols.economy.operations.tasks import Beat, CancelTask
@@ -35,14 +35,7 @@ def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
         raise Refused("progress_goes_back")
     task.beat_ms, task.progress_ppm = books.time_ms, item.progress_ppm
     books.enter_stage(task, "lease", (signer,), min(interval_ms, end_ms - books.time_ms))
-    books.emit(
-        Progressed(
-            task=task.id,
-            round=task.round,
-            progress_ppm=task.progress_ppm,
-            deadline_ms=task.stage_deadline_ms,
-        )
-    )
+    checks.announce_beat(books, task, task.stage_deadline_ms)
 
 
 def cancel(books: Books, ordered: OrderedOperation, body: CancelTask) -> None:

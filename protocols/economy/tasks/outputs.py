@@ -5,14 +5,14 @@ f+1 members that signed for the output include an honest one, so it cannot be wi
 counts; an executor that cannot show their receipts has given no result.
 """
 
-from crdt.facts import DeliveryBegan, OutputHeld, Progressed, WorkAnswered
+from crdt.facts import DeliveryBegan, OutputHeld, WorkAnswered
 from protocols.economy.books import Books
 from protocols.economy.model import Refused, Task, get_result
 from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.task_terms import compute_accept_ms, compute_beat_ms
 from protocols.economy.tasks import panel
 from protocols.economy.tasks.bidding import find_round, retry_task
-from protocols.economy.tasks.checks import BEATS_PER_INTERVAL_MAX
+from protocols.economy.tasks.checks import BEATS_PER_INTERVAL_MAX, announce_beat
 from protocols.economy.tasks.settlement import (
     compute_verdict,
     end_rejected,
@@ -60,14 +60,7 @@ def extend_delivery(books: Books, task: Task) -> None:
     books.enter_stage(
         task, "delivery", (task.executor,), min(time_ms, task.checks_ms - task.beat_ms)
     )
-    books.emit(
-        Progressed(
-            task=task.id,
-            round=task.round,
-            progress_ppm=task.progress_ppm,
-            deadline_ms=task.stage_deadline_ms,
-        )
-    )
+    announce_beat(books, task, task.stage_deadline_ms)
 
 
 def close_delivery(books: Books, task: Task) -> None:

@@ -4,14 +4,14 @@ Judges are drawn after the executor's output is fixed and held, by the same rule
 that is far off the median is not paid: an opinion is no lie, so no bond burns for it.
 """
 
-from crdt.facts import Judged, Phase, ScoreRevealed, VerifiersDrawn
+from crdt.facts import Judged, ScoreRevealed
 from protocols.auction.commit_reveal import compute_draw, compute_score_commitment
 from protocols.economy.books import Books
 from protocols.economy.model import REVEAL_STAGES, Refused, Task
 from protocols.economy.operations.tasks import ScoreOpening
 from protocols.economy.task_terms import DRAWS_PER_ROUND, compute_check_ms
 from protocols.economy.tasks.bidding import find_round
-from protocols.economy.tasks.checks import begin_checks
+from protocols.economy.tasks.checks import ask_drawn
 from protocols.economy.tasks.room import draw_shortlist
 from protocols.economy.tasks.settlement import (
     compute_verdict,
@@ -31,18 +31,8 @@ def draw(books: Books, task: Task, *, escalated: bool) -> None:
         count = min(count, _count_seats(books, task, candidates))
     drawn = tuple(sorted(candidates[:count]))
     task.verifiers += drawn
-    stage: Phase = "extra_commit" if escalated else "work_commit"
-    begin_checks(books, task, stage, drawn, compute_check_ms(books.get_parameters(task), task))
-    books.emit(
-        VerifiersDrawn(
-            task=task.id,
-            round=task.round,
-            seed=books.seed,
-            verifiers=drawn,
-            escalated=escalated,
-            deadline_ms=task.result_due_ms,
-        )
-    )
+    time_ms = compute_check_ms(books.get_parameters(task), task)
+    ask_drawn(books, task, drawn, time_ms, escalated=escalated)
 
 
 def reveal_score(books: Books, signer: bytes, item: ScoreOpening) -> None:

@@ -5,7 +5,7 @@ opens, so nobody can choose its judges or copy them. t = max(2, f+1) identical r
 members are the result: one of them is honest.
 """
 
-from crdt.facts import Phase, VerifiersDrawn, WorkClosed, WorkCommitted, WorkFailed, WorkRevealed
+from crdt.facts import Phase, WorkClosed, WorkCommitted, WorkFailed, WorkRevealed
 from crdt.facts.tasks import PackRoot
 from protocols.auction.commit_reveal import (
     compute_draw,
@@ -27,7 +27,7 @@ from protocols.economy.operations.receipts import name_with_files
 from protocols.economy.sampling import WORKERS_MAX
 from protocols.economy.task_terms import compute_check_ms
 from protocols.economy.tasks.bidding import count_holders, find_round, retry_task
-from protocols.economy.tasks.checks import begin_checks, has_refused, hurry, is_alive, note_refusal
+from protocols.economy.tasks.checks import ask_drawn, has_refused, hurry, is_alive, note_refusal
 from protocols.economy.tasks.outputs import begin_delivery
 from protocols.economy.tasks.packs import check_opening
 from protocols.economy.tasks.retries import note_failure
@@ -285,20 +285,9 @@ def ask_verifiers(
 ) -> None:
     """Wait for the sealed results of these verifiers."""
     task.verifiers += tuple(key for key in drawn if key not in task.verifiers)
-    stage: Phase = "extra_commit" if escalated else "work_commit"
     # A verifier does the executor's work again.
     time_ms = compute_check_ms(books.get_parameters(task), task)
-    begin_checks(books, task, stage, drawn, time_ms, has_substitutes=has_substitutes)
-    books.emit(
-        VerifiersDrawn(
-            task=task.id,
-            round=task.round,
-            seed=books.seed,
-            verifiers=drawn,
-            escalated=escalated,
-            deadline_ms=task.result_due_ms,
-        )
-    )
+    ask_drawn(books, task, drawn, time_ms, escalated=escalated, has_substitutes=has_substitutes)
 
 
 def _is_audited(books: Books, task: Task) -> bool:

@@ -13,7 +13,7 @@ from typing import Any
 
 from msgspec import UNSET
 
-from crdt.facts import COMMON, Accepted, Move, Phase, VerifiersDrawn, WorkClosed, WorkCommitted
+from crdt.facts import COMMON, Accepted, Move, Phase, WorkClosed, WorkCommitted
 from crdt.facts.votes import AnswersCounted, AnswersOpened, VoteSeat, VoteTerms
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.books import Books, Part, compute_moves
@@ -40,7 +40,7 @@ from protocols.economy.operations.votes import (
 from protocols.economy.task_terms import compute_lease_ms
 from protocols.economy.tasks.bidding import fail_task, find_round
 from protocols.economy.tasks.bidding import open_tasks as open_all_tasks
-from protocols.economy.tasks.checks import begin_checks, hurry, is_alive
+from protocols.economy.tasks.checks import ask_drawn, hurry, is_alive
 from protocols.economy.tasks.endings import end_task
 from protocols.economy.tasks.room import draw_shortlist
 from protocols.economy.tasks.slashing import pause
@@ -174,20 +174,8 @@ def _get_terms(task: Task) -> VoteTerms:
 def _draw(books: Books, task: Task, count: int, *, escalated: bool) -> None:
     drawn = tuple(sorted(_list_candidates(books, task)[:count]))
     task.verifiers += drawn
-    stage: Phase = "extra_commit" if escalated else "work_commit"
-    begin_checks(
-        books, task, stage, drawn, compute_lease_ms(books.get_parameters(task), task.terms)
-    )
-    books.emit(
-        VerifiersDrawn(
-            task=task.id,
-            round=task.round,
-            seed=books.seed,
-            verifiers=drawn,
-            escalated=escalated,
-            deadline_ms=task.result_due_ms,
-        )
-    )
+    time_ms = compute_lease_ms(books.get_parameters(task), task.terms)
+    ask_drawn(books, task, drawn, time_ms, escalated=escalated)
 
 
 def _list_candidates(books: Books, task: Task) -> list[bytes]:
