@@ -127,21 +127,15 @@ def run_seeds(
     began = time.monotonic()
     results: list[SeedResult] = []
     busy_s = 0.0
-    for chunk, seconds in _run_chunks(first, count, n, jobs):
+    starts = range(first, first + count, CHUNK_SEEDS)
+    chunks = [(range(s, min(s + CHUNK_SEEDS, first + count)), n) for s in starts]
+    for chunk, seconds in map_in_processes(_run_chunk, chunks, jobs):
         busy_s += seconds
         for result in chunk:
             results.append(result)
             on_done(result)
     seconds = time.monotonic() - began
     return _make_report(results, n, first, jobs, seconds, busy_s)
-
-
-def _run_chunks(
-    first: int, count: int, n: int, jobs: int
-) -> Iterator[tuple[list[SeedResult], float]]:
-    starts = range(first, first + count, CHUNK_SEEDS)
-    chunks = [(range(s, min(s + CHUNK_SEEDS, first + count)), n) for s in starts]
-    yield from map_in_processes(_run_chunk, chunks, jobs)
 
 
 def map_in_processes(work: Callable[[Any], Any], items: Iterable[Any], jobs: int) -> Iterator[Any]:
@@ -154,6 +148,17 @@ def map_in_processes(work: Callable[[Any], Any], items: Iterable[Any], jobs: int
             yield from pool.map(partial(_collect_rarely, work), items)
         finally:
             pool.shutdown(cancel_futures=True)
+
+
+def list_in_processes(
+    work: Callable[[Any], Any], items: Iterable[Any], jobs: int, on_done: Callable[[Any], None]
+) -> list[Any]:
+    """All results of `map_in_processes`; `on_done` receives each as it comes."""
+    results = []
+    for result in map_in_processes(work, items, jobs):
+        results.append(result)
+        on_done(result)
+    return results
 
 
 def _collect_rarely(work: Callable[[Any], Any], item: Any) -> Any:

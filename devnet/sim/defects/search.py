@@ -1,14 +1,14 @@
 """Finds the first seed that shows each defect."""
 
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Callable
+from functools import partial
 
 import msgspec
 
 from devnet.sim.defects import epochs, normal_case, readers, transfer, views
 from devnet.sim.defects.patch import Defect, applied
 from devnet.sim.plan import make_plan
-from devnet.sim.run import map_in_processes, run_seed
+from devnet.sim.run import list_in_processes, run_seed
 from devnet.sim.twins import make_scenario, run_scenario
 
 SEEDS_MAX = 10_000
@@ -47,12 +47,12 @@ def find_defects(
 ) -> DefectReport:
     """Search each of the defects called `names` (all, when there are none)."""
     chosen = [d for d in DEFECTS if not names or d.name in names]
-    found: list[Found] = []
     few = min(seeds_max, EQUIVALENT_SEEDS_MAX)
     tasks = [(d.name, few if d.equivalent_because and not names else seeds_max) for d in chosen]
-    for result in _search_all(tasks, jobs):
-        found.append(result)
-        on_done(result)
+    return make_report(seeds_max, list_in_processes(_search, tasks, jobs, on_done))
+
+
+def make_report(seeds_max: int, found: list[Found]) -> DefectReport:
     missed = [f for f in found if f.first_seed is None and f.equivalent_because is None]
     return DefectReport(
         seeds_max=seeds_max,
@@ -61,10 +61,6 @@ def find_defects(
         missed=len(missed),
         defects=tuple(found),
     )
-
-
-def _search_all(items: list[Any], jobs: int) -> Iterator[Found]:
-    yield from map_in_processes(_search, items, jobs)
 
 
 def _search(item: tuple[str, int]) -> Found:
@@ -76,12 +72,26 @@ def _search(item: tuple[str, int]) -> Found:
 def search(defect: Defect, seeds: range) -> Found:
     """Run relevant seeds and Twins scenarios with the defect until one breaks an invariant that
     holds without it."""
+    return find_seed(defect, seeds, partial(_run, defect), defect.nodes)
+
+
+def find_seed(defect: Defect, seeds: range, run: Callable[[int], str | None], nodes: int) -> Found:
+    """The first seed for which `run` names a breach with the defect, and none without it."""
+    first_seed = violation = None
     for seed in seeds:
         with applied(defect):
-            violation = _run(defect, seed)
-        if violation is not None and _run(defect, seed) is None:
-            return _make_found(defect, seed, violation)
-    return _make_found(defect, None, None)
+            breach = run(seed)
+        if breach is not None and run(seed) is None:
+            first_seed, violation = seed, breach
+            break
+    return Found(
+        name=defect.name,
+        what=defect.what,
+        nodes=nodes,
+        first_seed=first_seed,
+        violation=violation,
+        equivalent_because=defect.equivalent_because,
+    )
 
 
 def _run(defect: Defect, seed: int) -> str | None:
@@ -94,14 +104,3 @@ def _run(defect: Defect, seed: int) -> str | None:
         return None
     result = run_seed(seed, defect.nodes)
     return result.violations[0] if result.violations else None
-
-
-def _make_found(defect: Defect, seed: int | None, violation: str | None) -> Found:
-    return Found(
-        name=defect.name,
-        what=defect.what,
-        nodes=defect.nodes,
-        first_seed=seed,
-        violation=violation,
-        equivalent_because=defect.equivalent_because,
-    )

@@ -4,12 +4,12 @@ them."""
 from collections.abc import Callable
 
 from crdt.stake import Unbalanced
-from devnet.sim.defects.patch import Defect, applied, make
-from devnet.sim.defects.search import DefectReport, Found
+from devnet.sim.defects.patch import Defect, make
+from devnet.sim.defects.search import DefectReport, Found, find_seed, make_report
 from devnet.sim.market.defects_work import WORK
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
-from devnet.sim.run import map_in_processes
+from devnet.sim.run import list_in_processes
 
 CONTRACTS = "protocols.economy.tasks.bidding"
 VERIFICATION = "protocols.economy.tasks.verification"
@@ -462,29 +462,13 @@ def find_market_defects(
 ) -> DefectReport:
     """Search the first seed that finds each defect."""
     chosen = [(d.name, seeds_max) for d in DEFECTS if not names or d.name in names]
-    found = []
-    for result in map_in_processes(_search, chosen, jobs):
-        found.append(result)
-        on_done(result)
-    missed = sum(each.first_seed is None for each in found)
-    return DefectReport(
-        seeds_max=seeds_max,
-        found=len(found) - missed,
-        equivalent=0,
-        missed=missed,
-        defects=tuple(found),
-    )
+    return make_report(seeds_max, list_in_processes(_search, chosen, jobs, on_done))
 
 
 def _search(item: tuple[str, int]) -> Found:
     name, seeds_max = item
     defect = next(d for d in DEFECTS if d.name == name)
-    for seed in range(seeds_max):
-        with applied(defect):
-            violation = find_violation(seed)
-        if violation is not None and find_violation(seed) is None:
-            return _make_found(defect, seed, violation)
-    return _make_found(defect, None, None)
+    return find_seed(defect, range(seeds_max), find_violation, nodes=0)
 
 
 def find_violation(seed: int) -> str | None:
@@ -494,14 +478,3 @@ def find_violation(seed: int) -> str | None:
     except (AssertionError, LookupError, Unbalanced) as error:
         return f"{type(error).__name__}: {error}"
     return violations[0] if violations else None
-
-
-def _make_found(defect: Defect, seed: int | None, violation: str | None) -> Found:
-    return Found(
-        name=defect.name,
-        what=defect.what,
-        nodes=0,
-        first_seed=seed,
-        violation=violation,
-        equivalent_because=None,
-    )

@@ -30,7 +30,7 @@ from devnet.sim.market.parties.workloads import BRAWLS, PAIRS, Setting, add_work
 from devnet.sim.market.purse import compute_earnings, compute_gain, compute_verifying, count_fees
 from devnet.sim.market.report import MarketReport, SeedVerdict, make_report
 from devnet.sim.market.world import MarketWorld
-from devnet.sim.run import map_in_processes
+from devnet.sim.run import list_in_processes
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.tasks.room import BIDDERS_DRAWN
 from protocols.genesis import Parameters
@@ -282,10 +282,7 @@ def run_market_seeds(
     """Run `count` seeds on `jobs` processes; `on_done` receives each result, in order. An owner
     with many keys, and a primary that grinds the draw of bidders, are tried once."""
     began = time.monotonic()
-    results = []
-    for result in map_in_processes(run_market_seed, range(first, first + count), jobs):
-        results.append(result)
-        on_done(result)
+    results = list_in_processes(run_market_seed, range(first, first + count), jobs, on_done)
     many_keys, grinding = try_many_keys(first), try_grinding(first)
     report = make_report(results, first, jobs, time.monotonic() - began)
     violations = report.violations + many_keys.has_paid + sum(each.has_paid for each in grinding)

@@ -16,7 +16,7 @@ from devnet.sim.market.packs.tolerance import DETERRED, run_tolerance_seed
 from devnet.sim.market.parties.plan import SIZES, SPREAD_MS, Errand, MarketPlan, draw_traders
 from devnet.sim.market.purse import compute_gain
 from devnet.sim.market.world import MarketWorld
-from devnet.sim.run import map_in_processes
+from devnet.sim.run import list_in_processes
 
 ITEM_COST_MAX = 20
 ITEMS = (1, 40, 128, 200, 320)
@@ -186,8 +186,4 @@ def run_pack_seeds(
     first: int, count: int, jobs: int, on_done: Callable[[PackVerdict], None]
 ) -> PackReport:
     """Run `count` seeds on `jobs` processes; `on_done` receives each result, in order."""
-    verdicts = []
-    for verdict in map_in_processes(run_pack_seed, range(first, first + count), jobs):
-        verdicts.append(verdict)
-        on_done(verdict)
-    return make_report(verdicts)
+    return make_report(list_in_processes(run_pack_seed, range(first, first + count), jobs, on_done))
