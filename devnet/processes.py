@@ -10,13 +10,12 @@ import subprocess
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from types import FrameType
-from typing import Any
 
 from devnet.warm import WarmProcess, can_start
 from node.home.config_file import ENVIRONMENT_PREFIX
 from node.home.folder import Home
 from node.machine.installation import _check_libp2p, make_command
+from node.machine.signals import handle_signals
 
 STOP_S_MAX = 40.0
 """How long nodes have to end after SIGTERM, before SIGKILL."""
@@ -24,6 +23,7 @@ KILLED_S_MAX = 10.0
 LOG_LINES_SHOWN = 20
 _LOG_BYTES_READ = 16 * 1024
 _POLL_S = 0.05
+_ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class Interrupted(BaseException):
@@ -34,10 +34,10 @@ class Interrupted(BaseException):
 def raise_on_signals() -> Iterator[None]:
     """Raise Interrupted in the main thread on the signals that end a devnet."""
 
-    def interrupt(number: int, frame: FrameType | None) -> None:
+    def interrupt(number: int) -> None:
         raise Interrupted(signal.Signals(number).name)
 
-    with _handle_signals(interrupt):
+    with handle_signals(_ENDING, interrupt):
         yield
 
 
@@ -136,11 +136,7 @@ def stop_all(nodes: Sequence[NodeProcess], stop_s_max: float = STOP_S_MAX) -> li
     Returns what went wrong. No signal interrupts it.
     """
     hurry: list[int] = []
-
-    def note(number: int, frame: FrameType | None) -> None:
-        hurry.append(number)
-
-    with _handle_signals(note):
+    with handle_signals(_ENDING, hurry.append):
         running = [node for node in nodes if node.is_running()]
         for node in running:
             node.send(signal.SIGTERM)
@@ -167,14 +163,3 @@ def build_environment(environment: Mapping[str, str]) -> dict[str, str]:
         for name, value in environment.items()
         if not name.startswith(ENVIRONMENT_PREFIX)
     }
-
-
-@contextlib.contextmanager
-def _handle_signals(handler: Any) -> Iterator[None]:
-    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-    before = {number: signal.signal(number, handler) for number in numbers}
-    try:
-        yield
-    finally:
-        for number, former in before.items():
-            signal.signal(number, former)

@@ -58,5 +58,10 @@ class Problem(EconodeError):
         return cls(refused.type, refused.detail, where=where, remedy=remedy, status=status)
 
 
+def ambiguous(kinds: str, prefix: str, status: int = 400) -> Problem:
+    detail = f"the ids of several {kinds} begin with {prefix}"
+    return Problem("ambiguous", detail, remedy="give more digits", status=status)
+
+
 def not_found(kind: str, name: str, remedy: str = "") -> Problem:
     return Problem("not-found", f"there is no {kind} {name!r}", remedy=remedy, status=404)

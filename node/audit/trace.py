@@ -10,7 +10,7 @@ import msgspec
 from crdt.facts import decode_fact
 from node.ledger.file import find_committee, not_held, open_readonly
 from node.logger.search import LogLine
-from node.problem import Problem
+from node.problem import Problem, ambiguous
 from node.schemas.facts import describe_fact
 
 FACTS_MAX = 10_000
@@ -118,10 +118,5 @@ def _read(path: Path, committee: bytes, prefix: str) -> tuple[bytes, list[_Row]]
         ).fetchall()
     tasks = {row[0] for row in rows}
     if len(tasks) > 1:
-        raise Problem(
-            "ambiguous",
-            f"the ids of several tasks begin with {prefix}",
-            remedy="give more digits",
-            status=409,
-        )
+        raise ambiguous("tasks", prefix, status=409)
     return (tasks.pop() if tasks else b""), [_Row(*row[1:]) for row in rows]

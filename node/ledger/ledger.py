@@ -336,24 +336,16 @@ class Ledger(LedgerReader):
 
     def put_bid(self, id_: bytes, note: BidNote) -> None:
         """Queue what is known now of a bid, instead of what was known before."""
-        data = encode_bid(note)
-        row = (id_, int(note.is_open), note.want, note.won, data)
-
-        def build(rows: Rows) -> None:
-            rows.add("bids", row)
-            if not note.is_open:
-                rows.statements.append((_FORGET_BIDS, [(BIDS_KEPT_MAX,)]))
-
-        self._put(len(data), build)
+        self._put_note(id_, note.is_open, note.want, note.won, encode_bid(note))
 
     def put_report(self, id_: bytes, note: ReportNote) -> None:
         """Queue what is known now of a report, instead of what was known before."""
-        data = encode_report(note)
-        row = (id_, int(note.is_open), REPORT, 0, data)
+        self._put_note(id_, note.is_open, REPORT, 0, encode_report(note))
 
+    def _put_note(self, id_: bytes, is_open: bool, want: str, won: int, data: bytes) -> None:
         def build(rows: Rows) -> None:
-            rows.add("bids", row)
-            if not note.is_open:
+            rows.add("bids", (id_, int(is_open), want, won, data))
+            if not is_open:
                 rows.statements.append((_FORGET_BIDS, [(BIDS_KEPT_MAX,)]))
 
         self._put(len(data), build)

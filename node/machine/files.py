@@ -48,8 +48,13 @@ def open_atomic(path: Path, *, mode: int = PUBLIC_MODE) -> Iterator[BinaryIO]:
         os.replace(fresh, path)
     finally:
         fresh.unlink(missing_ok=True)  # there only if something failed
-    folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
+    sync_path(path.parent)
+
+
+def sync_path(path: Path | str) -> None:
+    """Put a file's content, or a folder's names, on the disk."""
+    descriptor = os.open(path, os.O_RDONLY)
     try:
-        os.fsync(folder)
+        os.fsync(descriptor)
     finally:
-        os.close(folder)
+        os.close(descriptor)

@@ -25,7 +25,7 @@ from node.ledger import funding_notes
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
 from node.ledger.migrations import VOTES as VOTES_SCHEMA
 from node.ledger.migrations import Schema, migrate
-from node.machine.files import PRIVATE_MODE, write_atomic
+from node.machine.files import PRIVATE_MODE, sync_path, write_atomic
 from node.maintenance.backup import open_immutable, read_tips
 from node.maintenance.backup_file import (
     BLOB,
@@ -300,11 +300,7 @@ def _place_notes(home: Home, source: Path) -> None:
 def _sync_all(folder: Path) -> None:
     """The files, then the folders: after the rename nothing of the home can be missing."""
     for path in [*folder.rglob("*"), folder]:
-        descriptor = os.open(path, os.O_RDONLY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        sync_path(path)
 
 
 def _invalid(source: Path, reason: str) -> Problem:

@@ -29,6 +29,7 @@ from identity.errors import EconodeError
 from node.logger.lines import about
 from node.machine import open_files
 from node.machine.clock import read_clock_ms
+from node.machine.files import sync_path
 from node.machine.sync_time import SyncTime
 from node.replication.spare_blobs import SpareBlobs
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
@@ -133,7 +134,7 @@ class Writer:
         self._store.sync_time.note(began_s)
 
     def _close(self) -> None:
-        _sync_folder(os.path.dirname(self._store._path(self.digest)))
+        sync_path(os.path.dirname(self._store._path(self.digest)))
         os.close(self._open())
         self._descriptor = None
 
@@ -182,7 +183,7 @@ def finish_all(writers: Sequence[Writer], *, pin: bool = False) -> dict[Writer, 
     def sync_new_folders(writer: Writer) -> None:
         synced = writer._store._synced_folders
         if writer.digest[0] not in synced:
-            _sync_folder(writer._store._folder)
+            sync_path(writer._store._folder)
             synced.update(each.digest[0] for each in writers if each not in failed)
 
     do(Writer._check)
@@ -509,11 +510,3 @@ def _hash_of(descriptor: int) -> bytes:
         digest.update(part)
         offset += len(part)
     return digest.digest()
-
-
-def _sync_folder(folder: Path | str) -> None:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

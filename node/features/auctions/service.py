@@ -29,7 +29,7 @@ from node.features.tasks.run_reports import RunReports
 from node.features.tasks.specs import choose_for, read_terms
 from node.ledger.ledger import FactRow
 from node.place import Place
-from node.problem import Problem, not_found
+from node.problem import Problem, ambiguous, not_found
 from node.schemas.refusals import explain_reason
 from node.services.log_news import LogNews
 from node.services.orders import explained, finish, order
@@ -395,11 +395,7 @@ class AuctionService:
         if not rows:
             raise not_found("auction", prefix, "`econode auction list` shows all auctions")
         if len(rows) > 1:
-            raise Problem(
-                "ambiguous",
-                f"the ids of several auctions begin with {prefix}",
-                remedy="give more digits",
-            )
+            raise ambiguous("auctions", prefix)
         return rows[0]
 
     async def _read_words(self, auction: bytes) -> tuple[tuple[Fact, ...], int | None]:

@@ -38,13 +38,6 @@ def find_log(tables: Tables, space: HeldSpace, id_: bytes) -> Log | None:
     return Log(*found[0]) if found else None
 
 
-def find_own_log(tables: Tables, space: HeldSpace) -> Log | None:
-    """The log that this process has written to, if any."""
-    if space.nonce is None:
-        return None
-    return find_log(tables, space, entries.compute_log_id(space.id, tables.key.public, space.nonce))
-
-
 def list_cuts(tables: Tables, space: HeldSpace, author: bytes) -> list[Cut]:
     """How much of each of an account's logs is here."""
     found = tables.all(f"{_LOG} AND author = ? ORDER BY id", space.number, author)

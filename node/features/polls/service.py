@@ -19,7 +19,7 @@ from node.features.polls.views import read_polls
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.place import NodeContext
-from node.problem import Problem, not_found
+from node.problem import Problem, ambiguous, not_found
 from node.schemas.refusals import explain_reason
 from node.schemas.service import Executed
 from node.service_set import Sample
@@ -62,8 +62,7 @@ class Polls:
         if not (found := await self._read(prefix)):
             raise not_found("poll", prefix, "`econode poll list` shows the polls that are held")
         if len(found) > 1:
-            detail = f"the ids of several polls begin with {prefix}"
-            raise Problem("ambiguous", detail, remedy="give more digits")
+            raise ambiguous("polls", prefix)
         return found[0]
 
     async def open(self, wanted: schemas.PollOrder) -> schemas.Poll:

@@ -33,7 +33,7 @@ from node.features.tasks.waits import Waits
 from node.ledger.file import explain_absence
 from node.ledger.history import read_cost
 from node.place import Place
-from node.problem import Problem
+from node.problem import Problem, ambiguous
 from node.replication.blob_store import BlobAbsent, StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.replication.receipts import NotHeld
@@ -333,11 +333,7 @@ class TaskService:
             known = "`econode task list` shows all tasks"
             raise explain_absence(begin, "task", prefix, known)
         if len(rows) > 1:
-            raise Problem(
-                "ambiguous",
-                f"the ids of several tasks begin with {prefix}",
-                remedy="give more digits",
-            )
+            raise ambiguous("tasks", prefix)
         if rows[0].state in ("cancelled", "failed") and (
             copy := self._place.services[Hurrier].won.get(rows[0].task)
         ):

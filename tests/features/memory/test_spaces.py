@@ -133,7 +133,7 @@ def test_the_entries_of_a_reader_do_not_count(make):
 def test_outsiders_get_no_answer_whatever_they_ask(make, role):
     world, keeper, eve = make(role)
     note = bytes.fromhex(keeper.remember("members only"))
-    log = logs.find_own_log(keeper.tables, keeper.space)
+    log = logs.open_own_log(keeper.tables, keeper.space, 0)
     questions = (
         m.SpaceWantEntries(SPACE, b""),
         m.SpaceWantBodies(SPACE, (note,)),
@@ -338,7 +338,7 @@ def test_a_member_that_left_a_note_out_does_not_count_as_a_copy(make):
     ann.restart(from_backup=True)
     ann.remember("beyond the quota")
     world.settle()
-    log = logs.find_own_log(ann.tables, ann.space)
+    log = logs.open_own_log(ann.tables, ann.space, 0)
     world.post(ann, ann.exchange.count_copies(ann.space, log, {keeper.me})[1])
     world.deliver()
     assert keeper.list_texts() == ["before the loss"]

@@ -14,6 +14,7 @@ import typer
 
 from node.commands.common import MAIN, CommitteeOption, HomeOption, open_home, parse_duration
 from node.features.cells.commands.cell import CellArgument, split_name
+from node.machine.signals import handle_signals
 from node.problem import Problem
 
 if TYPE_CHECKING:
@@ -155,18 +156,9 @@ def _start_guard(
         os.close(reading)
 
 
-@contextlib.contextmanager
-def _pass_on(tell_guard: Callable[[float], None]) -> Iterator[None]:
+def _pass_on(tell_guard: Callable[[float], None]) -> contextlib.AbstractContextManager[None]:
     """Signals reach the command, which decides; this process waits for it. Those that were ignored
     at the start, as SIGHUP is under `nohup`, stay ignored."""
     from node.machine.guard import PASSED_ON, list_unignored
 
-    former = {
-        number: signal.signal(number, lambda got, _: tell_guard(-got))
-        for number in list_unignored(PASSED_ON)
-    }
-    try:
-        yield
-    finally:
-        for number, handler in former.items():
-            signal.signal(number, handler)
+    return handle_signals(list_unignored(PASSED_ON), lambda got: tell_guard(-got))

@@ -1,7 +1,6 @@
 """Keeps the program of `econode serve` registered with the local node until Ctrl-C, even across
 node restarts, and prints each task that the program finishes."""
 
-import signal
 import time
 from collections.abc import Callable
 from contextlib import closing
@@ -17,7 +16,7 @@ from node.features.offers.commands.program import Program
 from node.features.offers.schemas import Offer, OfferRequest, OfferSample
 from node.features.tasks.commands.verdicts import tell_how_checked
 from node.home.folder import Home
-from node.machine.interrupts import end_at_once
+from node.machine.signals import stop_on_signal
 from node.problem import Problem
 
 RENEW_SECONDS, ORDERED_SECONDS = 1.0, 0.2
@@ -26,7 +25,6 @@ PATIENCE_SECONDS = 10.0
 """Then the person is told that the offer is still to be ordered."""
 _AWAY = (503, 504)
 """Statuses of a node that is not there, or not now."""
-_STOPS = (signal.SIGINT, signal.SIGTERM)
 
 Events = SimpleQueue[Ended | None]
 """What was done, and None for Ctrl-C: a signal may come while something else is put."""
@@ -161,23 +159,13 @@ class _Session:
 
     def run(self, sample: OfferSample | None) -> dict[str, Any]:
         first = self._lease.begin(sample)
-        before = {each: signal.signal(each, self._stop) for each in _STOPS}
-        try:
+        with stop_on_signal(lambda: self._events.put(None)):
             if self._wait_ordered(first):
                 first = self._lease.offer or first
                 while self._show_events(RENEW_SECONDS):
                     self._lease.renew()
             self._end()
-        finally:
-            for each, handler in before.items():
-                signal.signal(each, handler)
         return {"offer": msgspec.to_builtins(first), "done": self._done, "failed": self._failed}
-
-    def _stop(self, *_: object) -> None:
-        """The second signal ends the process at once: others do its work then."""
-        for each in _STOPS:
-            signal.signal(each, end_at_once)
-        self._events.put(None)
 
     def _wait_ordered(self, offer: Offer) -> bool:
         """Show what is offered once a committee has ordered it. False when it is to end before."""

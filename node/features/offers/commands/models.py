@@ -2,7 +2,6 @@
 
 import os
 import re
-import signal
 import threading
 import time
 from collections.abc import Sequence
@@ -26,7 +25,7 @@ from node.features.models.schemas import (
     ServedModel,
 )
 from node.home.folder import Home
-from node.machine.interrupts import end_at_once
+from node.machine.signals import stop_on_signal
 from node.problem import Problem
 from node.text.causes import name_cause
 
@@ -34,7 +33,6 @@ KEY_VARIABLE = "ECONODE_MODEL_KEY"
 JOBS_USUAL, JOBS_OF_VLLM = 4, 64
 RENEW_SECONDS, LIST_SECONDS = 1.0, 5.0
 _ANSWER_SECONDS = 10.0
-_STOPS = (signal.SIGINT, signal.SIGTERM)
 
 
 class _Listed(msgspec.Struct, frozen=True):
@@ -139,32 +137,24 @@ def sell(home: Home, server: ModelServer, terms: dict[str, Any], as_json: bool) 
     terms = terms | {"jobs": terms["jobs"] or server.count_slots()}
     wanted = ModelOfferRequest(server.url, server.list_models(), server.key, **terms)
     stop, lease = threading.Event(), _Lease(home, as_json)
-
-    def on_signal(*_: object) -> None:
-        for each in _STOPS:
-            signal.signal(each, end_at_once)
-        stop.set()
-
     lease.renew(wanted, is_first=True)
-    before = {each: signal.signal(each, on_signal) for each in _STOPS}
-    pairs = [
-        ("offered", ", ".join(model.name for model in wanted.models)),
-        ("price", f"{wanted.price_in} credits a million tokens in, {wanted.price_out} out"),
-        ("at once", f"{wanted.jobs} calls"),
-    ]
-    show(None, False, lambda: [] if as_json else render_pairs(pairs))
-    hint("Ctrl-C withdraws it", as_json)
-    watch = _Watch(server, wanted.models, stop, as_json)
-    threading.Thread(target=watch.run, daemon=True).start()
-    try:
-        while not stop.wait(RENEW_SECONDS):
-            lease.renew(replace(wanted, models=watch.models))
-        while lease.renew(replace(wanted, models=())) and lease.state.under_way:
-            time.sleep(RENEW_SECONDS / 5)
-    finally:
-        stop.set()
-        for each, handler in before.items():
-            signal.signal(each, handler)
+    with stop_on_signal(stop.set):
+        pairs = [
+            ("offered", ", ".join(model.name for model in wanted.models)),
+            ("price", f"{wanted.price_in} credits a million tokens in, {wanted.price_out} out"),
+            ("at once", f"{wanted.jobs} calls"),
+        ]
+        show(None, False, lambda: [] if as_json else render_pairs(pairs))
+        hint("Ctrl-C withdraws it", as_json)
+        watch = _Watch(server, wanted.models, stop, as_json)
+        threading.Thread(target=watch.run, daemon=True).start()
+        try:
+            while not stop.wait(RENEW_SECONDS):
+                lease.renew(replace(wanted, models=watch.models))
+            while lease.renew(replace(wanted, models=())) and lease.state.under_way:
+                time.sleep(RENEW_SECONDS / 5)
+        finally:
+            stop.set()
     hint("withdrawn", as_json)
     state: dict[str, Any] = msgspec.to_builtins(lease.state)
     return state | {"models": [model.name for model in wanted.models]}

@@ -1,0 +1,31 @@
+"""Signal handlers that hold for the time of a block."""
+
+import signal
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+
+from node.machine.interrupts import end_at_once
+
+_STOPS = (signal.SIGINT, signal.SIGTERM)
+
+
+@contextmanager
+def handle_signals(numbers: Iterable[int], handler: Callable[[int], object]) -> Iterator[None]:
+    """Call `handler` with the number of each of these signals; then restore the former handlers."""
+    before = {number: signal.signal(number, lambda got, _: handler(got)) for number in numbers}
+    try:
+        yield
+    finally:
+        for number, former in before.items():
+            signal.signal(number, former)
+
+
+def stop_on_signal(stop: Callable[[], object]) -> AbstractContextManager[None]:
+    """Call `stop` at the first Ctrl-C or SIGTERM. The second one ends the process at once."""
+
+    def handle(_: int) -> None:
+        for number in _STOPS:
+            signal.signal(number, end_at_once)
+        stop()
+
+    return handle_signals(_STOPS, handle)
