@@ -71,7 +71,7 @@ def measure_auctions(
         clients = [wait_connected(home, nodes - 1) for home in homes]
         opener = clients[-1]  # a backup
         events = _listen(homes[-1])
-        bidders = tuple(_get_peer(home) for home in homes[:-1])
+        bidders = tuple(home.load_peer_id() for home in homes[:-1])
         cpu_before_ms = read_cpu_ms(homes)
         for number in range(WARM_UP + repetitions):
             times_ms = _run_auction(opener, events, kind, bidders)
@@ -107,7 +107,7 @@ def measure_rate(
     with open_village(nodes, directory) as homes:
         clients = [wait_connected(home, nodes - 1) for home in homes]
         opener, events = clients[-1], _listen(homes[-1])
-        bidders = tuple(_get_peer(home) for home in homes[:-1])
+        bidders = tuple(home.load_peer_id() for home in homes[:-1])
         for _ in range(WARM_UP):
             _run_auction(opener, events, RATE_KIND, bidders)
         cpu_before_ms = read_cpu_ms(homes)
@@ -253,10 +253,6 @@ def read_cpu_ms(homes: Sequence[Home]) -> float:
             fields = Path(f"/proc/{info.pid}/stat").read_text().rpartition(")")[2].split()
             ticks += int(fields[11]) + int(fields[12])
     return ticks * 1000 / os.sysconf("SC_CLK_TCK")
-
-
-def _get_peer(home: Home) -> str:
-    return home.load_peer_id()
 
 
 def compute_p99(values: Sequence[float]) -> float:

@@ -26,6 +26,10 @@ DirectoryOption = Annotated[
         show_default=False,
     ),
 ]
+_Repeated = Annotated[
+    int, typer.Option(min=1, max=100, help="How often each measurement is repeated.")
+]
+_Measured = Annotated[int, typer.Option(min=1, max=100, help="How often each is measured.")]
 
 
 @app.command("limits")
@@ -274,9 +278,7 @@ def tasks(
     count: Annotated[
         int, typer.Option("--tasks", min=1, max=10_000, help="Tasks per measurement.")
     ] = 200,
-    repetitions: Annotated[
-        int, typer.Option(min=1, max=100, help="How often each measurement is repeated.")
-    ] = 5,
+    repetitions: _Repeated = 5,
     directory: DirectoryOption = None,
     json: JsonOption = False,
 ) -> None:
@@ -296,9 +298,7 @@ def actors(
     seconds: Annotated[
         float, typer.Option(min=0.05, max=10, help="Duration of one measurement.")
     ] = 3,
-    repetitions: Annotated[
-        int, typer.Option(min=1, max=100, help="How often each measurement is repeated.")
-    ] = 3,
+    repetitions: _Repeated = 3,
     sleeping: Annotated[
         int, typer.Option(min=1, max=10_000_000, help="Number of idle actors to create.")
     ] = 100_000,
@@ -356,9 +356,7 @@ def simulator(
     seeds: Annotated[
         int, typer.Option(min=1, max=10_000, help="Simulated worlds of each kind.")
     ] = 24,
-    repetitions: Annotated[
-        int, typer.Option(min=1, max=100, help="How often each is measured.")
-    ] = 3,
+    repetitions: _Measured = 3,
     json: JsonOption = False,
 ) -> None:
     """Measure the simulator: seconds of a committee of four per second of processor time.
@@ -374,9 +372,7 @@ def simulator(
 
 @app.command("scripts")
 def scripts(
-    repetitions: Annotated[
-        int, typer.Option(min=1, max=100, help="How often each is measured.")
-    ] = 5,
+    repetitions: _Measured = 5,
     json: JsonOption = False,
 ) -> None:
     """Measure sandboxed scripts and WASI modules against native code.

@@ -97,7 +97,6 @@ def run_takeover(full: bool, directory: Path | None, progress: Progress) -> Iter
             least_s=HEARTBEAT_S / 2,
             cost=cost,
             price_max=price,
-            rejected=0,
             failed=failed,
             burned=lab.count_burned(),
             faults=tuple(faults),

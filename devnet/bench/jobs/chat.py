@@ -84,8 +84,6 @@ def _run(
         seconds=seconds,
         least_s=least_s,
         cost=math.ceil(after[1] - before[1]),
-        price_max=0,
-        rejected=0,
         failed=failed,
         burned=burned,
         faults=tuple(faults),

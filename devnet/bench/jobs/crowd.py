@@ -108,7 +108,6 @@ def _map(
         least_s=least_s,
         cost=cost,
         price_max=price_max,
-        rejected=0,
         failed=failed,
         burned=burned,
         faults=tuple(faults),

@@ -184,8 +184,6 @@ def _run(
         seconds=seconds,
         least_s=least_s,
         cost=cost,
-        price_max=0,
-        rejected=0,
         failed=len(wrong),
         burned=burned,
         faults=tuple(faults),

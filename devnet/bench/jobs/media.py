@@ -71,7 +71,6 @@ def _convert(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
         least_s=least_s,
         cost=cost,
         price_max=max(task["price"] for task in tasks),
-        rejected=0,
         failed=len(faults),
         burned=burned,
         faults=(*faults, *[f"{burned} credits burned"] * bool(burned)),

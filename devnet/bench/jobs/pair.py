@@ -93,8 +93,6 @@ def _run(
         seconds=seconds,
         least_s=alone_s,
         cost=cost,
-        price_max=0,
-        rejected=0,
         failed=failed,
         burned=burned,
         faults=tuple(faults),

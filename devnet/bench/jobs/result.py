@@ -17,8 +17,8 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float
     least_s: float
     cost: int
-    price_max: int
-    rejected: int
+    price_max: int = 0
+    rejected: int = 0
     failed: int
     burned: int
     faults: tuple[str, ...] = ()
