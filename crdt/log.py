@@ -70,19 +70,22 @@ def append(
     return Entry(Header(author, position, previous, time_ms, root), tuple(items))
 
 
+def hash_pairs(level: list[bytes]) -> list[bytes]:
+    """The next level of a Merkle tree. A last hash without a sibling moves up unchanged."""
+    paired = [
+        hashlib.sha256(b"\x01" + level[i] + level[i + 1]).digest()
+        for i in range(0, len(level) - 1, 2)
+    ]
+    return paired + level[len(level) & ~1 :]
+
+
 def compute_root(items: Sequence[bytes]) -> bytes:
     """Merkle tree hash (RFC 6962 section 2.1) of `items`."""
     level = [hashlib.sha256(b"\x00" + item).digest() for item in items]
     if not level:
         return hashlib.sha256(b"").digest()
     while len(level) > 1:
-        paired = [
-            hashlib.sha256(b"\x01" + level[i] + level[i + 1]).digest()
-            for i in range(0, len(level) - 1, 2)
-        ]
-        if len(level) % 2:
-            paired.append(level[-1])
-        level = paired
+        level = hash_pairs(level)
     return level[0]
 
 
@@ -101,13 +104,7 @@ def compute_paths(items: Sequence[bytes], indexes: Sequence[int]) -> list[tuple[
             sibling = index >> height ^ 1
             if sibling < len(level):
                 path.append(level[sibling])
-        paired = [
-            hashlib.sha256(b"\x01" + level[i] + level[i + 1]).digest()
-            for i in range(0, len(level) - 1, 2)
-        ]
-        if len(level) % 2:
-            paired.append(level[-1])
-        level, height = paired, height + 1
+        level, height = hash_pairs(level), height + 1
     return [tuple(path) for path in paths]
 
 

@@ -8,7 +8,7 @@ be checked on its own by its path, before any other is there. The tree is that o
 import hashlib
 from collections.abc import Sequence
 
-from crdt.log import verify_path
+from crdt.log import hash_pairs, verify_path
 from identity import cbor
 
 STATE_CHUNK_BYTES = 64 * 1024
@@ -58,11 +58,7 @@ class StateTree:
         level = [leaves[i : i + _HASH_BYTES] for i in range(0, len(leaves), _HASH_BYTES)]
         self._levels = [level]
         while len(level) > 1:
-            paired = [
-                hashlib.sha256(b"\x01" + level[i] + level[i + 1]).digest()
-                for i in range(0, len(level) - 1, 2)
-            ]
-            level = paired + level[len(level) & ~1 :]
+            level = hash_pairs(level)
             self._levels.append(level)
 
     @property

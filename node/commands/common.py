@@ -68,10 +68,10 @@ MAIN = "main"
 """`protocols.genesis.MAIN_COMMITTEE`, which takes long to import."""
 
 
-def make_app(help_text: str) -> typer.Typer:
+def make_app(help_text: str, cls: type[Group] = Group) -> typer.Typer:
     """A group of verbs. Plain help: it starts faster and stays readable in narrow terminals."""
     return App(
-        cls=Group,
+        cls=cls,
         help=help_text,
         no_args_is_help=True,
         rich_markup_mode=None,

@@ -31,7 +31,6 @@ from node.commands import (
 from node.commands.common import make_app
 from node.commands.copying import use_tree
 from node.commands.group import Group
-from node.commands.reading import App
 from node.features import import_from_features
 from node.problem import Problem
 from node.version import get_version
@@ -117,14 +116,8 @@ def _show_version(wanted: bool) -> None:
         raise typer.Exit(0)
 
 
-app = App(
-    cls=_Root,
-    help="Run a node that buys and sells computing tasks for credits, with no central server.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-    pretty_exceptions_enable=False,
-    add_completion=False,
-    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
+app = make_app(
+    "Run a node that buys and sells computing tasks for credits, with no central server.", _Root
 )
 home.register(app)
 app.command("start")(start.start)

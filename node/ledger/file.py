@@ -107,15 +107,7 @@ def open_readonly(path: Path) -> Iterator[sqlite3.Connection]:
         with contextlib.closing(connect_readonly(path)) as connection:
             yield connection
     except sqlite3.Error as error:
-        reason, remedy = explain(error, path)
-        if not remedy:
-            raise damaged(path, reason) from None
-        raise Problem(
-            "damaged-ledger",
-            f"the ledger cannot be read: {reason}",
-            where=str(path),
-            remedy=remedy,
-        ) from None
+        raise damaged(path, *explain(error, path)) from None
 
 
 def not_held(
@@ -168,11 +160,12 @@ def no_ledger(path: Path) -> Problem:
     )
 
 
-def damaged(path: Path, reason: str) -> Problem:
+def damaged(path: Path, reason: str, remedy: str = "") -> Problem:
     return Problem(
         "damaged-ledger",
         f"the ledger cannot be read: {reason}",
         where=str(path),
-        remedy="`econode ledger verify` has details; move the file away and start: the node"
+        remedy=remedy
+        or "`econode ledger verify` has details; move the file away and start: the node"
         " fetches it again from its peers",
     )
