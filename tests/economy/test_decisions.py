@@ -200,6 +200,24 @@ def test_each_payment_of_an_allowance_costs_a_fee_and_spares_what_is_kept():
     assert town.books.stake.get(town.key("alice"), "free") == 99_000
 
 
+def test_allowances_that_pay_nothing_share_one_batch_an_hour():
+    town, hour_ms = Town(), DAY_MS // 24
+    for name in ("bob", "m1", "m2", "m3", "m4"):
+        town.act(wait_ms=hour_ms // 7)
+        terms = AllowanceTerms(town.key(name), 1, hour_ms, 10**9, 10**6)
+        assert not town.do("alice", SetAllowance(terms))
+    until_ms, batches = town.time_ms + DAY_MS, 0
+    while (due_ms := town.chain.state.next_deadline_ms()) <= until_ms:
+        town.act(wait_ms=max(0, due_ms - town.time_ms))
+        batches += 1
+    assert batches <= 25
+    assert not list_facts(town, AllowancePaid)
+    town.do("bob", SetAllowance(AllowanceTerms(town.key("m1"), 1, hour_ms, 0, 10**6)))
+    town.act(wait_ms=town.chain.state.next_deadline_ms() - town.time_ms)
+    paying = town.books.allowances[town.key("bob"), town.key("m1")]
+    assert town.chain.state.next_deadline_ms() <= paying.due_ms
+
+
 def test_standing_consent_keeps_to_the_owners_limits_and_to_one_change_a_day():
     def choose(later_ms=0):
         limits = {"operation_fee": (1, 5)}, 100, ()

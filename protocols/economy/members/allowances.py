@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from crdt.facts import COMMON, Bucket
-from crdt.facts.amendments import AllowancePaid, AllowanceSet, AllowanceTerms
+from crdt.facts.amendments import PERIOD_MS_MIN, AllowancePaid, AllowanceSet, AllowanceTerms
 from crdt.moves import is_transit_account
 from protocols.economy.amendment_model import Allowance
 from protocols.economy.books import Books, compute_moves
@@ -75,7 +75,25 @@ def compute_reserve(books: Books) -> int:
 
 
 def next_due_ms(books: Books) -> int | None:
-    return min((each.due_ms for each in books.allowances.values()), default=None)
+    """When an allowance next needs a batch. Those that would pay nothing cost no fee, so they wait
+    for the full hour and share one. This is not an ordered rule: any batch pays all that is due."""
+    soonest: int | None = None
+    for each in books.allowances.values():
+        if soonest is None or each.due_ms < soonest:
+            wait_ms = 0 if _compute_payment(books, each) else -each.due_ms % PERIOD_MS_MIN
+            soonest = min(each.due_ms + wait_ms, soonest or each.due_ms + wait_ms)
+    return soonest
+
+
+def _find_source(books: Books, payer: bytes) -> tuple[Bucket, int]:
+    """The bucket that pays, and the fee for a payment."""
+    return ("treasury", 0) if payer == COMMON else ("free", books.parameters.operation_fee)
+
+
+def _compute_payment(books: Books, allowance: Allowance) -> int:
+    (bucket, fee), terms = _find_source(books, allowance.payer), allowance.terms
+    spare = max(0, books.stake.get(allowance.payer, bucket) - terms.keep - fee)
+    return min(terms.amount, compute_share(spare, terms.share_ppm))
 
 
 def pay_due(books: Books) -> None:
@@ -86,10 +104,8 @@ def pay_due(books: Books) -> None:
         books.allowances[payer, terms.to] = replace(
             each, due_ms=each.due_ms + periods * terms.every_ms
         )
-        bucket: Bucket = "treasury" if payer == COMMON else "free"
-        fee = 0 if payer == COMMON else books.parameters.operation_fee
-        spare = max(0, books.stake.get(payer, bucket) - terms.keep - fee)
-        if amount := min(terms.amount, compute_share(spare, terms.share_ppm)):
+        if amount := _compute_payment(books, each):
+            bucket, fee = _find_source(books, payer)
             moves = compute_moves(
                 (payer, bucket, COMMON, "treasury", fee), (payer, bucket, terms.to, "free", amount)
             )
