@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
+from msgspec.structs import replace
 
 import econode
 from node.home.config import Capability, Sell, Want
@@ -37,6 +38,9 @@ def nodes(tmp_path_factory):
     for node, value in zip(others, VALUES, strict=True):
         network.configure(node, {("agent", "strategy"): "truthful"}, offered)
         tables.append((node, "want", Want(lots=("gpu-*",), value=value, units_max=100)))
+    gate = f"until test -e {others[0].home.path.parent / 'gate'}; do sleep 0.2; done; cat"
+    gated = replace(on_demand("gated", verification="accepted"), target=("sh", "-c", gate))
+    tables.append((others[0], "capability", gated))
     for node, name, table in tables:
         with node.home.config_path.open("a") as file:
             file.write(render_table(name, table))
@@ -106,6 +110,19 @@ def test_a_restart_opens_no_second_sale_and_ends_wishes_and_their_offers(nodes):
     wait_until(lambda: "echo" not in list_offered(other), "the end of the offers")
     first.client.transfer(other.peer_id, 1)  # ordered after any second opening
     assert len(list_sales(first, "disk")) == 1
+
+
+def test_waiting_tasks_bring_back_the_offer_of_a_seller_that_restarted(nodes):
+    buyer, seller = nodes[:2]
+    with econode.connect(buyer.home.path) as node:
+        node.submit("gated", "first", wait_for_seller=40)
+        waiting = [node.submit("gated", str(number)) for number in range(12)]
+        wait_until(lambda: not read(seller, "/v1/market/wishes")["total"], "no wish")
+        assert node.task(waiting[-1])["state"] == "opened"
+        seller.stop()
+        (seller.home.path.parent / "gate").touch()
+        seller.start()
+        wait_until(lambda: node.task(waiting[-1])["executor"], "an award", 45)
 
 
 def test_a_program_follows_keys_by_a_pattern_across_a_restart(nodes):

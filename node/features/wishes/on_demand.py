@@ -5,6 +5,7 @@ from collections import defaultdict
 
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
+from node.consensus.driver import read_clock_ms
 from node.features.wishes.board import count_free, read_wishes
 from node.home.config_trade import LINGER
 from node.logger.lines import about
@@ -33,6 +34,8 @@ class OnDemand:
         }
         self._ignored: dict[bytes, tuple[bytes, str] | None] = {}
         """By capability, the buyer and the objection that were logged last."""
+        self._me, self._began_ms = node.key.public, read_clock_ms()
+        self._resumed: set[bytes] = set()
 
     def on_executed(self, executed: Executed) -> None:
         """A short task may begin and end between two looks."""
@@ -52,14 +55,29 @@ class OnDemand:
             for place in self._node.places.values():
                 self._note_work(place)
                 for buyer, wish in read_wishes(place):
-                    if buyer != self._node.key.public:
+                    if buyer != self._me:
                         heard[wish.capability].append((place, buyer, wish))
             for id_, item in self._offers.on_demand.items():
                 names = (item.name, f"{item.name}@{item.version}", id_.hex())
-                self._decide(id_, self._find_buyer(id_, [x for n in names for x in heard[n]]))
+                buyer = self._find_buyer(id_, [x for n in names for x in heard[n]])
+                self._decide(id_, buyer or self._find_stranded(id_))
+
+    def _find_stranded(self, id_: bytes) -> bytes | None:
+        """The buyer of a task that waits since before this node started. Its wish ended when the
+        task was opened, and the task may depend on the offer that ended with the restart."""
+        if id_ not in self._offers.unwished or id_ in self._resumed:
+            return None
+        for place in self._node.places.values():
+            for task in place.chain.state.books.tasks.values():
+                is_waiting = task.capability == id_ and task.executor is None
+                is_former = task.opened_ms < self._began_ms and task.requester != self._me
+                if is_waiting and is_former and self._offers.serves(id_, task.requester):
+                    self._resumed.add(id_)
+                    return task.requester
+        return None
 
     def _note_work(self, place: Place) -> None:
-        for duty in place.chain.state.duties(self._node.key.public):
+        for duty in place.chain.state.duties(self._me):
             if duty.kind in _WORK and duty.capability in self._lingers:
                 self._lingers[duty.capability].note_work(read_trio_ms())
 
