@@ -4,8 +4,10 @@ from msgspec.structs import replace
 
 from crdt.facts import TaskTerms
 from econode.jobs.scheduler import AHEAD
+from node.consensus.driver import read_clock_ms
 from node.features.forecasts.schemas import JobForecast
 from node.features.forecasts.service import Forecasts
+from node.grants.purse import ASKER
 from node.place import Place
 from protocols.agents.quotes import Supply
 from protocols.agents.task_plan import Demand, TaskPlan, expect_award
@@ -20,13 +22,8 @@ def forecast_job(
     books, me = place.chain.state.books, place.node.key.public
     checks = (plan.verifiers_min or 0) / (ONE_IN if plan.checks.startswith("spot") else 1)
     found = JobForecast(credits=_count_credits(supply, demand, plan, size, checks))
-    owned = books.count_task_credits(me)
-    if found.credits and found.credits > owned:
-        shortfall = (
-            f"this job costs at least {found.credits} credits, and the account has {owned}: it"
-            f" stops after about {demand.count * owned // found.credits} of {demand.count} inputs,"
-            " unless credits come in"
-        )
+    if found.credits:
+        shortfall = _tell_shortfall(found.credits, demand.count, books.count_task_credits(me))
         found = replace(found, shortfall=shortfall)
     if (known := place.services[Forecasts].find(demand.capability)) is None:
         return found
@@ -48,6 +45,22 @@ def forecast_job(
         judged=len(track.most.held),
         job_ms=round(half_ms + (demand.count - 1) * run_ms * (1 + checks) / workers),
         why=f"by {whose} tasks; what erred least lately: {track.most.contest.best}",
+    )
+
+
+def _tell_shortfall(credits: int, count: int, owned: int) -> str:
+    """Empty if both the account and the request's token can pay for the job."""
+    has, unless = f"the account has {owned}", "credits come in"
+    if (asker := ASKER.get()) and (grant := asker.grant).limit is not None:
+        grant.begin_period(read_clock_ms())
+        if (left := max(0, grant.limit - grant.spent)) < owned:
+            owned, has = left, f"the API token {grant.name!r} has {left} left"
+            unless = f"a new {grant.period} begins" if grant.period else "it gets another token"
+    if credits <= owned:
+        return ""
+    return (
+        f"this job costs at least {credits} credits, and {has}: it stops after about"
+        f" {count * owned // credits} of {count} inputs, unless {unless}"
     )
 
 

@@ -8,6 +8,7 @@ import warnings
 import httpx
 import pytest
 
+import econode
 from devnet.bench.jobs.lab import open_lab
 from node.home.folder import Home
 
@@ -78,6 +79,15 @@ def test_lone_tasks_pay_their_time_and_the_plan_knows_it(lab, node):
     token = {"authorization": f"Bearer {Home(lab.folder / 'one').load_token()}"}
     metrics = httpx.get(f"{url}/metrics", headers=token).text
     assert re.search(r'econode_work_waiting_seconds{.*"nap".*} 0', metrics)
+
+
+def test_a_job_beyond_the_limit_of_a_token_says_so_before_it_starts(lab, node):
+    made = node.ask("POST", "/v1/tokens", body={"name": "small", "may": "trade", "limit": 100})
+    url = Home(lab.folder / "buyer").load_info().api_url
+    with econode.connect(url=url, token=made["secret"]) as limited:
+        told = limited.plan("nap", count=1_000, input_bytes=12)["forecast"]["shortfall"]
+    assert "the API token 'small' has 100 left" in told
+    assert not node.plan("nap", count=1_000, input_bytes=12)["forecast"]["shortfall"]
 
 
 def test_a_job_beyond_the_credits_says_so_before_it_starts(lab, node):
