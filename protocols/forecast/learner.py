@@ -17,10 +17,15 @@ SPEED_MAX = 4.0
 """The speed lies between its inverse and this, whatever buyers state."""
 FADING, LOG_RUNS, OWN_RUNS = 0.01, 2, 20
 """At first the log counts as two own runs, and later the speed is a mean of about twenty."""
+TINY_PARTS = 16
+"""A run that states less than this part of the usual time counts less. It costs its buyer next to
+nothing, and must not set the price of long runs."""
 AWARDS = 64
 MARKUPS = tuple(1 + n / 20 for n in range(11))
 CHANGE_MIN, RAISE_MAX = 1.05, 1.15
 """Budgets and check fees of open tasks bear one such raise, and one more that is on its way."""
+HOLD_MS = 3_600_000
+"""Open tasks delay a raise towards the owner's rate at most so long: anybody can keep one open."""
 TURNOVER_FEES = 100
 """A new offer costs a fee, so awards of so many fees lie between two changes."""
 
@@ -39,16 +44,21 @@ class Learner:
 
     def __init__(self, me: bytes, rate: int) -> None:
         self._me, self.rate, self.posted = me, rate, rate
-        self.speed, self._runs = 1.0, LOG_RUNS
+        self.speed, self._runs, self._usual_us = 1.0, float(LOG_RUNS), 0.0
         self._awards: deque[_Contested] = deque(maxlen=AWARDS)
         self._turnover = self._raised_ms = 0
 
     def note_run(self, terms: TaskTerms, run_us: int) -> None:
         """An own run of a whole task, as its executor or its verifier."""
         if terms.run_us and run_us:
-            ratio = run_us / (terms.run_us * (terms.items or 1))
-            self._runs = min(self._runs + 1, OWN_RUNS)
-            self.speed += (min(max(ratio, 1 / SPEED_MAX), SPEED_MAX) - self.speed) / self._runs
+            stated_us = terms.run_us * (terms.items or 1)
+            ratio = min(max(run_us / stated_us, 1 / SPEED_MAX), SPEED_MAX)
+            usual_us = self._usual_us or stated_us
+            share = min(1, stated_us / usual_us)
+            self._usual_us = usual_us + share * (stated_us - usual_us) / OWN_RUNS
+            weight = min(1, TINY_PARTS * share)
+            self._runs = min(self._runs + weight, OWN_RUNS)
+            self.speed += weight * (ratio - self.speed) / self._runs
 
     def note_award(self, terms: TaskTerms, award: Awarded) -> None:
         if not terms.run_us:
@@ -79,7 +89,10 @@ class Learner:
         if self._turnover < TURNOVER_FEES * max(1, fee):
             return False
         wanted = max(self.rate * self.speed * self.choose_markup(), self.posted / RAISE_MAX)
-        wanted = min(wanted, self.posted * (RAISE_MAX if oldest_ms > self._raised_ms else 1))
+        wanted = min(wanted, self.posted * RAISE_MAX)
+        if oldest_ms <= self._raised_ms:
+            is_overdue = now_ms >= self._raised_ms + HOLD_MS
+            wanted = min(wanted, max(self.posted, self.rate if is_overdue else 0))
         wanted = max(1, int(float(f"{wanted:.2g}")))  # equal prices share a shelf of the index
         if 1 / CHANGE_MIN < wanted / self.posted < CHANGE_MIN:
             return False

@@ -41,3 +41,29 @@ def test_a_price_stays_near_the_rate_and_rises_once_under_an_open_task(rate, run
         learner.revise(1, now_ms, oldest_ms=1)
         assert 0.94 * rate / SPEED_MAX <= learner.posted <= 1.21 * rate
         assert learner.choose_markup() == 1
+
+
+def test_tiny_tasks_do_not_set_the_price_of_long_ones():
+    for ratio in (0.1, 1_000):
+        learner = Learner(ME, 10**7)
+        learner.note_run(TaskTerms(run_us=10**7), 10**7)
+        for _ in range(100):  # each costs its buyer one credit
+            learner.note_run(TaskTerms(run_us=100), round(100 * ratio))
+        assert 0.98 < learner.speed < 1.02
+
+
+def test_short_runs_count_once_they_are_the_usual_work():
+    learner = Learner(ME, 10**7)
+    for run_us, stated_us in [(10**7, 10**7)] * 30 + [(2 * 10**6, 10**6)] * 200:
+        learner.note_run(TaskTerms(run_us=stated_us), run_us)
+    assert learner.speed > 1.9
+
+
+def test_an_open_task_does_not_keep_a_price_below_the_rate():
+    learner, minutes = Learner(ME, rate := 10**7), iter(range(1, 10**4))
+    for run_us, count in ((1, 100), (SPEED_MAX * 10**6, 24 * 60)):
+        for _ in range(count):
+            learner.note_run(TERMS, int(run_us))
+            learner.note_award(TERMS, ALONE)
+            learner.revise(1, 60_000 * next(minutes), oldest_ms=1)
+    assert rate / 1.05 <= learner.posted <= 1.05 * rate
