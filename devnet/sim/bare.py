@@ -32,10 +32,11 @@ def answer_duties(
     price: int,
     output: bytes,
     slots: int | UnsetType = UNSET,
-    run_us: int | UnsetType = UNSET,
+    read_run_us: Callable[[], int | UnsetType] = lambda: UNSET,
     has_run: Callable[[bytes, bytes], bool] = lambda key, task: True,
 ) -> list[op.AnyBody]:
-    """All that an honest agent owes now, in at most one operation of each kind."""
+    """All that an honest agent owes now, in at most one operation of each kind. A run's time is
+    read after `has_run` has found its end."""
     who = (state.committee.network, state.committee.id)
     bids, opens, works, shows = [], [], [], []
     for duty in state.duties(key):
@@ -47,7 +48,7 @@ def answer_duties(
             opens.append(op.BidOpening(*at, price, SALT))
         elif duty.kind == "work" and has_run(key, duty.task):
             seal = compute_work_commitment(*who, *at, key, output, 10, SALT)
-            works.append(op.WorkCommitment(*at, seal, None, run_us))
+            works.append(op.WorkCommitment(*at, seal, None, read_run_us()))
         elif duty.kind == "reveal_work":
             shows.append(op.WorkOpening(*at, output, 10, SALT))
     return [

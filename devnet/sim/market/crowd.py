@@ -137,5 +137,5 @@ class Crowd:
         return True
 
     def _plan(self, key: bytes) -> list[AnyBody]:
-        price, run_us = self.prices[key], self.runs_us.get(key, UNSET)
-        return answer_duties(self.state, key, price, _BLOB, _SLOTS, run_us, self.has_run)
+        price, read_us = self.prices[key], lambda: self.runs_us.get(key, UNSET)
+        return answer_duties(self.state, key, price, _BLOB, _SLOTS, read_us, self.has_run)
