@@ -70,6 +70,7 @@ nav:
           - memory-search.md
           - integrations.md
       - Run a node:
+          - dashboard.md
           - operations.md
           - light-nodes.md
           - growth.md

@@ -1038,6 +1038,7 @@ class AsyncNode:
         return AsyncDocument(self._caller, name, space)
 
     from econode.client.files import files
+    from econode.client.owner import owner
     from econode.client.polls import polls
     from econode.client.rules import rules
     from econode.jobs.record import jobs

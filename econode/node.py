@@ -26,6 +26,7 @@ from econode.client.lease import LEASE_S, Lease, hold_blocking
 from econode.client.memory import AsyncMemory
 from econode.client.notes import Moment, Note, NoteFields
 from econode.client.once import Once, do_once_blocking
+from econode.client.owner import AsyncOwner
 from econode.client.polls import AsyncPolls
 from econode.client.rules import AsyncRulebook
 from econode.client.transport import finish, iterate
@@ -493,6 +494,38 @@ class BlockingFiles:
             Refused: An open task or a transfer needs the file.
         """
         return finish(self._node.remove(file))
+
+
+class BlockingOwner:
+    """Blocking client of what the dashboard's front page shows, as `node.owner`."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller, self._node = caller, AsyncOwner(caller)
+
+    def overview(self) -> responses.Overview:
+        """Read the node's credits over the last week, its offers, and the tasks that need you.
+
+        Returns:
+            The overview. After a start of the node this waits until the week is counted.
+        """
+        return finish(self._node.overview())
+
+    def names(self) -> responses.Names:
+        """List your names for accounts, and what other nodes call themselves.
+
+        Returns:
+            Both, by PeerId.
+        """
+        return finish(self._node.names())
+
+    def set_name(self, peer: str, name: str | None) -> None:
+        """Give an account a nickname, or name this node for all peers.
+
+        Args:
+            peer: The account's PeerId.
+            name: Up to 32 letters, digits, `-`, `_` and `.`; None removes the name.
+        """
+        finish(self._node.set_name(peer, name))
 
 
 class BlockingPolls:
@@ -1576,6 +1609,11 @@ class Node:
     def files(self) -> BlockingFiles:
         """The methods of `BlockingFiles`, on this connection."""
         return BlockingFiles(self._caller)
+
+    @property
+    def owner(self) -> BlockingOwner:
+        """The methods of `BlockingOwner`, on this connection."""
+        return BlockingOwner(self._caller)
 
     @property
     def polls(self) -> BlockingPolls:

@@ -378,6 +378,145 @@ class JobPage(TypedDict):
     next: str | None
 
 
+class Names(TypedDict):
+    """Names by PeerId. The owner has `chosen` some, among them this node's own. The `heard` ones
+    are what other nodes call themselves: they prove nothing, and several may be alike."""
+
+    chosen: dict[str, str]
+    heard: dict[str, str]
+
+
+class Period(TypedDict):
+    """The credits that came and went in the quarter of an hour from `start_ms`.
+
+    `earned` are prices, check fees and a member's share of fees. `spent` includes fees. `fined` is
+    what burned of deposits and the bond. `received` and `sent` are payments, allowances and
+    invitations, and credits between the node's own accounts in several committees."""
+
+    start_ms: int
+    earned: int
+    spent: int
+    fined: int
+    received: int
+    sent: int
+
+
+class Sold(TypedDict):
+    """A capability that the node offers, and the `tasks` that it has won and not yet finished.
+
+    `runs` of any capability are under way on its `workers`, or wait for them. `run_ms` is the mean
+    of its latest runs."""
+
+    name: str
+    tasks: int
+    runs: int
+    workers: int
+    run_ms: int | None
+
+
+class TaskScore(TypedDict):
+    """The score from 0 to 100 that one judge (a node paid to assess results) gave a task's result.
+
+    If several nodes voted on the result instead, each voter has a score: the percentage of its
+    answers with which the others agree, corrected for chance."""
+
+    judge: str
+    score: int
+
+
+class Task(TypedDict):
+    """The state of one task, as recorded in the committee's log.
+
+    A field is None until the event that sets it has happened. A page of tasks may also omit
+    `input`, `deadline_ms`, `verifiers` and `reason`."""
+
+    id: str
+    state: Literal[
+        "accepted",
+        "bidding",
+        "cancelled",
+        "delivered",
+        "failed",
+        "opened",
+        "settled",
+        "verifying",
+        "working",
+    ]
+    capability: str
+    requester: str
+    budget: int
+    round: int
+    opened_ms: int
+    input: str | None
+    input_bytes: int | None
+    deadline_ms: int | None
+    executor: str | None
+    price: int | None
+    grade: str | None
+    output: str | None
+    output_bytes: int | None
+    verifiers: list[str]
+    ended_ms: int | None
+    reason: str
+    verification: str
+    progress_ppm: int
+    scores: list[TaskScore]
+    score: int | None
+    waiting: str
+    waiting_until_ms: int | None
+    paid: int | None
+    checked: bool | None
+    items: int | None
+    left_out: bool
+    checks: Literal[
+        "accepted",
+        "all",
+        "all_within_tolerance",
+        "judged",
+        "none",
+        "spot",
+        "spot_by_workers",
+        "spot_within_tolerance",
+        "votes",
+    ]
+    tolerance: float | None
+    outvoted: list[str]
+    committee: str | None
+    needs: str
+
+
+class Concern(TypedDict):
+    """One of the owner's tasks, and the name of its committee."""
+
+    committee: str
+    task: Task
+
+
+class Overview(TypedDict):
+    """The node's own account in all its committees.
+
+    `held` credits are in deposits and escrow. The `free` ones last `lasts_ms` at the pace of the
+    last day; None if that day cost nothing on balance. `periods` cover a week, the oldest first,
+    and omit quiet ones. While `counting`, older ones are missing: ask again. The node's log lacks
+    entries before `whole_since_ms`, if that is set.
+
+    `failed` tasks of this node have failed within the last day, and `awaiting` ones wait for the
+    owner to pay or reject their results. `failures` and `answers` are the first five of each."""
+
+    free: int
+    bonded: int
+    held: int
+    lasts_ms: int | None
+    periods: list[Period]
+    counting: bool
+    whole_since_ms: int | None
+    selling: list[Sold]
+    failed: int
+    failures: list[Concern]
+    awaiting: int
+    answers: list[Concern]
+
+
 class OwnBallot(TypedDict):
     """This node's ballot in a poll. Until it is `counted` it waits for a representative. `position`
     is where the log counted it, if this node holds that part."""
@@ -556,77 +695,6 @@ class Tabs(TypedDict):
     sellers: list[KnownSeller]
     spent: float
     earned: float
-
-
-class TaskScore(TypedDict):
-    """The score from 0 to 100 that one judge (a node paid to assess results) gave a task's result.
-
-    If several nodes voted on the result instead, each voter has a score: the percentage of its
-    answers with which the others agree, corrected for chance."""
-
-    judge: str
-    score: int
-
-
-class Task(TypedDict):
-    """The state of one task, as recorded in the committee's log.
-
-    A field is None until the event that sets it has happened. A page of tasks may also omit
-    `input`, `deadline_ms`, `verifiers` and `reason`."""
-
-    id: str
-    state: Literal[
-        "accepted",
-        "bidding",
-        "cancelled",
-        "delivered",
-        "failed",
-        "opened",
-        "settled",
-        "verifying",
-        "working",
-    ]
-    capability: str
-    requester: str
-    budget: int
-    round: int
-    opened_ms: int
-    input: str | None
-    input_bytes: int | None
-    deadline_ms: int | None
-    executor: str | None
-    price: int | None
-    grade: str | None
-    output: str | None
-    output_bytes: int | None
-    verifiers: list[str]
-    ended_ms: int | None
-    reason: str
-    verification: str
-    progress_ppm: int
-    scores: list[TaskScore]
-    score: int | None
-    waiting: str
-    waiting_until_ms: int | None
-    paid: int | None
-    checked: bool | None
-    items: int | None
-    left_out: bool
-    checks: Literal[
-        "accepted",
-        "all",
-        "all_within_tolerance",
-        "judged",
-        "none",
-        "spot",
-        "spot_by_workers",
-        "spot_within_tolerance",
-        "votes",
-    ]
-    tolerance: float | None
-    outvoted: list[str]
-    committee: str | None
-    needs: str
 
 
 class TaskLog(TypedDict):

@@ -14,6 +14,7 @@ from devnet.bench.api_home import make_home
 from devnet.bench.report import Recorder, Report
 from devnet.processes import run_homes
 from node.client.client import NodeClient, connect
+from node.features.overview.routes import SHOW as OVERVIEW
 from node.home.folder import Home
 from node.problem import Problem
 
@@ -36,6 +37,10 @@ def measure_api(
         home = make_home(Path(folder), tasks, progress)
         with run_homes([home]), _wait_answer(home) as client:
             progress("the node answers")
+            began = time.perf_counter()
+            while client.call(OVERVIEW).counting:
+                progress("it counts its credits")
+            recorder.add("overview, first count", "s", [time.perf_counter() - began])
             for name, path in _list_reads(client):
                 _add(recorder, name, _time_reads(home, client, path, repetitions))
     return recorder.finish()
@@ -81,6 +86,8 @@ def _list_reads(client: NodeClient) -> list[tuple[str, str]]:
         ("committees", "/v1/committees"),
         ("capabilities", "/v1/capabilities"),
         ("evidence list", "/v1/evidence"),
+        ("newest tasks, 100", "/v1/history/tasks?limit=100"),
+        ("overview", "/v1/overview"),
     ]
 
 

@@ -15,7 +15,8 @@ import typer
 
 from identity.legacy import find_former
 from node.commands.group import Group
-from node.commands.reading import App, read_id
+from node.commands.naming import describe_peers, name_peers
+from node.commands.reading import App, read_id, read_peers
 from node.commands.reading import parse_duration as parse_duration
 from node.text.json_text import can_be_seen, escape_json
 from node.text.shell import render_command, repeat_command
@@ -38,6 +39,7 @@ BuyersOption = Annotated[
     typer.Option(
         metavar="PEERID,...|all",
         help="Run the offered capabilities only for these accounts. Required for native.",
+        parser=read_peers,
     ),
 ]
 JsonOption = Annotated[
@@ -177,10 +179,17 @@ def make_printable(text: str) -> str:
 def render_pairs(pairs: Sequence[tuple[str, Any]]) -> list[str]:
     """`name  value` lines, the names padded to one width."""
     width = max((len(name) for name, _ in pairs), default=0)
-    return [f"{name:<{width}}  {value}" for name, value in pairs]
+    return [f"{name:<{width}}  {describe_peers(str(value))}" for name, value in pairs]
 
 
 def render_table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> list[str]:
+    """`align_table`, with names for PeerIds."""
+    return align_table(
+        head, [[name_peers(x) if type(x) is str else x for x in row] for row in rows]
+    )
+
+
+def align_table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> list[str]:
     """A table; where the terminal is too narrow for it, a block of `name  value` for each row."""
     cells = [["" if cell is None else str(cell) for cell in row] for row in rows]
     widths = [max(len(row[i]) for row in [list(head), *cells]) for i in range(len(head))]
@@ -214,7 +223,10 @@ def _is_number(text: str) -> bool:
 
 
 def shorten(text: str | None, count: int = 12) -> str:
-    """The first digits of an id, as many as people compare; an item of a pack keeps its number."""
+    """The first digits of an id, as many as people compare; an item of a pack keeps its number, and
+    a peer its name."""
+    if text and (named := name_peers(text, count)) != text:
+        return named
     id_, dot, number = (text or "").partition(".")
     return id_[:count] + dot + number if len(id_) == 64 else (text or "")[:count]
 

@@ -6,6 +6,8 @@ from typing import Any
 import typer
 from typer.core import TyperArgument, TyperCommand, TyperGroup
 
+from node.commands.naming import note_home
+
 _BEHIND = ("--home", "--committee", "--json")
 """Options of verbs, which many programs take before the verb."""
 _FREE = ("value", "words")
@@ -21,6 +23,10 @@ class Verb(TyperCommand):
         for each in self.params:
             if isinstance(each, TyperArgument):
                 each.display_type = lambda ctx: ""  # type: ignore[method-assign]
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        note_home(args)
+        return super().parse_args(ctx, args)
 
     def make_parser(self, ctx: Any) -> Any:
         """Where any text may be given, -5 is a value. The library takes it for an option."""

@@ -1,7 +1,7 @@
 """econode proof: what a quorum has certified, as a file that anybody checks without a node."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -17,7 +17,7 @@ from node.commands.common import (
     render_table,
     show,
 )
-from node.commands.reading import read_subject
+from node.commands.reading import read_peer, read_subject
 from node.features.cells.commands.cell import split_name
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ def _read_name(about: Asked, text: str) -> str:
     if about == "cell":  # its capitals count
         return "/".join(filter(None, split_name(text)))
     try:
-        return read_subject(text)
+        return read_peer(text) if about in ("account", "reputation") else read_subject(text)
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="ID") from None
 
@@ -191,6 +191,20 @@ def _describe_cell(proven: "Proven") -> list[tuple[str, object]]:
     return [("value", value), ("revision", fact["revision"]), ("written by", fact["account"])]
 
 
+def _name_checks(facts: dict[str, Any]) -> str:
+    """The checks that the facts at a task's end prove, which are given by their kinds."""
+    if spot := facts.get("spot_checked"):
+        fined = "" if spot["checks"] == "spot" else "; they find wrong results, but fine nobody"
+        return f"{spot['checks']}{fined}"
+    if "answers_counted" in facts:
+        return "votes: the result is the answer of the majority"
+    if judged := facts.get("judged"):
+        return f"judged: a panel scored the result {judged['score']} of 100"
+    if paid := {x["target"] for x in facts["task_ended"]["moves"] if x["target"] != x["source"]}:
+        return f"all: checkers ran the task again, and {len(paid)} got the same result"
+    return "none that this proof shows: it proves what was delivered, not that it is right"
+
+
 def _render(proven: "Proven", main: bytes) -> list[str]:
     signed = f"{proven.signers} of {len(proven.members)} members of epoch {proven.epoch}"
     pairs: list[tuple[str, object]] = [("proof", "sound"), ("about", proven.about)]
@@ -203,10 +217,9 @@ def _render(proven: "Proven", main: bytes) -> list[str]:
     if proven.account is not None:
         account = proven.account
         pairs += [(name, getattr(account, name)) for name in account.__struct_fields__]
+    if any(fact["kind"] == "task_ended" and fact["output"] for fact in proven.facts):
+        pairs.append(("checks", _name_checks({fact["kind"]: fact for fact in proven.facts})))
     for fact in proven.facts:
-        if fact["kind"] == "spot_checked":
-            note = "" if fact["checks"] == "spot" else "; they find wrong results, but fine nobody"
-            pairs.append(("checks", fact["checks"] + note))
         if fact["kind"] == "answers_counted":
             pairs.append(("voters", "invited by the requester" if "invited" in fact else "drawn"))
             pairs += [("", seat["party"]) for seat in fact["seats"]]

@@ -16,6 +16,7 @@ import typer
 from typer.models import OptionInfo
 
 from node.commands.group import Verb
+from node.commands.naming import find_peer
 from node.text.quantities import WHOLE_MAX, Unclear, read_duration, read_whole, tidy
 from node.text.shell import find_name
 
@@ -118,15 +119,36 @@ def read_id(value: str) -> str:
 
 @_name_cause
 def read_peer_part(value: str) -> str:
-    """A PeerId, or its beginning or end as tables show it, for `resolve_peer`."""
+    """A nickname, a PeerId, or its beginning or end as tables show it, for `resolve_peer`."""
+    return find_peer(_cut_peer(value))
+
+
+def _cut_peer(value: str) -> str:
     return tidy(read_text(value)).partition("@")[0].rpartition("/p2p/")[2].strip("….")
 
 
 @_name_cause
 def read_peer(value: str) -> str:
-    """A PeerId, also in the line that `econode id` prints, or at the end of a multiaddr. Whole:
-    keys with the same beginning can be made, so that nothing is paid to a part of one."""
-    text = read_peer_part(value)
+    """A nickname or a PeerId, also in the line that `econode id` prints, or at the end of a
+    multiaddr."""
+    return _check_whole(read_peer_part(value))
+
+
+@_name_cause
+def read_peers(value: str) -> str:
+    """A list with commas or blanks, in which nicknames become PeerIds."""
+    return re.sub(r"[^,\s]+", lambda found: find_peer(found[0]), read_text(value))
+
+
+@_name_cause
+def read_owned(value: str) -> str:
+    """OWNER/NAME, in which a nickname becomes a PeerId."""
+    owner, slash, name = read_text(value).partition("/")
+    return f"{find_peer(owner)}/{name}" if slash else owner
+
+
+def _check_whole(text: str) -> str:
+    """Keys with the same beginning can be made, so nothing is paid to a part of one."""
     if text.startswith(_PEER_START) and len(text) < _PEER_CHARS:
         raise Unclear(
             f"{text!r} is only part of a PeerId, which has {_PEER_CHARS} characters: `econode"
@@ -173,6 +195,7 @@ def parse_percent(text: str) -> int:
     return ppm
 
 
+@_name_cause
 def read_subject(value: str) -> str:
-    """Any of these: an id, a name or a PeerId."""
-    return read_peer(read_id(value))
+    """Any of these: an id, the name of a thing, or a PeerId."""
+    return _check_whole(_cut_peer(read_id(value)))

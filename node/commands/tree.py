@@ -42,7 +42,7 @@ _TITLES = {
     "Buy and sell": "job ask file graph reoffer tabs auction market variable mcp a2a",
     "Credits and members": "stake member committee genesis upgrade poll rules allowance",
     "Share with others": "memory space doc actor data cell lock elect once barrier count",
-    "Know your peers": "directory reputation",
+    "Know your peers": "name directory reputation",
     "Check and prove": "ledger proof evidence trace anomalies debug",
     "Develop": "bench sim soak vectors",
 }

@@ -8,6 +8,7 @@ const LEFT = 80;
 const BOTTOM = 36;
 const SERIES_MAX = 8;
 const DASHES = ["", "6 3", "2 3", "8 3 2 3"];
+const looks = new Map();
 
 /**
  * `series`: Map of name -> [[time_ms, value], …], each value until the next. `format` writes a value,
@@ -33,13 +34,13 @@ export function lineChart(title, series, format, { name = (text) => text, now_ms
     chart.append(s("text", { x: x(place), y: HEIGHT - 6, "text-anchor": anchor },
       new Date(place).toLocaleTimeString([], { hour12: false })));
   }
-  shown.forEach(([, points], index) => {
+  shown.forEach(([label, points]) => {
     const path = points.map((point, at) => {
       const place = `${x(point[0]).toFixed(1)} ${y(point[1]).toFixed(1)}`;
       return at ? `H${x(point[0]).toFixed(1)}V${y(point[1]).toFixed(1)}` : `M${place}`;
     });
     path.push(`H${x(end)}`);
-    chart.append(s("path", { d: path.join(""), fill: "none", "stroke-width": 2, ...stroke(index) }));
+    chart.append(s("path", { d: path.join(""), fill: "none", "stroke-width": 2, ...stroke(label) }));
   });
   return h("figure", {}, chart, legend(shown, name));
 }
@@ -50,15 +51,24 @@ function bounds(values) {
   return [low, high > low ? high : low + 1];
 }
 
-function stroke(index) {
-  return { stroke: `var(--series-${index + 1})`, "stroke-dasharray": DASHES[index % DASHES.length] };
+/** A peer or a capability has the same line in every chart. */
+function stroke(label) {
+  if (!looks.has(label)) looks.set(label, looks.size);
+  const index = looks.get(label);
+  return { stroke: `var(--series-${(index % SERIES_MAX) + 1})`,
+    "stroke-dasharray": DASHES[(index + Math.floor(index / SERIES_MAX)) % DASHES.length] };
 }
 
 function legend(shown, name) {
-  return h("ul", { class: "legend" }, shown.map(([label], index) => h("li", {},
+  return h("ul", { class: "legend" }, shown.map(([label]) => h("li", {},
     s("svg", { viewBox: "0 0 20 10", "aria-hidden": "true" },
-      s("line", { x1: 0, x2: 20, y1: 5, y2: 5, "stroke-width": 3, ...stroke(index) })),
+      s("line", { x1: 0, x2: 20, y1: 5, y2: 5, "stroke-width": 3, ...stroke(label) })),
     name(label))));
+}
+
+/** What the colours of a picture mean: [[class, words]]. */
+export function key(kinds) {
+  return h("ul", { class: "legend" }, kinds.map(([kind, text]) => h("li", {}, h("i", { class: `swatch ${kind}` }), text)));
 }
 
 function describe(title, shown, format, name) {

@@ -3,6 +3,10 @@
 import { reveal, runsLeft } from "./text.js";
 
 const COLUMNS_ON_PHONE = 5;
+const [ROWS_ON_PHONE, ROWS_ON_DESK] = [10, 100];
+const phone = matchMedia("(max-width: 40rem)");
+const pagesShown = new Map();
+let names = { chosen: {}, heard: {} };
 
 export function h(name, attributes = {}, ...children) {
   return build(document.createElement(name), attributes, children);
@@ -57,7 +61,8 @@ export function figures(pairs) {
 
 /**
  * A table; a column is [title, row -> cell, is it a number]. `key` names a row, so that it stays the
- * same element while others come and go. On a phone the rows of a wide one become cards.
+ * same element while others come and go. On a phone the rows of a wide one become cards. A long one
+ * shows a page of rows, and a button for the next.
  */
 export function table(caption, columns, rows, empty = "nothing yet", key = () => null) {
   if (!rows.length) return h("p", { class: "soft" }, empty);
@@ -67,16 +72,29 @@ export function table(caption, columns, rows, empty = "nothing yet", key = () =>
     return h("td", { class: kind(column), "data-title": column[0], "data-none": value === null },
       value ?? (column[0] ? "–" : ""));
   };
+  const list = [location.hash, ...columns.map((column) => column[0])].join();
+  const count = (phone.matches ? ROWS_ON_PHONE : ROWS_ON_DESK) * (pagesShown.get(list) ?? 1);
+  const more = () => {
+    pagesShown.set(list, (pagesShown.get(list) ?? 1) + 1);
+    redraw();
+  };
   return h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": caption },
     h("table", { class: columns.length > COLUMNS_ON_PHONE ? "cards" : null }, h("caption", {}, caption),
       h("thead", {}, h("tr", {},
         columns.map((column) => h("th", { scope: "col", class: kind(column) }, column[0])))),
-      h("tbody", {}, rows.map((row) => h("tr", { "data-key": key(row) },
-        columns.map((column) => cell(column, row)))))));
+      h("tbody", {}, rows.slice(0, count).map((row) => h("tr", { "data-key": key(row) },
+        columns.map((column) => cell(column, row)))))),
+    rows.length > count ? h("p", { class: "actions" }, h("button", { type: "button", onclick: more, "data-key": list },
+      `Show more (${credits(rows.length - count)} left)`)) : null);
+}
+
+/** Have the present view drawn again. */
+export function redraw() {
+  dispatchEvent(new Event("redraw"));
 }
 
 export function link(route, text) {
-  return h("a", { href: `#/${route}`, class: "id" }, text);
+  return h("a", { href: `#/${route}`, class: /[\d…]|^[a-f]{8}$/.test(text) ? "id" : null }, text);
 }
 
 /** What a command needs to mean the committee that is shown: its id, which no shell takes apart. */
@@ -84,9 +102,27 @@ export function inCommittee({ committee, status }) {
   return committee === "main" ? "" : ` --committee ${status.committee}`;
 }
 
-/** The end of a PeerId: its beginning is the same for all Ed25519 keys. */
+/** `found` is the response of /v1/names. */
+export function setNames(found) {
+  names = found;
+}
+
+export function getNames() {
+  return names;
+}
+
+/**
+ * The owner's name for a peer. Else the end of its PeerId, whose beginning is the same for all Ed25519 keys,
+ * after what the peer calls itself.
+ */
 export function shortPeer(peer) {
-  return peer && peer.length > 12 ? `…${peer.slice(-6)}` : peer;
+  if (!peer?.startsWith("12D3")) return peer;
+  return names.chosen[peer] ?? `${names.heard[peer] ? `~${names.heard[peer]} ` : ""}…${peer.slice(-6)}`;
+}
+
+/** A text of the node, such as the reason of a failure, with names for its PeerIds. */
+export function told(text) {
+  return foreign(text?.replace(/\b12D3KooW\w{44}\b/g, shortPeer));
 }
 
 export function account(peer) {
@@ -118,16 +154,25 @@ export function score(ppm) {
   return ppm === null || ppm === undefined ? null : (ppm / 1e6).toFixed(3);
 }
 
+/** With the day, unless that is today. */
 export function time(ms) {
-  return ms ? new Date(ms).toLocaleTimeString([], { hour12: false }).replace(/\p{Cf}/gu, "") : null;
+  if (!ms) return null;
+  const at = new Date(ms);
+  const day = at.toDateString() === new Date().toDateString() ? ""
+    : `${at.toLocaleDateString("en", { month: "short", day: "numeric" })}, `;
+  return day + at.toLocaleTimeString([], { hour12: false }).replace(/\p{Cf}/gu, "");
 }
 
 export function duration(ms) {
   if (ms === null || ms === undefined) return null;
-  return ms < 10000 ? `${ms} ms` : `${Math.round(ms / 1000)} s`;
+  if (ms < 10000) return `${ms} ms`;
+  const [size, unit] = UNITS.find(([least]) => ms >= 2 * least);
+  return `${credits(Math.round(ms / size))} ${unit}`;
 }
 
-const STATES = { settled: "good", done: "good", sold: "good", accepted: "good", failed: "bad", byzantine: "bad",
+const UNITS = [[86_400_000, "days"], [3_600_000, "h"], [60_000, "min"], [1000, "s"]];
+
+const STATES = { running: "busy", open: "busy", stopped: "warn", settled: "good", done: "good", sold: "good", accepted: "good", failed: "bad", byzantine: "bad",
   poor: "warn", stopping: "warn", excellent: "good", satisfactory: "good", met: "good", missed: "bad", halted: "warn", banned: "bad",
   punished: "good", seen: "warn", ordered: "warn", sealed: "" };
 

@@ -7,8 +7,8 @@ const PEERS = ["winner", "executor", "bidder", "party", "agent", "account", "off
 const AMOUNTS = ["bid", "price", "former", "amount", "budget", "reward", "slashed"];
 const TEXTS = ["name", "outcome", "reason", "delivery"];
 
-/** What a fact is about, as nodes. */
-export function about(fact, store) {
+/** What a fact is about, as nodes. `grade` replaces its own. */
+export function about(fact, store, grade = null) {
   const parts = [];
   if (fact.task) parts.push("task ", task(fact.task), " ");
   if (fact.auction) parts.push("auction ", auction(fact.auction), " ");
@@ -24,7 +24,7 @@ export function about(fact, store) {
   if (typeof fact.objective_ppm === "number") parts.push(`objective ${score(fact.objective_ppm)} `);
   if (typeof fact.value === "number") parts.push(`value ${fact.value} `);
   for (const name of TEXTS) if (fact[name]) parts.push(`${name} `, foreign(words(String(fact[name]))), " ");
-  if (fact.grade) parts.push(state(fact.grade));
+  if (fact.grade) parts.push(state(grade ?? fact.grade));
   return parts.length ? parts : payments(fact);
 }
 
@@ -48,5 +48,13 @@ export function timeline(items, store) {
   if (!items.length) return h("p", { class: "soft" }, "This node's ledger holds no facts about it any more.");
   return h("ol", { class: "timeline" }, items.map((item) => h("li", {},
     h("b", {}, words(item.fact.kind)), " ", h("span", { class: "soft" }, `${time(item.time_ms)}, entry `),
-    entry(item.position), " ", about(item.fact, store))));
+    entry(item.position), " ", about(item.fact, store, explainGrade(item.fact, items)))));
+}
+
+/** The log also grades a seller that rightly rejected the input, or handed the task back as it stopped. */
+function explainGrade({ round, executor }, items) {
+  const facts = items.map((item) => item.fact).filter((fact) => fact.round === round);
+  if (facts.some((fact) => fact.kind === "input_rejected")) return "input rejected";
+  return facts.some((fact) => fact.kind === "work_failed" && fact.party === executor && fact.reason === "unreachable")
+    ? "handed back" : null;
 }

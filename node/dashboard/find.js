@@ -1,7 +1,7 @@
 // The search field: an id or its first digits, a PeerId or its end, a name, or an entry's position.
 
 import { get } from "./api.js";
-import { credits, foreign, h, link, shortPeer } from "./dom.js";
+import { credits, foreign, getNames, h, link, shortPeer } from "./dom.js";
 
 const LETTERS_MIN = 4;
 const KINDS = /^(task|auction|account|entry|offence|variable|market of) +/i;
@@ -17,6 +17,11 @@ export async function find(store, wanted) {
   const number = /^\d[\d,]{0,19}$/.test(text) ? Number(text.replaceAll(",", "")) : null;
   if (number !== null && number <= store.status.position) {
     found.push([`entry/${number}`, `entry ${credits(number)}`]);
+  }
+  const { chosen, heard } = getNames();
+  const isCalled = (name) => name?.toLowerCase() === text.replace(/^~/, "").toLowerCase();
+  for (const peer of Object.keys({ ...chosen, ...heard })) {
+    if (isCalled(chosen[peer]) || isCalled(heard[peer])) found.push([`account/${peer}`, ["account ", shortPeer(peer)]]);
   }
   for (const item of store.auctions) {
     if (item.title === wanted) found.push([`auction/${item.id}`, ["auction of ", foreign(item.title)]]);

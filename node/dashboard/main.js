@@ -16,17 +16,19 @@ import { consensus } from "./view_consensus.js";
 import { evidence, evidenceDetail } from "./view_evidence.js";
 import { market, marketDetail, variableDetail } from "./view_market.js";
 import { memory, spaceDetail } from "./view_memory.js";
-import { entryDetail, overview } from "./view_network.js";
+import { jobDetail, jobs } from "./view_jobs.js";
+import { entryDetail, network } from "./view_network.js";
+import { overview } from "./view_overview.js";
 import { taskDetail, tasks } from "./view_tasks.js";
 
-const NAV = [["", "Network", overview], ["tasks", "Tasks", tasks], ["market", "Market", market],
+const NAV = [["", "Overview", overview], ["jobs", "Jobs", jobs], ["tasks", "Tasks", tasks], ["market", "Market", market],
   ["calls", "Calls", calls], ["actors", "Actors", actors], ["memory", "Memory", memory],
-  ["polls", "Polls", polls],
+  ["polls", "Polls", polls], ["network", "Network", network],
   ["accounts", "Accounts", accounts], ["consensus", "Consensus", consensus], ["evidence", "Evidence", evidence]];
-const DETAILS = { task: taskDetail, auction: auctionDetail, account: accountDetail, market: marketDetail,
+const DETAILS = { job: jobDetail, task: taskDetail, auction: auctionDetail, account: accountDetail, market: marketDetail,
   variable: variableDetail, evidence: evidenceDetail, entry: entryDetail, space: spaceDetail, find: findView };
-const PARENTS = { task: "tasks", auction: "market", account: "accounts", variable: "market", entry: "",
-  space: "memory" };
+const PARENTS = { job: "jobs", task: "tasks", auction: "market", account: "accounts", variable: "market",
+  entry: "network", space: "memory" };
 
 const content = document.getElementById("content");
 const nav = document.getElementById("nav");
@@ -47,7 +49,7 @@ function chooseView(name, argument) {
 
 function missing() {
   return [h("h1", {}, "Page not found"), h("p", {}, h("code", {}, location.hash), " ",
-    link("", "Network"))];
+    link("", "Overview"))];
 }
 
 /** Show the view that the address names. `entered`: "opened" or "walked" to it, else it only changed. */
@@ -92,6 +94,7 @@ async function open(committee) {
   const own = store.committees.filter((item) => ["member", "observer"].includes(item.role));
   chooser.replaceChildren(...own.map((item) => h("option", { value: item.name,
     selected: item.name === committee }, item.name)));
+  chooser.parentElement.hidden = own.length < 2;
   document.body.classList.add("open");
   await draw("opened");
 }
@@ -129,6 +132,7 @@ finder.addEventListener("submit", (event) => {
   if (text) location.hash = `#/find/${encodeURIComponent(text)}`;
   finder.reset();
 });
+window.addEventListener("redraw", () => draw());
 window.addEventListener("hashchange", () => (takeToken() && store ? draw("walked") : begin()));
 if (takeToken()) begin();
 else askToken("");

@@ -1,89 +1,62 @@
-// The picture of the network, which also says in words what it shows.
+// The picture of the network: members in a ring, and this node's other peers in rings around them.
 
-import { foreign, h, s, shortPeer } from "./dom.js";
+import { key } from "./charts.js";
+import { credits, h, s, shortPeer } from "./dom.js";
 
-const WIDTH = 520;
-const HEIGHT = 400;
-const MIDDLE = [WIDTH / 2, HEIGHT / 2];
-const INNER = 112;
-const OUTER = 162;
-const SERIES = 8;
+const [WIDTH, HEIGHT] = [560, 440];
+const STRETCH = 1.3;
+const [MEMBERS, FIRST_RING, LAST_RING] = [75, 150, 205];
+const LABELS_MAX = 12;
+const PER_RING = 110;
+const NAME_CHARS_MAX = 22;
 
-/**
- * Members of the committee in a ring, other peers around it, links of this node as lines. Rings
- * around a peer are the committees that it is a member of.
- */
-export function networkGraph(store) {
-  const { status, peers } = store;
-  const standing = store.committees.filter((item) => item.state === "standing");
-  const members = store.members.members.map((member) => member.peer_id);
-  const known = new Set([...standing.flatMap((item) => item.members),
-    ...peers.map((peer) => peer.peer_id), status.peer_id]);
-  const others = [...known].filter((peer) => !members.includes(peer));
-  const places = new Map([...ring(members, others.length ? INNER * 0.85 : INNER),
-    ...ring(others, OUTER)]);
-  const graph = s("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "group",
-    "aria-label": "Peers and connections" });
-  graph.append(...peers.filter((peer) => peer.peer_id !== status.peer_id)
-    .map((peer) => line(places.get(status.peer_id), places.get(peer.peer_id), peer)));
-  for (const [peer, place] of places) {
-    const its = standing.filter((item) => item.members.includes(peer));
-    graph.append(node(peer, place, members.includes(peer), its, standing, status));
-  }
-  return h("figure", {}, graph, h("figcaption", {}, describe(store)),
-    standing.length > 1 ? legend(standing) : null);
+/** Few peers have names, and lines for this node's connections. Many are dots, which a table lists. */
+export function networkGraph({ status, peers, members: { members } }) {
+  const links = new Map(peers.map((peer) => [peer.peer_id, peer]));
+  const inner = members.map((member) => member.peer_id);
+  const outer = [...new Set([status.peer_id, ...links.keys()])].filter((peer) => !inner.includes(peer));
+  const hasRoom = (group) => group.length <= LABELS_MAX;
+  const places = new Map([...ring(inner, outer.length ? MEMBERS : FIRST_RING, 0), ...rings(outer)]);
+  const own = places.get(status.peer_id);
+  const kind = (peer) => (peer === status.peer_id || links.get(peer)?.connected ? "good"
+    : inner.includes(peer) && links.has(peer) ? "bad" : "soft");
+  const draw = (group, radius) => group.map((peer) => {
+    const roles = [peer === status.peer_id && "this node", peer === status.primary && "primary"].filter(Boolean);
+    return dot(peer, places.get(peer), hasRoom(group) ? radius : radius / 2, kind(peer), roles, hasRoom(group));
+  });
+  const lines = [inner, outer].filter(hasRoom).flat().filter((peer) => links.has(peer)).map((peer) =>
+    s("line", { class: links.get(peer).connected ? "faint" : kind(peer), x1: own.x, y1: own.y, x2: places.get(peer).x,
+      y2: places.get(peer).y, "stroke-width": 1.5, "stroke-dasharray": links.get(peer).connected ? null : "4 4" }));
+  const up = peers.filter((peer) => peer.connected).length;
+  return h("figure", {},
+    s("svg", { class: "peers", viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "group", "aria-label": "Peers and connections" },
+      lines, draw(inner, 13), draw(outer, 8)),
+    key([["good", "connected"], ["bad", "a member that is not reached"], ["soft", "not connected"]]),
+    h("figcaption", {}, `${credits(inner.length)} members are the large dots. ${credits(up)} of `,
+      `${credits(peers.length)} connections of this node are up; the page Consensus lists them.`));
 }
 
-function ring(names, radius) {
+function rings(names) {
+  const count = Math.ceil(names.length / PER_RING);
+  return Array.from({ length: count }, (_, level) => ring(names.filter((_, index) => index % count === level),
+    FIRST_RING + (count > 1 ? ((LAST_RING - FIRST_RING) * level) / (count - 1) : 20), 0.37 + level / count)).flat();
+}
+
+function ring(names, radius, shift) {
   return names.map((name, index) => {
-    const angle = (2 * Math.PI * index) / names.length - Math.PI / 2;
-    const [x, y] = [Math.cos(angle), Math.sin(angle)];
-    return [name, { x: MIDDLE[0] + radius * 1.25 * x, y: MIDDLE[1] + radius * y, to: [x, y] }];
+    const angle = (2 * Math.PI * (index + shift)) / names.length - Math.PI / 2;
+    return [name, { x: WIDTH / 2 + radius * STRETCH * Math.cos(angle), y: HEIGHT / 2 + radius * Math.sin(angle) }];
   });
 }
 
-function line(from, to, peer) {
-  const label = peer.connected && peer.rtt_ms !== null ? `${peer.rtt_ms.toFixed(1)} ms` : null;
-  return s("g", {},
-    s("line", { x1: from.x, y1: from.y, x2: to.x, y2: to.y, "stroke-width": 1.5,
-      stroke: peer.connected ? "var(--good)" : "var(--bad)",
-      "stroke-dasharray": peer.connected ? null : "4 4" }),
-    label ? s("text", { class: "halo", x: (from.x * 2 + to.x * 3) / 5, y: (from.y * 2 + to.y * 3) / 5 + 4,
-      "text-anchor": "middle" }, label) : null);
-}
-
-function node(peer, place, isMember, its, standing, status) {
-  const roles = [peer === status.primary ? "primary" : "", peer === status.peer_id ? "this node" : ""]
-    .filter(Boolean);
-  const [dx, dy] = place.to;
-  const radius = isMember ? 15 : 9;
-  const away = radius + 5 + (standing.length > 1 ? 4 * its.length : 0);
-  const anchor = Math.abs(dx) < 0.3 ? "middle" : dx > 0 ? "start" : "end";
-  const text = (words, shift) => s("text", { class: "halo", x: place.x + dx * away, "text-anchor": anchor,
-    y: place.y + dy * away + (dy > 0.3 ? 12 : dy < -0.3 ? -14 : -2) + shift }, words);
-  return s("a", { href: `#/account/${peer}`,
-    "aria-label": [shortPeer(peer), ...roles, ...its.map((item) => `member of ${item.name}`)].join(", ") },
-  standing.length > 1 ? its.map((item, index) => s("circle", { cx: place.x, cy: place.y,
-    r: radius + 4 + 4 * index, fill: "none", "stroke-width": 2.5, stroke: color(standing, item) })) : null,
-  s("circle", { cx: place.x, cy: place.y, r: radius, "stroke-width": 3,
-    fill: peer === status.primary ? "var(--accent)" : "var(--panel)",
-    stroke: peer === status.peer_id ? "var(--text)" : "var(--accent)" }),
-  text(shortPeer(peer), 0), roles.length ? text(roles.join(", "), 14) : null);
-}
-
-function color(standing, item) {
-  return `var(--series-${(standing.indexOf(item) % SERIES) + 1})`;
-}
-
-function legend(standing) {
-  return h("ul", { class: "legend" }, standing.map((item) => h("li", {},
-    s("svg", { viewBox: "0 0 20 20", "aria-hidden": "true" },
-      s("circle", { cx: 10, cy: 10, r: 7, fill: "none", "stroke-width": 4, stroke: color(standing, item) })),
-    foreign(item.name), `: ${item.members.length} members`)));
-}
-
-function describe({ status, members, peers }) {
-  const up = peers.filter((peer) => peer.connected).length;
-  return `View ${status.view} of epoch ${status.epoch}: ${shortPeer(status.primary)} leads ` +
-    `${members.n} members. ${up} of ${peers.length} connections of this node are up.`;
+/** Without a label it is no stop for the keyboard. */
+function dot(peer, { x, y }, radius, kind, roles, hasLabel) {
+  const name = shortPeer(peer);
+  const isShown = hasLabel || roles.length > 0;
+  const cut = [...name].length > NAME_CHARS_MAX ? `${[...name].slice(0, NAME_CHARS_MAX - 8).join("")} …${peer.slice(-6)}` : name;
+  const text = (words, shift) => s("text", { class: "halo", x, y: y + radius + shift, "text-anchor": "middle" }, words);
+  return s("a", { href: `#/account/${peer}`, class: kind, tabindex: isShown ? null : -1,
+    "aria-label": [name, ...roles].join(", ") }, s("title", {}, name),
+  s("circle", { cx: x, cy: y, r: radius, class: roles.includes("this node") ? "own" : null }),
+  isShown ? text(cut, 15) : null, roles.length ? text(roles.join(", "), 30) : null);
 }

@@ -1,7 +1,8 @@
 // Having a task done: its input and budget, then the plan with its price, and only then the payment.
 
 import { post, put } from "./api.js";
-import { credits, figures, foreign, h, panel, words } from "./dom.js";
+import { credits, figures, foreign, h, panel, redraw, words } from "./dom.js";
+import { encodeProgram, EXAMPLE_SCRIPT, isScript } from "./scripts.js";
 
 const SEAL_BYTES = 76; // what sealing adds to an input
 const CHECKS = { exact: "others run it again, and must get the same bytes", judged: "a panel of agents scores the result",
@@ -12,6 +13,7 @@ export function orderPanel(store) {
   const title = "Submit a task";
   if (!store.capabilities.length) return panel(title, h("p", { class: "soft" }, "No agent offers anything now."));
   const plan = h("div", { role: "status", "data-keep": true });
+  const chosen = findCapability(store, document.querySelector("[name=capability]")?.value);
   let wanted = null;
   const form = h("form", { class: "order", onsubmit: (event) => {
     event.preventDefault();
@@ -24,17 +26,46 @@ export function orderPanel(store) {
     wanted = null;
     plan.replaceChildren();
   } },
-  h("label", {}, "What ", h("select", { name: "capability" }, store.capabilities.map((item) =>
+  h("label", {}, "What ", h("select", { name: "capability", onchange: redraw }, store.capabilities.map((item) =>
     h("option", { value: item.id, "data-key": item.id }, `${item.name} ${item.version}`)))),
-  h("label", { class: "input" }, "Input ", h("textarea", { name: "text", rows: 3 })),
+  describe(chosen),
+  h("label", { class: "input" }, isScript(chosen.name) ? "Python script " : "Input ",
+    h("textarea", { name: "text", rows: 4, spellcheck: "false", placeholder: findExample(chosen) })),
   h("label", {}, "or a file ", h("input", { name: "file", type: "file" })),
-  h("label", {}, h("input", { name: "sealed", type: "checkbox" }), " Encrypt: only the agents working on the task can read it"),
+  h("label", { class: "check" }, h("input", { name: "sealed", type: "checkbox" }), " Encrypt: only the agents working on the task can read it"),
   h("label", {}, "Budget in credits ", h("input", { name: "budget", type: "number", min: 1,
     placeholder: "agents' price" })),
   h("label", {}, "Deadline in seconds ", h("input", { name: "seconds", type: "number", min: 1,
     placeholder: "automatic" })),
   h("button", {}, "Show the price"));
   return panel(title, form, plan);
+}
+
+function findCapability(store, id) {
+  return store.capabilities.find((item) => item.id === id) ?? store.capabilities[0];
+}
+
+/** An input to begin with: of a specification, what follows "Example:" on its line. */
+function findExample({ name, specification }) {
+  return isScript(name) ? EXAMPLE_SCRIPT : specification.match(/^\s*Example(?: input)?:[ \t]*(\S.*)$/im)?.[1] ?? null;
+}
+
+/** What the seller says that the capability does, and how a program orders it. */
+function describe(item) {
+  const lines = (text) => text.replaceAll("\t", "    ").trimEnd().split(/\r?\n/).map((line) => h("div", {}, line || h("br")));
+  const name = /^\w[\w.-]*$/.test(item.name) ? item.name : item.id;
+  const fill = ({ target: { form } }) => {
+    form.elements.text.value = findExample(item);
+    form.dispatchEvent(new Event("input"));
+  };
+  const example = isScript(name) ? 'econode run script.py\nnode.run_script("print(6 * 7)")'
+    : `econode task submit --capability ${name} --input input.txt --wait\nnode.run("${name}", "your input")`;
+  return h("div", { class: "about", "data-key": item.id },
+    h("div", { role: "region", "aria-label": "Specification" }, isScript(name)
+      ? "Runs a Python script in a sandbox, with the standard library and without a network. Its result is what it prints."
+      : lines(item.specification || "Its sellers have published no specification.")),
+    h("p", { class: "soft" }, "For example, in a terminal and in Python:"), h("div", { class: "command" }, lines(example)),
+    findExample(item) ? h("p", {}, h("button", { type: "button", onclick: fill }, "Fill in an example")) : null);
 }
 
 /** What the form says, under a key of its own: however often it is sent, it is paid once. */
@@ -48,11 +79,12 @@ function readOrder({ elements: { capability, text, file, sealed, budget, seconds
 async function describePlan(store, order) {
   const at = { committee: store.committee };
   const { capability, duration_ms } = order;
+  const input = await encodeProgram(findCapability(store, capability).name, order.input);
   const plan = await post("/v1/tasks/plan", at, JSON.stringify({ capability, budget: order.budget, duration_ms,
-    count: 1, input_bytes: new Blob([order.input]).size + (order.sealed ? SEAL_BYTES : 0) }));
+    count: 1, input_bytes: new Blob([input]).size + (order.sealed ? SEAL_BYTES : 0) }));
   const { budget } = plan; // what was shown is the most that is paid, whatever agents ask by then
   const start = async () => {
-    const { digest } = await put("/v1/blobs", { sealed: order.sealed }, order.input);
+    const { digest } = await put("/v1/blobs", { sealed: order.sealed }, input);
     const body = JSON.stringify({ tasks: [{ capability, input: digest }], budget, duration_ms });
     const { tasks: [id] } = await post("/v1/tasks", at, body, order.key);
     location.hash = `#/task/${id}`;

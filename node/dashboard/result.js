@@ -1,8 +1,9 @@
 // What came of a task: its result to read, to save and to pay, or why there is none.
 
 import { getBytes, post } from "./api.js";
-import { credits, h, inCommittee, saver, wide } from "./dom.js";
+import { credits, h, inCommittee, redraw, saver, told, wide } from "./dom.js";
 import { attempt } from "./order.js";
+import { describeRun } from "./scripts.js";
 
 const SHOWN_BYTES_MAX = 16 * 1024;
 let last = {};
@@ -10,7 +11,7 @@ let last = {};
 /** `found` is a task; null while there is nothing to say. */
 export function resultPanel(store, found) {
   if (found.state === "failed") {
-    return wide("Why it failed", h("p", { class: "bad" }, found.reason || "No agent took it."));
+    return wide("Why it failed", h("p", { class: "bad" }, told(found.reason || "No agent took it.")));
   }
   if (!found.output) return null;
   const load = () => getBytes(`/v1/tasks/${found.id}/result`, { committee: store.committee });
@@ -20,26 +21,26 @@ export function resultPanel(store, found) {
     : found.output_bytes > SHOWN_BYTES_MAX && "The result is too long to show here.";
   return wide("Result", unshown ? h("p", {}, unshown)
     : h("div", { class: "command", tabindex: 0, role: "region", "aria-label": "Result" },
-      read(store, found.output, load).map((line) => h("div", {}, line || h("br")))),
+      read(found, load).map((line) => h("div", {}, line || h("br")))),
   h("p", {}, saver(`${found.id.slice(0, 8)}.result`, load)),
   found.state === "delivered" && found.requester === store.status.peer_id ? judge(store, found) : null);
 }
 
-/** The lines of the result `output`, which is fetched once and shown as soon as it is there. */
-function read(store, output, load) {
+/** The lines of a task's result, which is fetched once and shown as soon as it is there. */
+function read({ output, capability }, load) {
   if (last.output !== output) {
     const mine = last = { output, lines: ["…"] };
-    load().then(readLines, (error) => [error.message]).then((lines) => {
+    load().then((bytes) => readLines(bytes, capability), (error) => [error.message]).then((lines) => {
       mine.lines = lines;
-      store.dispatchEvent(new Event("change"));
+      redraw();
     });
   }
   return last.lines;
 }
 
-function readLines(bytes) {
+function readLines(bytes, capability) {
   try {
-    const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes);
+    const text = describeRun(capability, new TextDecoder("utf-8", { fatal: true }).decode(bytes));
     return text.replaceAll("\t", "    ").replace(/\r?\n$/, "").split(/\r?\n/);
   } catch {
     return ["The result is not text: save it to a file."];

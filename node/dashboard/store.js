@@ -2,6 +2,7 @@
 // newest entries into what changes over time.
 
 import { get, follow, Refused } from "./api.js";
+import { setNames } from "./dom.js";
 
 const PAGE = 256;
 const HISTORY_ENTRIES = 1024;
@@ -42,23 +43,38 @@ export class Store extends EventTarget {
 
   async start() {
     await this.refresh();
-    const last = this.status.position;
-    this.fromPosition = Math.max(0, last - HISTORY_ENTRIES + 1);
-    for (let from = this.fromPosition; from <= last;) {
-      const page = await get("/v1/facts", { committee: this.committee, from, limit: PAGE });
-      page.entries.forEach((entry) => this.fold(entry));
-      if (page.next <= from) break;
-      from = page.next;
-    }
-    follow(this.committee, last + 1, (entry) => this.onEntry(entry),
-      (link) => this.setState({ link }), this.stopping.signal);
     this.timer = setInterval(() => this.refreshSoon(), POLL_MS);
+    this.recall(this.status.position);
+  }
+
+  /** Read the newest entries up to `last`, then follow the log. No view waits for that. */
+  async recall(last) {
+    const { signal } = this.stopping;
+    this.fromPosition = Math.max(0, last - HISTORY_ENTRIES + 1);
+    for (let from = this.fromPosition; from <= last && !signal.aborted;) {
+      try {
+        const page = await get("/v1/facts", { committee: this.committee, from, limit: PAGE });
+        page.entries.filter((entry) => entry.position <= last).forEach((entry) => this.fold(entry));
+        from = page.next > from ? page.next : Infinity;
+      } catch (error) {
+        this.setState({ link: error.message });
+        await new Promise((done) => setTimeout(done, POLL_MS));
+      }
+    }
+    follow(this.committee, last + 1, (entry) => this.onEntry(entry), (link) => this.setState({ link }), signal);
   }
 
   stop() {
     this.stopping.abort();
     clearInterval(this.timer);
     clearTimeout(this.waiting);
+  }
+
+  /** The store for a view of one thing in another committee. */
+  at(committee) {
+    if (committee === this.committee) return this;
+    const id = this.committees.find((item) => [item.name, item.id].includes(committee))?.id;
+    return { committee, status: { ...this.status, committee: id }, nameCapability: (each) => this.nameCapability(each) };
   }
 
   /** "live", or why there is no news. */
@@ -95,7 +111,7 @@ export class Store extends EventTarget {
     const at = { committee: this.committee };
     const page = { ...at, limit: PAGE_ITEMS };
     const [status, members, peers, stake, reputation, tasks, auctions, capabilities, markets, halts,
-      variables, evidence, committees] = await Promise.all([
+      variables, evidence, committees, names] = await Promise.all([
       get("/v1/status", at), get("/v1/members", at), get("/v1/peers"), get("/v1/stake", at),
       getWhole("/v1/reputation", at, { scores: [] }), get("/v1/history/tasks", page),
       getWhole("/v1/history/auctions", page, { auctions: [], counts: {} }),
@@ -103,8 +119,13 @@ export class Store extends EventTarget {
       getWhole("/v1/market/halts", page, { halts: [] }),
       getWhole("/v1/variables", at, { variables: [] }),
       getWhole("/v1/evidence", {}, { evidence: [] }), get("/v1/committees"),
+      get("/v1/names").catch((error) => { // the status warns of a damaged file
+        if (error.status === 409) return { chosen: {}, heard: {} };
+        throw error;
+      }),
     ]);
     if (this.stopping.signal.aborted) return;
+    setNames(names);
     this.noteChanges(tasks.tasks);
     Object.assign(this, { status, members, peers: peers.peers, stake, reputation,
       tasks: tasks.tasks, taskCounts: tasks.counts, auctions: auctions.auctions,

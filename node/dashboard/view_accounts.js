@@ -1,10 +1,11 @@
 // Accounts: credits, stake and reputation over time; and one with its facts and their proofs.
 
-import { get } from "./api.js";
+import { get, put } from "./api.js";
 import { lineChart } from "./charts.js";
-import { account, credits, download, entry, figures, foreign, foreignList, h, link, panel, score, shortPeer, state,
-  table, time, wide, words } from "./dom.js";
+import { account, credits, download, entry, figures, foreign, foreignList, getNames, h, link, panel, score,
+  shortPeer, state, table, time, wide, words } from "./dom.js";
 import { about } from "./facts.js";
+import { attempt } from "./order.js";
 import { entryProof } from "./proof.js";
 
 const PAGE = 20;
@@ -47,7 +48,7 @@ export async function accountDetail(store, peer, cursor = "") {
       ["locked", credits(found?.locked)], ["escrow", credits(found?.escrow)],
       ["score", score(rating?.score_ppm)], ["", rating?.banned ? state("banned") : null],
       ["member of", committees.length ? foreignList(committees.map((item) => item.name)) : "no committee"],
-    ].filter(([name, value]) => name || value)), unbondings(found)),
+    ].filter(([name, value]) => name || value)), unbondings(found), nameForm(store, peer)),
     proven ? entryProof(store, proven.position, "A file that proves the newest certified entry about this account " +
       `(${words(proven.fact.kind)}, entry ${proven.position}); older ones are listed below.`)
       : panel("Proof", h("p", { class: "soft" }, "No fact about it is certified yet.")),
@@ -67,6 +68,23 @@ export async function accountDetail(store, peer, cursor = "") {
       h("button", { type: "button",
         onclick: () => download(`${peer.slice(-6)}.stake.json`, JSON.stringify(facts, null, 2)) },
       "Download these facts with Merkle paths"))))];
+}
+
+/** An empty field removes the name. */
+function nameForm(store, peer) {
+  const said = h("p", { role: "status" });
+  const input = h("input", { maxlength: 32, autocomplete: "off", value: getNames().chosen[peer] });
+  const save = (event) => {
+    event.preventDefault();
+    attempt(event.submitter, said, async () => {
+      await put("/v1/names", {}, JSON.stringify({ peer_id: peer, name: input.value.trim() || null }));
+      said.replaceChildren("Saved.");
+      await store.refresh();
+    });
+  };
+  const label = peer === store.status.peer_id ? "This node's name, which all peers see " : "Nickname, which only you see ";
+  return h("form", { "data-keep": true, "data-key": peer, onsubmit: save },
+    h("p", { class: "order" }, h("label", {}, label, input), h("button", {}, "Save the name")), said);
 }
 
 function unbondings(found) {

@@ -1,19 +1,18 @@
 // The network as this node sees it, and one entry of its log.
 
 import { get } from "./api.js";
-import { listAlerts } from "./alerts.js";
-import { credits, entry, figures, foreign, h, link, panel, time, wide, words } from "./dom.js";
+import { credits, entry, figures, foreign, h, link, panel, shortPeer, state, table, time, wide, words } from "./dom.js";
 import { about, factTable } from "./facts.js";
 import { networkGraph } from "./network.js";
 import { entryProof } from "./proof.js";
-import { shapeGraph } from "./shape.js";
 import { taskFlow } from "./view_tasks.js";
 
 const FACTS_SHOWN = 15;
 
-export function overview(store) {
+export function network(store) {
   const { status, stake, members } = store;
   return [h("h1", {}, "Network"), h("div", { class: "grid" },
+    panel("Peers and connections", networkGraph(store)),
     h("div", { class: "stack" }, panel("Now", figures([
       ["network", status.network], ["committee", [foreign(status.committee_name), `, epoch ${status.epoch}`]],
       ["members", `${status.n}, survives ${status.f}`], ["this node", status.roles.join(", ")],
@@ -21,22 +20,14 @@ export function overview(store) {
       ["view", status.view], ["credits minted", credits(stake.minted)],
       ["conserved", stake.conserved === null ? "not checked"
         : stake.conserved ? "yes" : h("span", { class: "bad" }, "NO")],
-    ])), panel("Alerts", alertList(store)),
-    panel("Committees", h("ul", { class: "plain" }, store.committees.map((item) => h("li", {},
-      h("b", {}, item.name), ` ${item.state}, ${item.members.length} members, this node: ${item.role}`,
-      item.state === "proposed" ? `, ${item.consented.length} consented` : ""))))),
-    panel("Peers and connections", networkGraph(store)),
-    wide("Shape", shapeGraph(store)),
+    ])), panel("Committees", table("Committees and their load", [
+      ["committee", (item) => [foreign(item.name), item.state === "standing" ? null : [" ", state(item.state)]]],
+      ["members", (item) => item.members.length, true], ["workers", (item) => credits(item.workers), true],
+      ["waiting", (item) => credits(item.waiting), true], ["your credits", (item) => credits(item.own_credits), true],
+    ], store.committees, "none", (item) => item.id))),
     wide("Tasks", taskFlow(store)),
     wide("Recent activity", factTable("Newest facts of the committee's log",
       store.recent.slice(0, FACTS_SHOWN), store, `${members.n} members wait for work`)))];
-}
-
-function alertList(store) {
-  const alerts = listAlerts(store);
-  if (!alerts.length) return h("p", { class: "good" }, "Nothing needs your attention.");
-  return h("ul", { class: "plain" }, alerts.map((alert) => h("li", { class: alert.bad ? "bad" : "warn" },
-    h("b", {}, alert.bad ? "Alarm: " : "Note: "), alert.text, " ", link(alert.to, "more"))));
 }
 
 /** One entry of the log: all its facts, and their proof. */
@@ -59,9 +50,8 @@ export async function entryDetail(store, text) {
 }
 
 function moves(fact) {
-  const short = (name) => (name.startsWith("12D3") ? `…${name.slice(-6)}` : name);
   if (!fact.moves.length) return null;
   return h("ul", { class: "moves" }, fact.moves.map((move) => h("li", {},
-    `${credits(move.amount)}: ${short(move.source)} ${move.source_bucket} → ` +
-    `${short(move.target)} ${move.target_bucket}`)));
+    `${credits(move.amount)}: ${shortPeer(move.source)} ${move.source_bucket} → ` +
+    `${shortPeer(move.target)} ${move.target_bucket}`)));
 }

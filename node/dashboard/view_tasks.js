@@ -2,7 +2,7 @@
 
 import { get, getBytes } from "./api.js";
 import { account, credits, duration, entry, figures, h, inCommittee, link, panel, state, table, task, time,
-  wide } from "./dom.js";
+  told, wide } from "./dom.js";
 import { timeline } from "./facts.js";
 import { orderPanel } from "./order.js";
 import { proofPanel } from "./proof.js";
@@ -14,7 +14,6 @@ const ALWAYS = ["opened", "bidding", "working", "verifying", "accepted", "settle
 const CHIPS = 5;
 const PAGE = 50;
 const STORY = 200;
-const GRAPHS = 10;
 const CHECKS = {
   all: "members run every input again",
   spot: "members run a sample of the inputs again",
@@ -23,7 +22,7 @@ const CHECKS = {
   spot_within_tolerance: "agents run a sample of the inputs again and compare within the tolerance; nobody is fined",
   none: "the audit spared it",
   judged: "a panel scores the result",
-  accepted: "only the requester looks at the result",
+  accepted: "only the buyer looks at the result",
   votes: "agents vote on the result",
 };
 
@@ -46,31 +45,16 @@ export async function tasks(store, stage = "", cursor = "") {
   const page = await get("/v1/history/tasks", { committee: store.committee, state: known, limit: PAGE,
     cursor: cursor || null });
   const caption = `${known ? `Tasks that are ${known}` : "Tasks"}, newest first`;
-  const jobs = await graphs(store);
-  return [h("h1", {}, "Tasks"), orderPanel(store), panel("By state", taskFlow(store)), ...jobs, panel("Tasks",
+  return [h("h1", {}, "Tasks"), orderPanel(store), panel("By state", taskFlow(store)), panel("Tasks",
     known ? h("p", {}, link("tasks", "show all")) : null, table(caption, [
       ["task", (row) => task(row.id)], ["state", (row) => [state(row.state), " ", waiting(row)]],
-      ["capability", (row) => [row.capability, " ", packing(row)]], ["requester", (row) => account(row.requester)],
-      ["executor", (row) => account(row.executor)], ["budget", (row) => credits(row.budget), true],
+      ["capability", (row) => [row.capability, " ", packing(row)]], ["buyer", (row) => account(row.requester)],
+      ["seller", (row) => account(row.executor)], ["budget", (row) => credits(row.budget), true],
       ["price", (row) => credits(row.price), true], ["grade", (row) => state(row.grade)],
       ["opened", (row) => time(row.opened_ms)],
       ["took", (row) => duration(row.ended_ms ? row.ended_ms - row.opened_ms : null), true],
     ], page.tasks, known ? "none" : "no task was opened yet", (row) => row.id),
     page.next ? h("p", {}, link(`tasks/${known ?? "all"}/${page.next}`, "older")) : null)];
-}
-
-/** This node's jobs of several tasks, if it has any. */
-async function graphs(store) {
-  const page = await get("/v1/graphs", { committee: store.committee, limit: GRAPHS });
-  if (!page.graphs.length) return [];
-  return [panel("Graphs", table("Jobs of several tasks, newest first", [
-    ["graph", (row) => row.id.slice(0, 8)], ["name", (row) => row.name || null],
-    ["state", (row) => [state(row.state), " ", h("span", { class: "soft why" }, row.reason || row.waiting)]],
-    ["tasks done", (row) => `${credits(row.done)} of ${credits(row.tasks)}`, true],
-    ["paid", (row) => credits(row.paid), true], ["budget", (row) => credits(row.budget), true],
-    ["begun", (row) => time(row.created_ms)],
-    ["took", (row) => duration(row.ended_ms ? row.ended_ms - row.created_ms : null), true],
-  ], page.graphs, "none", (row) => row.id))];
 }
 
 /** How many items a pack has, and whether only a sample of a task is checked. */
@@ -81,22 +65,25 @@ function packing(item) {
 
 /** Why nobody works on a task yet, and until when; of one that failed, why that is. */
 function waiting(item) {
-  if (item.state === "failed") return h("span", { class: "soft why" }, item.reason);
+  if (item.state === "failed") return h("span", { class: "soft why" }, told(item.reason));
   if (!item.waiting) return null;
   return h("span", { class: "warn why" }, item.waiting,
     item.waiting_until_ms ? ` until ${time(item.waiting_until_ms)}` : null);
 }
 
-export async function taskDetail(store, id) {
-  const at = { committee: store.committee };
-  const found = await get(`/v1/tasks/${id}`, at);
+/** The address may name the task's committee. Under `main`, the node also finds tasks of grown ones. */
+export async function taskDetail(shown, id, named = "") {
+  const asked = decodeURIComponent(named) || shown.committee;
+  const found = await get(`/v1/tasks/${id}`, { committee: asked });
+  const at = { committee: found.committee ?? asked };
+  const store = shown.at(at.committee);
   const story = await get(`/v1/history/about/${found.id}`, { ...at, limit: STORY });
   const name = `${found.id.slice(0, 8)}.proof`;
   return [h("h1", {}, "Task ", h("code", {}, found.id.slice(0, 16))), h("div", { class: "grid" },
     resultPanel(store, found), panel("Details", figures([
       ["state", state(found.state)], ["capability", found.capability],
-      ["requester", account(found.requester)], ["executor", account(found.executor)],
-      ["verifiers", found.verifiers.length ? found.verifiers.flatMap((peer) => [account(peer), " "]) : null],
+      ["buyer", account(found.requester)], ["seller", account(found.executor)],
+      ["checkers", found.verifiers.length ? found.verifiers.flatMap((peer) => [account(peer), " "]) : null],
       ...(found.items ? [["items", credits(found.items)]] : []),
       ...(found.needs ? [["needs", found.needs]] : []),
       ["verification", found.verification], ["checks", `${found.checks}: ${CHECKS[found.checks]}`],

@@ -36,6 +36,8 @@ FEATURES = (
     "documents",
     "meaning",
     "wishes",
+    "names",
+    "overview",
 )
 """Names of the folders, in the order in which they start. A feature may import earlier ones."""
 

@@ -259,12 +259,14 @@ class LedgerReader:
         )
         return (rows[0][0], rows[0][1]) if rows else None
 
-    async def read_headers(self, committee: bytes, first: int, last: int) -> list[log.Header]:
-        """The headers held from position `first` to `last`, at most READ_COUNT_MAX."""
+    async def read_headers(
+        self, committee: bytes, first: int, last: int, count_max: int = READ_COUNT_MAX
+    ) -> list[log.Header]:
+        """The first headers held from position `first` to `last`."""
         rows = await self._fetch(
             "SELECT position, previous, time_ms, root FROM entries WHERE committee = ? "
             "AND position BETWEEN ? AND ? ORDER BY position LIMIT ?",
-            *(committee, first, last, READ_COUNT_MAX),
+            *(committee, first, last, count_max),
         )
         return [log.Header(committee, *row) for row in rows]
 

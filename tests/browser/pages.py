@@ -5,8 +5,8 @@ from tests.browser.conftest import DESK, SHOTS
 __all__ = ["DESK", "PHONE", "VIEWS", "go", "read_figure", "shoot", "show"]
 
 VIEWS = (
-    *("Network", "Tasks", "Market", "Calls", "Actors", "Memory"),
-    *("Polls", "Accounts", "Consensus", "Evidence"),
+    *("Overview", "Jobs", "Tasks", "Market", "Calls", "Actors", "Memory"),
+    *("Polls", "Network", "Accounts", "Consensus", "Evidence"),
 )
 PHONE = {"width": 360, "height": 740}
 

@@ -3,8 +3,12 @@
 Screenshots of every view stay in `build/screenshots`.
 """
 
+from itertools import combinations
+from math import dist
+
 import pytest
 
+from identity.keys import PrivateKey, compute_peer_id
 from tests.browser.pages import DESK, PHONE, VIEWS, go, read_figure, shoot, show
 
 
@@ -36,19 +40,16 @@ def test_every_view_says_what_the_api_says_while_a_job_runs(network, scene, open
 
 def test_the_network_is_drawn_with_links_committees_and_the_leader(network, scene, open_page):
     page = open_page()
+    show(page, "Network")
     names = page.locator("main svg a").evaluate_all(
         "all => all.map(each => each.getAttribute('aria-label'))"
     )
     assert sum("primary" in name for name in names) == 1
     assert sum("this node" in name for name in names) == 1
-    assert sum("member of work" in name for name in names) == 4
+    assert len(names) == len(network.nodes[0].client.members().members)
     assert page.locator("main svg line").count() == len(network.nodes[0].client.peers().peers)
-    shapes = page.locator("main svg .committee-shape")
-    assert [each.locator(".member").count() for each in shapes.all()] == [4, 4]
-    assert shapes.first.locator(".mesh").get_attribute("d").count("M") == 6
-    assert page.locator("main svg .branch").count() == 1
-    said = page.locator("figcaption").first.inner_text()
-    assert said.startswith(f"View {network.nodes[0].client.status().view} of epoch ")
+    committees = page.get_by_role("region", name="Committees and their load").locator("tbody tr")
+    assert [row.locator("td").first.inner_text() for row in committees.all()] == ["main", "work"]
     page.select_option("#committee", "work")
     page.wait_for_function(
         "() => document.querySelector('main').textContent.includes('work, epoch')"
@@ -56,8 +57,35 @@ def test_the_network_is_drawn_with_links_committees_and_the_leader(network, scen
     assert read_figure(page, "members") == "4, survives 1"
 
 
+@pytest.mark.parametrize("size", [DESK, PHONE], ids=["desk", "phone"])
+def test_500_peers_fit_the_picture_and_their_list_has_pages(scene, open_page, size):
+    def add_peers(route):
+        found = route.fetch().json()
+        ids = (compute_peer_id(PrivateKey(n.to_bytes(32)).public) for n in range(497))
+        more = [found["peers"][0] | {"peer_id": x, "connected": x[-1] > "9"} for x in ids]
+        route.fulfill(json={"peers": found["peers"] + more})
+
+    page = open_page(size)
+    page.route("**/v1/peers", add_peers)
+    show(page, "Network")
+    page.wait_for_function("() => document.querySelectorAll('.peers circle').length > 500")
+    shoot(page, f"500-peers-{size['width']}")
+    dots = page.locator(".peers circle").evaluate_all(
+        "all => all.map(x => [x.cx, x.cy, x.r].map(each => each.baseVal.value))"
+    )
+    assert all(r <= x <= 560 - r and r <= y <= 440 - r for x, y, r in dots)
+    assert all(dist(a[:2], b[:2]) >= a[2] + b[2] for a, b in combinations(dots, 2))
+    assert page.locator(".peers a:not([tabindex])").count() <= 5
+    show(page, "Consensus")
+    listed, rows = page.get_by_role("region", name="Peers of this node"), size is PHONE and 10
+    assert listed.locator("tbody tr").count() == (rows or 100)
+    listed.get_by_role("button", name="Show more").press("Enter")
+    listed.locator("tbody tr").nth(2 * (rows or 100) - 1).wait_for()
+
+
 def test_the_page_is_live_and_nobody_loses_their_place(network, scene, open_page):
     page = open_page()
+    show(page, "Network")
     link = page.locator("table tbody tr td a").first
     before = link.inner_text()
     link.focus()

@@ -81,9 +81,9 @@ def test_its_dashboard_shows_the_job_in_every_view(browser, devnet):
     page.on("pageerror", lambda error: errors.append(str(error)))
     page.goto(address)
     page.wait_for_selector("#link.good")
+    show(page, "Network")
     resume()
     page.wait_for_selector(".flow .chips a")  # in any stage: one may pass between two updates
-    shoot(page, "devnet", whole=False)  # docs/dashboard.png is this one
     for name in VIEWS:
         show(page, name)
         shoot(page, f"devnet-{name.lower()}")

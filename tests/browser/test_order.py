@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.browser.pages import go, shoot, show
+from tests.browser.pages import shoot, show
 from tests.features.offers.test_serve_on_nodes import Serving
 from tests.system.network import wait_until
 
@@ -91,14 +91,3 @@ def test_what_nobody_else_checks_is_judged_here(network, scene, open_page, tmp_p
         ended = wait_until(lambda: client.task(task).ended_ms and client.task(task), "its end")
         assert ended.grade == grade
         assert serving.end() == 0
-
-
-def test_a_node_that_hangs_is_told_from_one_that_needs_nothing(scene, open_page):
-    page = open_page()
-    page.get_by_text("Nothing needs your attention.").wait_for()
-    page.route("**/v1/status?*", lambda route: None)
-    page.get_by_text("No updates: the node does not answer").first.wait_for()
-    assert page.get_by_text("Nothing needs your attention.").count() == 0
-    page.unroute_all(behavior="ignoreErrors")
-    page.wait_for_selector("#link.good")
-    go(page, "tasks")

@@ -40,6 +40,8 @@ def test_everything_has_a_name_and_headings_have_an_order(open_page, scene):
     page = open_page()
     for route in [
         "",
+        "jobs",
+        "network",
         "tasks",
         "market",
         "actors",
@@ -85,24 +87,26 @@ def test_the_keyboard_alone_will_do(open_page, scene):
     page.keyboard.press("Tab")
     assert page.evaluate("() => getComputedStyle(document.activeElement).outlineStyle") == "solid"
     page.keyboard.press("Enter")
-    page.wait_for_function("() => document.querySelector('h1').textContent === 'Tasks'")
+    page.wait_for_function("() => document.querySelector('h1').textContent === 'Jobs'")
     assert page.evaluate("() => document.activeElement.id") == "content"
-    assert page.title().startswith("Tasks ")
+    assert page.title().startswith("Jobs ")
 
 
 def test_changes_are_told_once_and_where_they_belong(open_page, scene):
     page = open_page()
     assert page.locator("#alerts").get_attribute("role") == "alert"
     assert page.locator("#link").get_attribute("role") == "status"
-    assert page.locator("nav [aria-current=page]").inner_text() == "Network"
+    assert page.locator("nav [aria-current=page]").inner_text() == "Overview"
 
 
 def test_who_wants_no_motion_gets_none(open_page, scene, network):
     moving = """() => { const mark = document.querySelector('.chips li');
       mark.classList.add('new'); return getComputedStyle(mark).animationName; }"""
     page = open_page(reduced_motion="reduce")
+    show(page, "Network")
     page.wait_for_selector(".chips li")
     assert page.evaluate(moving) == "none"
     page = open_page(reduced_motion="no-preference")
+    show(page, "Network")
     page.wait_for_selector(".chips li")
     assert page.evaluate(moving) == "appear"

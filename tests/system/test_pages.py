@@ -46,7 +46,7 @@ NOT_RUN = {
 """By the beginning of a command."""
 SHARING = (
     *("programs.md", "packs.md", "scripts.md", "graphs.md", "integrations.md"),
-    *("models.md", "calls.md", "selling.md", "jobs.md"),
+    *("models.md", "calls.md", "selling.md", "jobs.md", "dashboard.md"),
 )
 """These restart no node and change no member, so they share one network. Only `make test-full`
 follows the others, on a network each."""

@@ -18,6 +18,7 @@ from node.commands.common import (
     render_table,
     show,
 )
+from node.commands.naming import name_end
 from node.commands.reading import read_peer, read_peer_part, read_text, resolve_peer
 from node.problem import Problem
 from node.text.shell import repeat_command
@@ -180,9 +181,9 @@ def list_actors(
         (
             each.name if each.owner == me else f"{each.name}@{each.owner}",
             each.state,
-            f"…{group.holder[-8:]}" if group.holder else "?" * (each.state == "running"),
+            name_end(group.holder) if group.holder else "?" * (each.state == "running"),
             " ".join(
-                f"…{host[-8:]}{' (away)' if group.holder and host not in group.copies else ''}"
+                f"{name_end(host)}{' (away)' if group.holder and host not in group.copies else ''}"
                 for host in each.hosts
             ),
             *((group.per_minute, group.backlog) if group.holder else (None, None)),

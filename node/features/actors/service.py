@@ -12,6 +12,7 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.features.actors import schemas
 from node.features.actors.driver import Actors
 from node.grants.purse import ASKER
+from node.home.names import find_named, read_names
 from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.schemas.service import Executed
@@ -131,14 +132,17 @@ class ActorService:
             return self._me
         cell = self._node.main.chain.state.books.cells.get(self._me, NAMES + text)
         is_name = cell is not None and cell.holder == self._me and not text.startswith("12D3")
+        named = cell.value.decode("latin-1").strip() if cell and is_name else text
+        if named == text and not text.startswith("12D3"):
+            named = find_named(read_names(self._node.home.path), text) or text
         try:
-            return parse_peer_id(cell.value.decode("latin-1").strip() if cell and is_name else text)
+            return parse_peer_id(named)
         except InvalidKey:
             raise Problem(
                 "invalid-request",
                 f"{text[:64]!r} is neither a full PeerId nor a name for one",
                 where=where,
-                remedy="`econode id` shows it; to name it: econode cell set names/NAME PEERID",
+                remedy="`econode id` shows it; to name it: econode name set NAME PEERID",
             ) from None
 
     def _find(self, address: str) -> tuple[Deployment, ActorAddress]:

@@ -21,6 +21,7 @@ from node.ledger.history import Newest, Row, find_ids, read_newest
 from node.pages import is_hex
 from node.place import Place
 from node.schemas.facts import describe_fact
+from node.schemas.service import Task
 from node.schemas.task_options import TaskState
 from node.services.fact_pages import read_fact_page
 from node.services.proofs import ProofService
@@ -48,6 +49,13 @@ class HistoryService:
             for row in found.rows
         )
         return schemas.TaskHistory(counts=found.counts, tasks=tasks, next=found.next)
+
+    async def find_task(self, id_: bytes) -> Task | None:
+        """One task as pages list it: no seller is asked why it failed."""
+        if (row := await self._node.ledger.get_task(self._place.id, id_)) is None:
+            return None
+        await self._waits.recall_names(self._place, [row])
+        return describe_task(row, self._waits)
 
     async def auctions(
         self, state: AuctionState | None, limit: int, cursor: str | None, mine: bool = False

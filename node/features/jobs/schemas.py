@@ -78,8 +78,8 @@ class JobPage(Answer, frozen=True):
 class JobTask(Answer, frozen=True):
     """One task of a job, with the number of its inputs.
 
-    `marks` are those that the request gave. The other fields are set once the task has ended;
-    `awarded_ms` is when its last seller won it.
+    `marks` are those that the request gave. `awarded_ms` is when its last `seller` won it. `paid`
+    is set once it has ended.
     """
 
     id: str

@@ -9,7 +9,8 @@ import trio
 from msgspec.structs import replace
 
 from identity.errors import EconodeError
-from node.features.jobs.schemas import JobOrder, JobPage, JobReport, JobShown, JobTasks
+from identity.keys import compute_peer_id
+from node.features.jobs.schemas import JobOrder, JobPage, JobReport, JobShown, JobTask, JobTasks
 from node.features.jobs.settling import Settling
 from node.features.jobs.store import FILE, Entry, Job, JobStore, Record
 from node.grants import purse
@@ -163,8 +164,15 @@ class Jobs:
         if is_resumed:
             tasks = [each.shown for each in page if await self._is_of_use(each)]
         else:
-            tasks = [replace(each.shown, marks=b"") for each in page]
+            tasks = [self._describe_task(each) for each in page]
         return JobTasks(tuple(tasks), str(page[-1].number) if has_more else None)
+
+    def _describe_task(self, entry: Entry) -> JobTask:
+        shown, place = replace(entry.shown, marks=b""), self._node.places.get(entry.committee)
+        task = place and place.chain.state.books.tasks.get(bytes.fromhex(shown.id))
+        if task and task.executor:
+            return replace(shown, seller=compute_peer_id(task.executor), awarded_ms=task.awarded_ms)
+        return shown
 
     async def _is_of_use(self, entry: Entry) -> bool:
         """A failure that was paid for, such as a rejected input, would be the same again."""

@@ -82,6 +82,12 @@ class Job:
         budget = self.record.order.budget
         return None if budget is None else max(0, budget - self.record.paid)
 
+    def is_attended(self, now_ms: int) -> bool:
+        """Whether a program runs that answers the results which only the buyer judges."""
+        record = self.record
+        is_heard = not record.report.closed and now_ms < record.changed_ms + SILENT_MS
+        return record.order.kind == "graph" or (is_heard and record.order.kind != "submit")
+
     def describe(self, now_ms: int) -> JobShown:
         record, report, order = self.record, self.record.report, self.record.order
         total = order.total if report.total is None else report.total

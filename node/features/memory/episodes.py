@@ -14,6 +14,7 @@ from node.features.memory import finder, fold, writer
 from node.features.memory.schemas import PRIVATE
 from node.features.memory.service import Memory
 from node.features.memory.tables import HeldSpace, Tables
+from node.features.tasks.descriptions import find_grade
 from node.features.tasks.waits import Waits
 from node.ledger.file import open_readonly
 from node.machine.clock import read_clock_ms
@@ -103,9 +104,9 @@ def _tell(row: TaskRow, capability: str) -> Note:
     executor, took_ms = row.winner and compute_peer_id(row.winner), row.ended_ms - row.opened_ms
     parts = [f"Task {row.task.hex()[:12]} of {capability} {row.state} after {took_ms} ms"]
     parts += [f"run by {executor} for {row.price} credits"] if executor else []
-    parts += [f"graded {row.grade}"] if row.grade else []
+    parts += [f"graded {grade}"] if (grade := find_grade(row)) else []
     value = {"task": row.task.hex(), "capability": capability, "state": row.state}
-    figures = {"executor": executor, "price": row.price, "took_ms": took_ms, "grade": row.grade}
+    figures = {"executor": executor, "price": row.price, "took_ms": took_ms, "grade": grade}
     return Note(
         salt=secrets.token_bytes(16),
         written_ms=row.ended_ms,

@@ -3,7 +3,7 @@
 from typing import cast
 
 from crdt.facts.market import PPM
-from crdt.tasks import TaskRow
+from crdt.tasks import ENDED_STATES, REJECTED, TaskRow
 from identity.keys import compute_peer_id
 from node.features.tasks.waits import NO_BID, Waits, explain_unsold
 from node.problem import Problem
@@ -27,7 +27,7 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         round=row.round,
         executor=None if row.winner is None else compute_peer_id(row.winner),
         price=row.price,
-        grade=row.grade,
+        grade=find_grade(row),
         output=None if row.output is None else row.output.hex(),
         output_bytes=row.output_bytes or None,
         verifiers=tuple(map(compute_peer_id, keys)),
@@ -49,6 +49,14 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         checks=_name_checks(row),
         needs=waits.tell_needs(row),
     )
+
+
+def find_grade(row: TaskRow) -> str | None:
+    """The grade of the task's result. The row also keeps that of a seller who rightly rejected the
+    input, handed the task back when it stopped, or had an earlier round."""
+    is_handed_back = row.reason.endswith(": unreachable")
+    is_graded = row.state in ENDED_STATES and not row.reason.startswith(REJECTED)
+    return row.grade if is_graded and not is_handed_back else None
 
 
 def _name_checks(row: TaskRow) -> Checks:

@@ -87,7 +87,7 @@ class Items:
             return replace(
                 item, output=hashlib.sha256(payload).hexdigest(), output_bytes=len(payload)
             )
-        item = replace(item, state="failed", output=None, output_bytes=None)
+        item = replace(item, state="failed", grade=None, output=None, output_bytes=None)
         if status == REJECTED:
             return replace(item, reason=await self._explain(row, pack, number))
         reason = "the agent gave no result for this input of the pack; submit the input alone"

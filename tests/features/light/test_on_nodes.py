@@ -12,6 +12,7 @@ from node.problem import Problem
 from node.routes import core
 from tests.features.models.test_on_nodes import HELLO, connect
 from tests.features.offers.test_serve_on_nodes import Serving
+from tests.features.overview.test_on_nodes import check_sums
 from tests.system.network import Network, RealNode, wait_until
 
 WORK = """import pathlib, time
@@ -104,6 +105,14 @@ def test_a_light_buyer_maps_over_a_light_worker_and_proves_a_result(town):
             lambda light=light, true=true: light.client.stake().accounts == true(), "credits"
         )
     _assert_calm(town)
+
+
+def test_a_light_node_has_its_owners_overview(town):
+    assert check_sums(town.buyer)["spent"] > check_sums(town.worker)["earned"] > 0
+    with econode.connect(town.buyer.home.path) as node:
+        found = node.owner.overview()
+        assert list(node.owner.names()["chosen"]) == [town.buyer.peer_id]
+    assert ["no such word" in each["task"]["reason"] for each in found["failures"]] == [True]
 
 
 def test_a_light_node_holds_nothing_of_others_and_asks_for_it(town):

@@ -42,7 +42,7 @@ CellArgument = Annotated[
     str,
     typer.Argument(
         metavar="NAME",
-        help="The cell: NAME for this node's, or PEERID/NAME for another account's.",
+        help="The cell: NAME for this node's, or PEERID/NAME or @NICKNAME/NAME for another's.",
         parser=str,
     ),
 ]
@@ -62,9 +62,9 @@ WriterArgument = Annotated[
 def split_name(text: str) -> tuple[str | None, str]:
     """The owner, where one is named, and the cell's name. A usage error for what is none."""
     first, slash, rest = text.partition("/")
-    is_foreign = slash and first.startswith("12D3Koo")
+    is_foreign = slash and first.startswith(("12D3Koo", "@"))
     try:
-        owner, name = (read_peer(first), rest) if is_foreign else (None, text)
+        owner, name = (read_peer(first.removeprefix("@")), rest) if is_foreign else (None, text)
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="NAME") from None
     if not re.fullmatch("[A-Za-z0-9][A-Za-z0-9._/-]{0,63}", name):

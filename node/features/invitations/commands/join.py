@@ -28,7 +28,12 @@ from node.commands.home import (
     put_genesis,
     run_home,
 )
-from node.features.invitations.commands.roles import take_roles, tell_dashboard, wait_for_node
+from node.features.invitations.commands.roles import (
+    name_after_machine,
+    take_roles,
+    tell_dashboard,
+    wait_for_node,
+)
 from node.features.invitations.commands.sharing import ShareOption, describe_sharing, settle_sharing
 from node.text.shell import render_command
 
@@ -122,7 +127,10 @@ def join(
     with node_home.lock():
         node_home.check_key_kept()
         listen = listen or ([] if no_start else avoid_busy_port(node_home))
+        is_new = not node_home.is_initialised()
         credits = enter(node_home, invitation, listen, json)
+        if is_new:
+            name_after_machine(node_home, json)
         if new_offers:
             add_offers(node_home.config_path, price_offers(new_offers, node_home))
         may_ask = not (offer or member or no_start or json)

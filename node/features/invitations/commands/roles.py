@@ -19,6 +19,17 @@ _TASKS_HELD_MAX = 64
 T = TypeVar("T")
 
 
+def name_after_machine(home: "Home", as_json: bool) -> None:
+    """Give a new node the first part of its host name, if that can be a name."""
+    import socket
+
+    from node.home.names import NAME_CHARS_MAX, is_name, set_name
+
+    host = socket.gethostname().partition(".")[0][:NAME_CHARS_MAX]
+    set_name(home.path, home.load_peer_id(), name := host if is_name(host) else "node")
+    hint(f"peers see this node as {name}; to change that: econode name set NAME", as_json)
+
+
 def take_roles(
     home: "Home", credits: int, offers: Sequence[str], member: bool, as_json: bool
 ) -> None:

@@ -17,7 +17,12 @@ from node.commands.home import (
     make_files,
     run_home,
 )
-from node.features.invitations.commands.roles import keep_bond, tell_dashboard, wait_for_node
+from node.features.invitations.commands.roles import (
+    keep_bond,
+    name_after_machine,
+    tell_dashboard,
+    wait_for_node,
+)
 from node.features.invitations.commands.sharing import ShareOption, describe_sharing, settle_sharing
 from node.machine.local_time import tell_day
 
@@ -93,6 +98,7 @@ def _complete_home(home: "Home", listen: list[str], address: str | None, as_json
         check_dialable(find_dialable(listen[0]), "--listen")
     if not home.is_initialised():
         make_files(home, listen or avoid_busy_port(home), seal=False)
+        name_after_machine(home, as_json)
     if address:
         set_key(home.config_path, "network", "announce", [address])
     if is_founding:

@@ -16,6 +16,7 @@ from node.commands.common import (
     render_table,
     show,
 )
+from node.commands.reading import read_owned, read_peer
 
 if TYPE_CHECKING:
     from node.features.memory.schemas import Space
@@ -25,7 +26,7 @@ app = make_app("""Share notes with other owners.
 Each member of a space holds all of its notes. The keeper decides who reads and writes.
 """)
 _Name = Annotated[str, typer.Argument(metavar="NAME", help="The space's name.")]
-_Account = Annotated[str, typer.Argument(metavar="PEERID", help="The account.")]
+_Account = Annotated[str, typer.Argument(metavar="PEERID", help="The account.", parser=read_peer)]
 _Undo = Annotated[bool, typer.Option("--undo", help="Treat the author like any other again.")]
 _Public = Annotated[
     bool | None, typer.Option("--public/--group", help="Whether any account may read it.")
@@ -81,7 +82,9 @@ def _set(
 
 @app.command("join")
 def _join(
-    address: Annotated[str, typer.Argument(metavar="KEEPER/NAME", help="The space's address.")],
+    address: Annotated[
+        str, typer.Argument(metavar="KEEPER/NAME", help="The space's address.", parser=read_owned)
+    ],
     name: Annotated[
         str | None, typer.Option("--as", metavar="NAME", help="Its name on this node.")
     ] = None,

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 import typer
 
 from node.commands.common import HomeOption, JsonOption, hint, open_client, open_home, show
+from node.commands.reading import read_peers
 from node.features.tasks.commands.inputs import read_file
 from node.features.tasks.commands.verdicts import AMOUNT_MAX
 
@@ -142,6 +143,7 @@ BuyersOption = Annotated[
     typer.Option(
         metavar="PEERID",
         help="Run and check only these accounts' tasks; repeatable, or with commas. [all]",
+        parser=read_peers,
         show_default=False,
     ),
 ]

@@ -145,6 +145,7 @@ AvoidOption = Annotated[
     typer.Option(
         metavar="PEERID",
         help="An account that must neither run nor check the task; repeatable.",
+        parser=read_peer,
         show_default=False,
     ),
 ]

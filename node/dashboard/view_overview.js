@@ -1,0 +1,96 @@
+// The front page, for the node's owner: what needs attention, credits, what is sold, and jobs.
+
+import { listAlerts } from "./alerts.js";
+import { get } from "./api.js";
+import { key } from "./charts.js";
+import { credits, duration, figures, foreign, getNames, h, link, panel, table, time, told, wide } from "./dom.js";
+import { jobTable } from "./view_jobs.js";
+
+const HOUR_MS = 3_600_000;
+const HOURS = 24;
+const [JOBS_READ, JOBS_SHOWN] = [100, 5];
+const YEAR_MS = 365 * 24 * HOUR_MS;
+const BARS = [["good", "earned"], ["busy", "spent"], ["bad", "fined"]];
+
+export async function overview(store) {
+  const [own, { jobs }, { polls }] = await Promise.all([get("/v1/overview"), get("/v1/jobs", { limit: JOBS_READ }),
+    get("/v1/polls")]);
+  if (own.counting) store.refreshSoon();
+  const me = store.status.peer_id;
+  const shown = jobs.filter((job, index) => index < JOBS_SHOWN || job.state === "running");
+  return [h("h1", {}, "Overview"),
+    h("p", { class: "soft" }, "This node is ", link(`account/${me}`, getNames().chosen[me] ?? "not named yet"),
+      ", in the network ", foreign(store.status.network), "."),
+    h("div", { class: "grid" }, wide("Attention", concerns(store, own, jobs, polls)),
+      panel("Credits", money(own)), panel("What you sell", selling(own, store.status.own)),
+      wide("Your jobs", jobTable(shown), jobs.length > shown.length ? h("p", {}, link("jobs", "all jobs")) : null))];
+}
+
+function concerns(store, own, jobs, polls) {
+  const item = (kind, title, text, to, words) => h("li", { class: kind }, h("b", {}, title), " ", h("span", {}, text), " ",
+    link(to, words));
+  const about = ({ committee, task }) => `task/${task.id}/${encodeURIComponent(committee)}`;
+  const rest = (count, listed, kind, what, stage) => (count > listed.length
+    ? [item(kind, "And more:", `${credits(count)} of your tasks ${what}.`, `tasks/${stage}`, "list them")] : []);
+  const alerts = listAlerts(store).map((alert) => item(alert.bad ? "bad" : "warn", alert.bad ? "Alarm:" : "Note:",
+    alert.text, alert.to, "more"));
+  const items = [...alerts,
+    ...own.answers.map((each) => item("warn", "Your answer is awaited:", ["a result of ", foreign(each.task.capability),
+      ` costs ${credits(each.task.price)}, and nobody else checks it.`], about(each), "pay or reject it")),
+    ...rest(own.awaiting, own.answers, "warn", "wait for your answer", "delivered"),
+    ...polls.filter((poll) => poll.state === "open" && poll.own_weight && !poll.ballot).map((poll) =>
+      item("warn", "A poll waits for your vote:", [foreign(poll.question), ` It ends in ${duration(Math.max(0, poll.ends_ms - Date.now()))}: `,
+        h("code", {}, `econode poll vote ${poll.id.slice(0, 12)} OPTION`)], "polls", "see the options")),
+    ...own.failures.map((each) => item("bad", `A task failed at ${time(each.task.ended_ms)}:`,
+      [foreign(each.task.capability), ", ", told(each.task.reason)], about(each), "details")),
+    ...rest(own.failed, own.failures, "bad", "failed within the last day", "failed"),
+    ...jobs.filter((job) => job.failed && !job.reason && job.changed_ms > Date.now() - HOURS * HOUR_MS).slice(0, JOBS_SHOWN)
+      .map((job) => item("bad", "Inputs failed:", [`${credits(job.failed)} in the job `, foreign(job.name),
+        ". The program that ran it was told why."], `job/${job.id}`, "details"))];
+  return items.length ? h("ul", { class: "plain concerns" }, items) : h("p", { class: "good" }, "Nothing needs your attention.");
+}
+
+function money(own) {
+  const sum = (name, from, to = Infinity) => own.periods.reduce((total, each) =>
+    total + (each.start_ms >= from && each.start_ms < to ? each[name] : 0), 0);
+  const today = new Date().setHours(0, 0, 0, 0);
+  const lasts = own.lasts_ms === null ? "no end in sight" : own.lasts_ms > YEAR_MS ? "over a year" : `about ${duration(own.lasts_ms)}`;
+  const week = [...BARS.map(([, name]) => name), "received", "sent"].filter((name) => sum(name, 0));
+  return [figures([["free", credits(own.free)], ["lasts", lasts], ["earned today", credits(sum("earned", today))],
+    ["spent today", credits(sum("spent", today))],
+    ...(sum("fined", today) ? [["fined today", h("span", { class: "bad" }, credits(sum("fined", today)))]] : [])]),
+  hours(sum), h("p", { class: "soft" }, `Besides, ${credits(own.bonded)} are bonded and ${credits(own.held)} held for open trades. `,
+    week.length ? `In seven days: ${week.map((name) => `${credits(sum(name, 0))} ${name}`).join(", ")}. ` : null,
+    "How long credits last assumes that each day costs what the last 24 hours did."),
+  own.counting ? h("p", { class: "warn" }, "The node is still counting, so these sums are too low.") : null,
+  own.whole_since_ms > Date.now() - 6 * HOURS * HOUR_MS ? h("p", { class: "warn" },
+    `This node's log lacks entries before ${time(own.whole_since_ms)}, so sums may be too low.`) : null];
+}
+
+function hours(sum) {
+  const first = new Date().setMinutes(0, 0, 0) - (HOURS - 1) * HOUR_MS;
+  const rows = Array.from({ length: HOURS }, (_, index) => first + index * HOUR_MS)
+    .map((from) => [from, BARS.map(([, name]) => sum(name, from, from + HOUR_MS))]);
+  const most = Math.max(...rows.flatMap(([, amounts]) => amounts));
+  const tell = (amounts) => BARS.map(([, name], at) => `${credits(amounts[at])} ${name}`).join(", ");
+  if (!most) return null;
+  return h("figure", {},
+    h("div", { class: "hours", role: "img", "aria-label": `In the last 24 hours: ${tell(BARS.map(([, name]) => sum(name, first)))}` },
+      rows.map(([from, amounts]) => h("div", { title: `From ${time(from)}: ${tell(amounts)}` }, amounts.map((amount, at) =>
+        (amount ? h("i", { class: BARS[at][0], style: `height: max(2px, ${(100 * amount) / most}%)` }) : null))))),
+    h("div", { class: "axis" }, h("span", {}, "24 h ago"), h("span", {}, `up to ${credits(most)} an hour`), h("span", {}, "now")),
+    key(BARS));
+}
+
+function selling(own, trade) {
+  if (!own.selling.length) {
+    return h("p", { class: "soft" }, "Nothing. ", h("code", {}, "econode up --share"), " sells this machine's time, and ",
+      h("code", {}, "econode serve"), " sells a function, a command or a model.");
+  }
+  return [table("Your offers", [
+    ["capability", (row) => foreign(row.name)], ["tasks now", (row) => credits(row.tasks), true],
+    ["workers busy", (row) => `${Math.min(row.runs, row.workers)} of ${row.workers}`, true],
+    ["a run takes", (row) => duration(row.run_ms), true],
+  ], own.selling), h("p", { class: "soft" }, `This node also checks ${credits(trade.checking)} tasks of others now. `,
+    link("calls", "Calls and models"))];
+}

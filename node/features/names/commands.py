@@ -1,0 +1,84 @@
+"""The commands `econode name set`, `remove` and `list`. They need no running node."""
+
+from typing import Annotated
+
+import typer
+
+from node.commands import common
+from node.commands.common import HomeOption, JsonOption, open_home, show
+from node.commands.reading import read_peer
+
+app = common.make_app("""Name this node and its peers.
+
+Every command takes a name that you have set in the place of a PeerId.
+""")
+
+
+@app.command("set")
+def _set(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Up to 32 letters and digits.")],
+    peer: Annotated[
+        str | None,
+        typer.Argument(metavar="[PEERID]", help="The account. [this node]", parser=read_peer),
+    ] = None,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Name this node, or give a peer a nickname.
+
+    All peers see this node's name. Only you see nicknames.
+
+    \b
+    Example:
+      econode name set lab-server
+      econode name set ann PEERID
+    """
+    from node.home.names import set_name
+
+    (node_home := open_home(home)).check_initialised()
+    set_name(node_home.path, peer := peer or node_home.load_peer_id(), name)
+    show({"peer_id": peer, "name": name}, json, lambda: [f"{name} is {peer}"])
+
+
+@app.command("remove")
+def _remove(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="A name that you have set.")],
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Remove a name.
+
+    \b
+    Example:
+      econode name remove ann
+    """
+    from node.home.names import find_named, read_names, set_name
+    from node.problem import not_found
+
+    path = open_home(home).path
+    if (peer := find_named(read_names(path), name)) is None:
+        raise not_found("name", name, "`econode name list` shows your names")
+    set_name(path, peer, None)
+    show({"peer_id": peer, "name": None}, json, lambda: [f"{peer} has no name now"])
+
+
+@app.command("list")
+def _list(home: HomeOption = None, json: JsonOption = False) -> None:
+    """List your names, and what peers call themselves.
+
+    \b
+    Example:
+      econode name list
+    """
+    from node.home.names import HEARD_FILE, read_names
+
+    (node_home := open_home(home)).check_initialised()
+    chosen, heard = read_names(node_home.path), read_names(node_home.path, HEARD_FILE)
+    told = {node_home.load_peer_id(): "(this node)", **heard}
+    rows = [(chosen.get(peer), told.get(peer), peer) for peer in {**told, **chosen}]
+    head = ("your name", "calls itself", "peer")
+    show({"chosen": chosen, "heard": heard}, json, lambda: common.align_table(head, rows))
+
+
+def register(root: typer.Typer) -> None:
+    root.add_typer(app, name="name")

@@ -1,0 +1,7 @@
+"""Routes of the local API for names."""
+
+from node.features.names.schemas import NameOrder, Names
+from node.routes.route import Route
+
+LIST = Route("GET", "/v1/names", Names, right="read", problems=(409,))
+SET = Route("PUT", "/v1/names", NameOrder, right="owner", repeat="harmless", body=NameOrder)

@@ -1,0 +1,24 @@
+"""Requests and responses about names."""
+
+from typing import Annotated
+
+import msgspec
+
+from node.schemas.answer import Answer
+
+_Text = Annotated[str, msgspec.Meta(max_length=64)]
+
+
+class NameOrder(Answer, frozen=True, forbid_unknown_fields=True):
+    """A request to name an account; None removes its name. The node publishes its own name."""
+
+    peer_id: _Text
+    name: _Text | None
+
+
+class Names(Answer, frozen=True):
+    """Names by PeerId. The owner has `chosen` some, among them this node's own. The `heard` ones
+    are what other nodes call themselves: they prove nothing, and several may be alike."""
+
+    chosen: dict[str, str]
+    heard: dict[str, str]

@@ -1,0 +1,1 @@
+"""The owner's overview: credits over time, what is sold, and what waits for the owner."""

@@ -1,0 +1,6 @@
+"""The route of the owner's overview."""
+
+from node.features.overview.schemas import Overview
+from node.routes.route import Route
+
+SHOW = Route("GET", "/v1/overview", Overview, right="read")

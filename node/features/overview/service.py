@@ -1,0 +1,83 @@
+"""Gathers the owner's overview from all of the node's committees."""
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
+
+import trio
+
+from node.features.jobs.service import Jobs
+from node.features.overview.schemas import Concern, Overview, Sold
+from node.features.overview.takings import Takings
+from node.features.overview.tally import compute_lasting_ms, join_periods
+from node.place import NodeContext, Place
+from node.schemas.service import Task
+
+_COUNTING_SECONDS, _SHOWN = 1.0, 5
+_UNANSWERED = "acceptance", "accepted"
+"""The stage and the verification of a task whose result only its buyer judges."""
+Describe = Callable[[str, bytes], Awaitable[Task | None]]
+"""Describes a task of the committee with this name, if the ledger has it."""
+_Found = tuple[int, Place, bytes]
+"""A task's rank, its committee and its id."""
+
+
+class Overviews:
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._me = node, node.key.public
+
+    async def show(self, describe: Describe) -> Overview:
+        places = list(self._node.places.values())
+        takings = [place.services[Takings] for place in places]
+        with trio.move_on_after(_COUNTING_SECONDS) as counting:
+            for each in takings:
+                await each.read()
+        periods = join_periods(each.tally for each in takings)
+        free, bonded, locked, escrow = (
+            sum(place.chain.state.stake.get(self._me, bucket) for place in places)
+            for bucket in ("free", "bonded", "locked", "escrow")
+        )
+        failed = [
+            (-time_ms, place, task)
+            for place, each in zip(places, takings, strict=True)
+            for task, time_ms in each.tally.failed.items()
+        ]
+        awaiting = [found for place in places for found in self._list_awaiting(place)]
+        gaps = [await each.find_whole_since_ms() for each in takings]
+        return Overview(
+            free=free,
+            bonded=bonded,
+            held=locked + escrow,
+            lasts_ms=compute_lasting_ms(free, periods, self._node.main.estimate_agreed_ms()),
+            periods=periods,
+            counting=counting.cancelled_caught,
+            whole_since_ms=max(filter(None, gaps), default=None),
+            selling=tuple(self._list_sold(places)),
+            failed=len(failed),
+            failures=await _describe_first(failed, describe),
+            awaiting=len(awaiting),
+            answers=await _describe_first(awaiting, describe),
+        )
+
+    def _list_awaiting(self, place: Place) -> Iterator[_Found]:
+        """A running `map` or Executor answers for itself."""
+        jobs, now_ms = self._node.services[Jobs].settling.tasks, place.estimate_agreed_ms()
+        for task in place.chain.state.books.tasks.values():
+            if (task.requester, task.stage, task.verification) == (self._me, *_UNANSWERED):
+                job = jobs.get(task.id.hex())
+                if not (job and job[0].is_attended(now_ms)):
+                    yield task.stage_deadline_ms, place, task.id
+
+    def _list_sold(self, places: list[Place]) -> Iterator[Sold]:
+        states = [place.chain.state for place in places]
+        names = {x.id: x.name for state in states for x in state.get_offer(self._me) or ()}
+        tasks = (task for state in states for task in state.books.tasks.values())
+        won = Counter(task.capability for task in tasks if task.executor == self._me)
+        for id_, name in sorted(names.items(), key=lambda pair: pair[1]):
+            load = self._node.executor.get_load(id_)
+            yield Sold(name, won[id_], load.held, load.workers, load.mean_ms or None)
+
+
+async def _describe_first(found: list[_Found], describe: Describe) -> tuple[Concern, ...]:
+    first = sorted(found, key=lambda each: each[0])[:_SHOWN]
+    tasks = [(place.name, await describe(place.name, id_)) for _, place, id_ in first]
+    return tuple(Concern(name, task) for name, task in tasks if task)

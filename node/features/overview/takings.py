@@ -1,0 +1,63 @@
+"""Reads the facts about this node's account into a tally, when somebody asks for it."""
+
+import trio
+
+from crdt.facts import load_own_fact
+from identity.schema import U63_MAX
+from node.features.overview.tally import KEPT_MS, Tally
+from node.place import Place
+
+_FACTS_AT_ONCE = 200
+"""So many are decoded without a pause; votes wait meanwhile."""
+
+
+class Takings:
+    """The last week of the account in one committee. It reads on from both ends of what it has
+    read, so a cancelled `read` loses nothing."""
+
+    def __init__(self, place: Place) -> None:
+        self._place, self._turn = place, trio.Lock()
+        self.tally = Tally(place.node.key.public)
+        self._newest: tuple[int, int] | None = None
+        self._oldest: tuple[int, int] | None = None
+        """None once the week is read."""
+
+    async def read(self) -> None:
+        place = self._place
+        async with self._turn:
+            position, now_ms = place.chain.get_position(), place.estimate_agreed_ms()
+            await place.flush()
+            self.tally.forget(now_ms)
+            if self._newest is None:
+                self._newest = self._oldest = position, U63_MAX
+            while last := await self._add(self._newest, now_ms, is_back=False):
+                self._newest = last
+            while self._oldest:
+                self._oldest = await self._add(self._oldest, now_ms, is_back=True)
+
+    async def _add(
+        self, after: tuple[int, int], now_ms: int, *, is_back: bool
+    ) -> tuple[int, int] | None:
+        """Add the next facts. Returns the place of the last, or None at the end."""
+        node = self._place.node
+        rows = await node.ledger.read_facts(
+            self._place.id,
+            count_max=_FACTS_AT_ONCE,
+            after=after,
+            account=node.key.public,
+            newest_first=is_back,
+        )
+        recent = [row for row in rows if row.time_ms >= now_ms - KEPT_MS]
+        for row in recent:
+            self.tally.add(load_own_fact(row.data), row.time_ms)
+        is_over = not rows or (is_back and len(recent) < len(rows))
+        return None if is_over else (rows[-1].position, rows[-1].item)
+
+    async def find_whole_since_ms(self) -> int | None:
+        """The time after the log's last gap, if that lies within the week."""
+        place, ledger = self._place, self._place.node.ledger
+        if not (gaps := await ledger.read_gaps(place.id)):
+            return None
+        following = await ledger.read_headers(place.id, gaps[-1][1] + 1, U63_MAX, count_max=1)
+        time_ms = following[0].time_ms if following else place.chain.get_time_ms()
+        return time_ms if time_ms > place.estimate_agreed_ms() - KEPT_MS else None

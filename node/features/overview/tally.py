@@ -1,0 +1,62 @@
+"""Sums up what facts moved into and out of one account, by the quarter of an hour."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+
+from crdt import facts
+from crdt.moves import Fact, Move
+from node.features.overview.schemas import Period
+
+PERIOD_MS, HOUR_MS = 900_000, 3_600_000
+DAY_MS = 24 * HOUR_MS
+KEPT_MS = 7 * DAY_MS
+_TRANSFERS = (
+    *(facts.Minted, facts.Paid, facts.PaidAll, facts.AllowancePaid, facts.AccountSucceeded),
+    *(facts.CommitteeFormed, facts.Founded, facts.Exported, facts.Imported),
+)
+
+
+class Tally:
+    """`failed` has the time at which each task failed that returned credits to the account."""
+
+    def __init__(self, account: bytes) -> None:
+        self._account = account
+        self.sums: defaultdict[int, Counter[str]] = defaultdict(Counter)
+        self.failed: dict[bytes, int] = {}
+
+    def add(self, fact: Fact, time_ms: int) -> None:
+        me = self._account
+        for move in fact.moves:
+            if (move.source == me) != (move.target == me):
+                self.sums[time_ms - time_ms % PERIOD_MS][self._name(fact, move)] += move.amount
+        is_failure = isinstance(fact, facts.TaskEnded) and fact.outcome == "failed"
+        if is_failure and any((x.source, x.source_bucket) == (me, "escrow") for x in fact.moves):
+            self.failed[fact.subject or b""] = time_ms
+
+    def _name(self, fact: Fact, move: Move) -> str:
+        is_transfer = isinstance(fact, _TRANSFERS)
+        if move.target == self._account:
+            return "received" if is_transfer else "earned"
+        if move.target_bucket == "burned" and move.source_bucket != "escrow":
+            return "fined"
+        return "sent" if is_transfer and move.target_bucket != "treasury" else "spent"
+
+    def forget(self, now_ms: int) -> None:
+        for start_ms in [each for each in self.sums if each < now_ms - KEPT_MS - PERIOD_MS]:
+            del self.sums[start_ms]
+        self.failed = {task: at for task, at in self.failed.items() if at > now_ms - DAY_MS}
+
+
+def join_periods(tallies: Iterable[Tally]) -> tuple[Period, ...]:
+    """The sums of several committees together, the oldest first."""
+    sums: defaultdict[int, Counter[str]] = defaultdict(Counter)
+    for tally in tallies:
+        for start_ms, each in tally.sums.items():
+            sums[start_ms].update(each)
+    return tuple(Period(start_ms, **sums[start_ms]) for start_ms in sorted(sums))
+
+
+def compute_lasting_ms(free: int, periods: Iterable[Period], now_ms: int) -> int | None:
+    """How long `free` credits last if each day costs what the last 24 hours did."""
+    cost = sum(x.spent + x.fined - x.earned for x in periods if x.start_ms > now_ms - DAY_MS)
+    return free * DAY_MS // cost if cost > 0 else None

@@ -1,0 +1,106 @@
+"""The names of accounts in a home.
+
+`names.json` has the owner's names by PeerId: nicknames, and the node's own name. Only these stand
+for a key. `heard-names.json` has what other nodes call themselves, and is only ever shown.
+"""
+
+import fcntl
+import json
+import os
+import re
+import unicodedata
+from pathlib import Path
+
+from node.machine.files import write_atomic
+from node.problem import Problem
+from node.text.json_text import can_be_seen
+
+FILE, HEARD_FILE = "names.json", "heard-names.json"
+NAMES_MAX, NAME_CHARS_MAX, FILE_BYTES_MAX = 10_000, 32, 4 << 20
+_PEER = re.compile("12D3KooW[1-9A-HJ-NP-Za-km-z]{44}")
+_RESERVED = ("all", "self")
+
+
+def is_peer_id(text: str) -> bool:
+    """Whether the text has the form of a whole PeerId."""
+    return _PEER.fullmatch(text) is not None
+
+
+def fold_name(name: str) -> str:
+    """The spelling in which two names that look alike are equal."""
+    return unicodedata.normalize("NFKC", name).casefold()
+
+
+def is_name(text: str) -> bool:
+    """A letter of any script, then letters, digits, `-`, `_` and `.`; not a reserved word."""
+    kinds = [unicodedata.category(each) for each in text]
+    return (
+        0 < len(text) <= NAME_CHARS_MAX
+        and kinds[0][0] == "L"
+        and text[-1] != "."
+        and all(x in "-_." or kind[0] in "LMN" for x, kind in zip(text, kinds, strict=True))
+        and all(map(can_be_seen, text))
+        and fold_name(text) not in _RESERVED
+        and not fold_name(text).startswith("12d3")
+    )
+
+
+def read_names(home: Path, file: str = FILE) -> dict[str, str]:
+    """Names by PeerId. Raises Problem."""
+    path = home / file
+    try:
+        found = json.loads(path.read_bytes())
+        if not isinstance(found, dict):
+            raise ValueError("expected an object of names by PeerId")
+        for peer, name in found.items():
+            if not (is_peer_id(peer) and isinstance(name, str) and is_name(name)):
+                raise ValueError(f"expected a PeerId and a name, got {peer[:64]!a}: {name!a:.64}")
+        if file == FILE and len(set(map(fold_name, found.values()))) < len(found):
+            raise ValueError("two accounts have one name")
+    except (FileNotFoundError, NotADirectoryError):
+        return {}
+    except (OSError, ValueError, RecursionError) as error:
+        detail, remedy = f"cannot read the names: {error}", "correct the file, or delete it"
+        raise Problem("invalid-names", detail, where=str(path), remedy=remedy, status=409) from None
+    return found
+
+
+def find_named(names: dict[str, str], name: str) -> str | None:
+    """The PeerId that has this name, in whatever case."""
+    return next((peer for peer, each in names.items() if fold_name(each) == fold_name(name)), None)
+
+
+def write_names(path: Path, names: dict[str, str]) -> None:
+    write_atomic(path, json.dumps(names, indent=2, ensure_ascii=False).encode() + b"\n")
+
+
+def set_name(home: Path, peer: str, name: str | None) -> None:
+    """Name an account, or with None remove its name. Raises Problem."""
+    if not is_peer_id(peer):
+        remedy = "`econode name list` and `econode peers` show them"
+        raise Problem("invalid-name", f"expected a whole PeerId, got {peer[:64]!r}", remedy=remedy)
+    if name is not None and not is_name(name):
+        detail = (
+            f"expected a name of up to {NAME_CHARS_MAX} letters, digits, -, _ and . that begins"
+            f" with a letter, and is neither `all` nor `self`; got {name[:64]!r}"
+        )
+        raise Problem("invalid-name", detail, remedy="choose one such as ann or lab-2")
+    folder = os.open(home, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(folder, fcntl.LOCK_EX)  # commands and the node both write
+        names = {key: each for key, each in read_names(home).items() if key != peer}
+        if name is not None:
+            _check_free(names, name)
+            names[peer] = name
+        write_names(home / FILE, names)
+    finally:
+        os.close(folder)
+
+
+def _check_free(names: dict[str, str], name: str) -> None:
+    if other := find_named(names, name):
+        remedy = f"choose another, or free it: `econode name remove {name}`"
+        raise Problem("name-taken", f"{name} is the name of {other}", remedy=remedy, status=409)
+    if len(names) >= NAMES_MAX:
+        detail, remedy = f"a home has at most {NAMES_MAX} names", "remove some"
+        raise Problem("too-many-names", detail, remedy=remedy, status=409)

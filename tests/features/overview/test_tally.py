@@ -1,0 +1,57 @@
+"""Which credits count as fines, and how long the free ones last."""
+
+import pytest
+from msgspec.structs import replace
+
+from crdt import facts
+from crdt.moves import COMMON, Move
+from crdt.tasks import REJECTED, TaskRow
+from node.features.overview.schemas import Period
+from node.features.overview.tally import DAY_MS, KEPT_MS, Tally, compute_lasting_ms, join_periods
+from node.features.tasks.descriptions import find_grade
+
+ME, SELLER, TASK = (bytes([n]) * 32 for n in (1, 2, 3))
+
+
+def end(outcome, *moves):
+    return facts.TaskEnded(task=TASK, outcome=outcome, output=None, moves=moves)
+
+
+def test_a_burned_deposit_is_a_fine_and_a_burned_price_is_not():
+    tally = Tally(ME)
+    tally.add(end("settled", Move(ME, "locked", COMMON, "burned", 3)), 1)
+    tally.add(end("settled", Move(ME, "escrow", COMMON, "burned", 10)), 2)
+    tally.add(end("settled", Move(ME, "escrow", ME, "free", 99)), 3)
+    assert join_periods([tally, tally]) == (Period(0, spent=20, fined=6),)
+    tally.forget(KEPT_MS + DAY_MS)
+    assert join_periods([tally]) == ()
+
+
+def test_only_the_buyer_hears_of_a_failure_and_only_for_a_day():
+    tallies = Tally(ME), Tally(SELLER)
+    for each in tallies:
+        each.add(end("failed", Move(ME, "escrow", SELLER, "free", 1)), 5)
+    assert [each.failed for each in tallies] == [{TASK: 5}, {}]
+    tallies[0].forget(DAY_MS + 5)
+    assert tallies[0].failed == {}
+
+
+@pytest.mark.parametrize(("earned", "days"), [(0, 10), (50, 20), (100, None)])
+def test_credits_last_by_the_balance_of_the_last_day(earned, days):
+    periods = [Period(0, spent=9_999), Period(2 * DAY_MS, earned=earned, spent=90, fined=10)]
+    assert compute_lasting_ms(1_000, periods, 2 * DAY_MS + 1) == (days and days * DAY_MS)
+
+
+@pytest.mark.parametrize(
+    ("state", "reason", "shown"),
+    [
+        ("settled", "", "poor"),
+        ("failed", "the executor gave no result in time", "poor"),
+        ("failed", f"{REJECTED}KeyError", None),
+        ("failed", "the executor's capability failed: unreachable", None),
+        ("working", "", None),
+    ],
+)
+def test_a_task_shows_only_the_grade_of_its_result(state, reason, shown):
+    row = TaskRow(*[None] * 24)
+    assert find_grade(replace(row, state=state, reason=reason, grade="poor")) == shown
