@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from crdt.auctions import AuctionRow
-from crdt.facts import DeliveryEnded, Fact, decode_fact, load_own_fact
+from crdt.facts import DeliveryEnded, Fact, KeyGiven, decode_fact, load_own_fact
 from crdt.tasks import TaskRow
 from identity.schema import U63_MAX
 from node.ledger.file import open_readonly
@@ -157,7 +157,7 @@ def read_paid(
     connection: sqlite3.Connection, committee: bytes, rows: Sequence[TaskRow | AuctionRow]
 ) -> dict[bytes, int]:
     """What each task that has ended cost its requester: executors, verifiers, agents that voted,
-    and what burned; and what the sellers of each auction got."""
+    what burned, and the fees for its keys; and what the sellers of each auction got."""
     requesters: dict[bytes, bytes] = {}
     sold: dict[bytes, AuctionRow] = {}
     for row in rows:
@@ -176,7 +176,7 @@ def read_paid(
         "SELECT task, data FROM records INDEXED BY records_by_task "
         f"WHERE committee = ? AND task IN ({marks}) AND kind IN "
         "('settled', 'answers_counted', 'agreement_cancelled', 'key_withheld', 'task_ended', "
-        "'spot_checked', 'delivery_ended')",
+        "'spot_checked', 'delivery_ended', 'key_given')",
         (committee, *ids),
     ):
         fact = decode_fact(data)
@@ -187,7 +187,8 @@ def read_paid(
         paid[id_] += sum(
             move.amount
             for move in fact.moves
-            if (move.source, move.source_bucket) == (payer, "escrow") and move.target != payer
+            if move.source == payer != move.target
+            if move.source_bucket == "escrow" or isinstance(fact, KeyGiven)
         )
     return {**paid, **{id_: delivered.get(id_, row.price or 0) for id_, row in sold.items()}}
 

@@ -149,6 +149,14 @@ def test_a_key_belongs_to_its_token_and_to_the_latest_attempt(town):
     assert (listed.count("keys"), "\x1b" in listed) == (2, False)
 
 
+def test_the_fees_for_keys_count_against_the_budget(town, tmp_path):
+    way = Map(town.outside[0], tmp_path)
+    before, job = read_free(way.buyer), {"name": way.name, "job_budget": 10_000}
+    with way.connect() as node:
+        assert [x.result for x in node.map("double", ["a"], sealed=True, **job)] == [b"aa"]
+    assert await_job(way, "done")["paid"] == before - read_free(way.buyer)
+
+
 @pytest.fixture(scope="module")
 def grown(town):
     """The queue of `main` stays long, and a second committee sells the same work."""
