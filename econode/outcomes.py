@@ -159,9 +159,8 @@ class OpenTask:
     async def answer(self, caller: Caller, accept: Accept | None) -> None:
         """Pay for an unverified result, except for what the `accept` callback refuses."""
         try:
-            outputs = {} if accept is None else await self._fetch_outputs(caller)
-            self.refused = {n for n, each in outputs.items() if accept and not accept(each)}
-            await self._pay(caller, _PPM - _PPM * len(self.refused) // max(1, len(outputs)))
+            count = await self._judge(caller, accept) if accept else 0
+            await self._pay(caller, _PPM - _PPM * len(self.refused) // max(1, count))
         except (InvalidPack, Refused) as error:
             if isinstance(error, Refused) and error.type != "invalid-pack":
                 raise
@@ -183,13 +182,18 @@ class OpenTask:
             raise _explain(self.task, found["reason"], self.state)
         return self._make_result(await self._fetch(caller), self.task, self.price)
 
-    async def end_all(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
+    async def end_all(
+        self, caller: Caller, accept: Accept | None = None
+    ) -> tuple[list[Done], list[Item[Input]]]:
         """Fetch the outcomes of a batch's task that has ended. Also returns the inputs of a pack
-        that have no outcome and were not paid for."""
+        that have no outcome and were not paid for. `accept` judges an earlier attempt's results."""
         if len(self.inputs) > 1 and self.state == "failed" and not self.is_disputed:
             return [], list(self.inputs)
         outcome: Result | TaskFailed
+        is_unjudged = self.is_earlier and self.checks == "accepted" and not self.is_answered
         try:
+            if accept and is_unjudged and self.state == "settled":
+                await self._judge(caller, accept)
             if len(self.inputs) > 1 and self.is_disputed:
                 return await self._unpack_disputed(caller)
             if len(self.inputs) > 1 and self.state == "settled" and not self.is_invalid:
@@ -287,11 +291,15 @@ class OpenTask:
     async def _pay(self, caller: Caller, paid_ppm: int) -> None:
         await caller.ask_json("POST", f"/v1/tasks/{self.task}/answer", body={"paid_ppm": paid_ppm})
 
-    async def _fetch_outputs(self, caller: Caller) -> dict[int, bytes]:
+    async def _judge(self, caller: Caller, accept: Accept) -> int:
+        """Note the results that `accept` refuses. Returns the number of all results."""
         if len(self.inputs) < 2:
-            return {0: await self._fetch(caller)}
-        results = enumerate(await self._fetch_items(caller))
-        return {at: payload for at, (status, payload) in results if status == OUTPUT}
+            outputs = {0: await self._fetch(caller)}
+        else:
+            results = enumerate(await self._fetch_items(caller))
+            outputs = {at: payload for at, (status, payload) in results if status == OUTPUT}
+        self.refused = {at for at, each in outputs.items() if not accept(each)}
+        return len(outputs)
 
     async def _fetch_items(self, caller: Caller) -> list[ItemResult]:
         return decode_results(await self._fetch(caller), len(self.inputs))

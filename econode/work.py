@@ -232,7 +232,7 @@ async def _take_outcomes(
     if news.state not in FINAL_STATES:
         await news.answer(feeder.caller, accept)
         return []
-    outcomes, unfinished = await news.end_all(feeder.caller)
+    outcomes, unfinished = await news.end_all(feeder.caller, accept)
     feeder.put_back(unfinished)
     return [each for each in outcomes if each.number >= 0]
 

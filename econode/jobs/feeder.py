@@ -37,6 +37,7 @@ RETRY_PARTS = 8
 """Inputs that a pack gave no result for are submitted again in so many tasks, or each alone if one
 request holds them."""
 _MARKS_PER_REQUEST, _LOOK_S = 32_768, 0.05
+_SINGLE_BYTES = REQUEST_BYTES_MAX // TASKS_PER_REQUEST
 _PLAN, _PLANNED_MAX = "/v1/tasks/plan", 100_000
 T = TypeVar("T")
 
@@ -209,7 +210,7 @@ class Feeder(Generic[T]):
 
     async def _take_adopted(self) -> list[Parcel[T]]:
         adopted, self._adopted, self._adopted_bytes = self._adopted, {}, 0
-        await self._ask_to_hurry([*adopted])
+        await self._ask_to_hurry([task for task, items in adopted.items() if len(items) == 1])
         return [Parcel(x, sum(len(y.data) for y in x), task=task) for task, x in adopted.items()]
 
     async def _warn_of_cost(self) -> None:
@@ -265,7 +266,7 @@ class Feeder(Generic[T]):
         until_s = time.monotonic() + READ_S_MAX if room.items > 1 else float("inf")
         is_pooled = self._request.get("options", {}).get("pool")  # one request shares the bonus
         bytes_max, put = float("inf") if is_pooled else REQUEST_BYTES_MAX, self.count_put()
-        while len(good) + len(faulty) < room.tasks and len(self._adopted) < TASKS_PER_REQUEST:
+        while len(good) + len(faulty) < room.tasks and self._adopted_bytes < REQUEST_BYTES_MAX:
             if not self._again and (self._is_read or (good and time.monotonic() > until_s)):
                 break
             inputs = (
@@ -302,7 +303,7 @@ class Feeder(Generic[T]):
             try:
                 mark = self._mark(given) if self._mark else b""
                 if mark and await self._adopt(Item(number, given, b"", mark)):
-                    if self._adopted_bytes > REQUEST_BYTES_MAX:
+                    if self._adopted_bytes >= REQUEST_BYTES_MAX:
                         return inputs
                     continue
                 item = Item(number, given, await self._read_checked(given), mark)
@@ -322,7 +323,8 @@ class Feeder(Generic[T]):
         return inputs
 
     async def _adopt(self, item: Item[T]) -> bool:
-        """Give an input its place in the task of an earlier attempt, if it has one."""
+        """Give an input its place in the task of an earlier attempt, if it has one. Only bytes
+        bound the packs that are taken at once, because each taking fetches a pack's result."""
         if self._record is None or (placed := self._record.earlier.get(item.mark)) is None:
             return False
         if placed.items > 1:
@@ -330,7 +332,7 @@ class Feeder(Generic[T]):
         if placed.task not in self._adopted:
             self._adopted[placed.task] = [Item(-1, None, b"")] * placed.items
         self._adopted[placed.task][placed.number] = item
-        self._adopted_bytes += len(item.data)
+        self._adopted_bytes += len(item.data) if placed.items > 1 else _SINGLE_BYTES
         return True
 
     async def _read_checked(self, given: T) -> bytes:

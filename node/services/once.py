@@ -94,6 +94,14 @@ async def _recall_asked(place: Place) -> Ordered | None:
     return found and find_own(found, asked.begun.index)
 
 
+async def forget_lost(place: Place) -> None:
+    """Treat the request as a new one if its earlier operation never took effect."""
+    asked = ASKED.get()
+    begun = asked.begun if asked and not asked.is_known else None
+    if asked and begun and begun.committee == place.id and await recall(place, begun) is None:
+        asked.begun, asked.is_known = None, True
+
+
 def _find_keep(place: Place) -> Callable[..., Awaitable[None]] | None:
     asked = ASKED.get()
     return None if asked is None else partial(asked.note, place)

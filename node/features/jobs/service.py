@@ -8,6 +8,7 @@ from itertools import islice
 import trio
 from msgspec.structs import replace
 
+from crdt.tasks import NOT_REPRODUCIBLE, REJECTED
 from identity.errors import EconodeError
 from node.features.jobs.schemas import JobOrder, JobPage, JobReport, JobShown, JobTasks
 from node.features.jobs.settling import Settling
@@ -167,13 +168,14 @@ class Jobs:
         return JobTasks(tuple(tasks), str(page[-1].number) if has_more else None)
 
     async def _is_of_use(self, entry: Entry) -> bool:
-        """A failure that was paid for, such as a rejected input, would be the same again."""
+        """An input's own failure would be the same again. A copy counts once it has won."""
         task = entry.shown
-        if task.state == "open":
-            return not entry.is_copy
-        if task.state != "settled" and (entry.is_copy or task.state != "failed" or not task.paid):
-            return False
-        return await self._node.ledger.get_task(entry.committee, bytes.fromhex(task.id)) is not None
+        if task.state == "open" and not entry.is_copy:
+            return True
+        row = await self._node.ledger.get_task(entry.committee, bytes.fromhex(task.id))
+        if row and row.state == "failed" and task.paid and not entry.is_copy:
+            return row.reason.startswith((REJECTED, NOT_REPRODUCIBLE))
+        return row is not None and row.state == ("delivered" if task.state == "open" else "settled")
 
     async def cancel(self, prefix: str) -> JobShown:
         job = self._find(prefix)

@@ -67,6 +67,14 @@ class Settling:
             with suppress(Problem):  # it is signed, so it must go out; the next request is refused
                 await self._store.flush()
 
+    async def record_once(
+        self, job: Job, place: Place, marks: Sequence[bytes], ordered: Ordered
+    ) -> None:
+        """`record` for a repeated request: the node may have stopped before or after its note."""
+        with suppress(Problem):  # its tasks are open, so the request must succeed
+            if not await self._store.has_request(job.record.id, ordered.request.digest):
+                await self.record(job, place, marks, ordered)
+
     async def settle(self, job: Job) -> None:
         """Bring the job up to the ledger. It waits for no committee."""
         async with self._turn:

@@ -151,6 +151,13 @@ class JobStore:
         async with self._turn:
             return await self._use(read)
 
+    async def has_request(self, job: bytes, digest: bytes) -> bool:
+        """Whether the job has a task of this operation. It reads all the job's tasks."""
+        query = "SELECT 1 FROM tasks WHERE job = ? AND instr(data, ?)"
+        await self.flush()
+        async with self._turn:
+            return await self._use(lambda db: bool(db.execute(query, (job, digest)).fetchone()))
+
     async def flush(self) -> None:
         with trio.CancelScope(shield=True):
             async with self._turn:

@@ -78,6 +78,7 @@ class TaskService:
     async def submit_tasks(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
         """Open tasks. Problems: unknown-capability, not-found (a blob), too-few-verifiers,
         too-dear, insufficient-credits, must-wait; then none of them was opened."""
+        await once.forget_lost(self._place)
         async with self._jobs.admit(wanted.run or None) as job:
             return await self._submit(wanted, job)
 
@@ -120,7 +121,10 @@ class TaskService:
         body = OpenTasks(tuple(specs), tuple(receipts), wanted.options.pool)
         marks = [task.marks or b"" for task in wanted.tasks]
         keep = partial(self._jobs.settling.record, job, place, marks) if job else None
+        is_repeated = once.is_repeated()
         ordered = await order(place, body, is_last=True, keep=keep)
+        if job and is_repeated:
+            await self._jobs.settling.record_once(job, place, marks, ordered)
         nonce = ordered.request.operation.nonce
         ids = [
             compute_task_id(node.network, place.id, node.key.public, nonce, i).hex()

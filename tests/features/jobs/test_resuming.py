@@ -1,0 +1,145 @@
+"""What a later attempt at a job takes from the earlier ones, and what it pays again."""
+
+import random
+from base64 import b64encode
+from collections import Counter
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from crdt.tasks import NOT_REPRODUCIBLE, REJECTED
+from econode import TaskFailed, work
+from econode.formats.pack_format import OUTPUT, encode_results
+from node.features.jobs.schemas import JobOrder, JobTask
+from node.features.jobs.service import Jobs
+from node.features.jobs.store import Entry
+from node.features.tasks import service
+from node.problem import Problem
+from node.schemas.service import TaskBatch
+from node.services import once
+from protocols.economy.operations.operation import Operation
+from tests.features.forecasts.test_hurrier import Market
+
+RUN = "0" * 32
+
+
+class Node:
+    """An earlier attempt has had all `inputs` copied, in settled tasks of `size` inputs."""
+
+    is_anywhere = False
+
+    def __init__(self, inputs, size):
+        self.inputs, self.fetched = inputs, Counter()
+        self.tasks = {str(at): inputs[at : at + size] for at in range(0, len(inputs), size)}
+
+    async def ask_json(self, _, path, params=None, body=None):
+        if path == "/v1/jobs":
+            return {"id": "job", "tasks": len(self.tasks), "budget": None}
+        if path == "/v1/jobs/job/tasks":
+            mark = work._make_marker("copy", {})
+            tasks = [
+                {"id": id_, "items": len(x), "marks": b64encode(b"".join(map(mark, x)))}
+                for id_, x in self.tasks.items()
+            ]
+            return {"tasks": tasks, "next": None}
+        unknown = dict.fromkeys(("executor", "price", "verifiers"))
+        return {"id": path.split("/")[3], "state": "settled", "verification": "accepted", **unknown}
+
+    async def send(self, _, path):
+        self.fetched[id_ := path.split("/")[3]] += 1
+        items = self.tasks[id_]
+        packed = encode_results([(OUTPUT, x) for x in items]) if len(items) > 1 else items[0]
+        return SimpleNamespace(content=packed)
+
+    async def resume(self, inputs, accept=None):
+        ended = work.work_off(self, "copy", inputs, {}, accept, ahead=None, key="job")
+        return {each.input: each.outcome async for each in ended}
+
+
+@pytest.mark.parametrize("size", [1, 2])
+async def test_a_result_that_the_buyer_refuses_stays_refused(size):
+    node = Node([b"good", b"bad"], size)
+    outcomes = await node.resume(node.inputs, lambda output: output == b"good")
+    assert outcomes[b"good"] == b"good"
+    assert isinstance(outcomes[b"bad"], TaskFailed)
+
+
+@pytest.mark.parametrize("size", [1, 10])
+async def test_inputs_in_another_order_fetch_each_result_once(size):
+    node = Node([b"%d" % number for number in range(2_000)], size)
+    outcomes = await node.resume(random.Random(0).sample(node.inputs, len(node.inputs)))
+    assert outcomes == {each: each for each in node.inputs}
+    assert set(node.fetched.values()) == {1}
+
+
+@pytest.mark.parametrize(
+    ("state", "reason", "is_copy", "is_of_use"),
+    [
+        ("failed", REJECTED + "too-long", False, True),
+        ("failed", NOT_REPRODUCIBLE, False, True),
+        ("failed", "the executor gave no result in time", False, False),
+        ("working", "", False, True),
+        ("working", "", True, False),
+        ("delivered", "", True, True),  # the first task is cancelled for it
+    ],
+)
+async def test_which_tasks_that_cost_something_are_used_again(state, reason, is_copy, is_of_use):
+    async def get_task(*_):
+        return SimpleNamespace(state=state, reason=reason)
+
+    ledger = SimpleNamespace(get_task=get_task)
+    jobs = Jobs(SimpleNamespace(home=SimpleNamespace(path=Path()), ledger=ledger))
+    shown = JobTask("ab", 1, "failed" if state == "failed" else "open", 2, None, 0, None, None)
+    assert await jobs._is_of_use(Entry(1, shown, b"", b"", 9, is_copy)) == is_of_use
+
+
+@pytest.mark.parametrize("was_executed", [True, False])
+async def test_a_repeated_request_is_admitted_anew_if_its_operation_was_lost(
+    was_executed, monkeypatch
+):
+    async def recall(*_):
+        return was_executed or None
+
+    async def submit(*_):
+        return once.is_repeated()  # which skips the job's budget
+
+    tasks = object.__new__(service.TaskService)
+    tasks._place, tasks._submit = SimpleNamespace(id=b"main"), submit
+    tasks._jobs = Jobs(SimpleNamespace(home=SimpleNamespace(path=Path())))
+    tasks._jobs.begin(b"job", None, JobOrder(RUN, "job")).record.is_cancelled = True
+    monkeypatch.setattr(once, "recall", recall)
+    before = once.ASKED.set(once.Asked(once.Begun(b"main", 1, b""), None))
+    try:
+        if was_executed:
+            assert await tasks.submit_tasks(TaskBatch((), run=RUN))
+        else:
+            with pytest.raises(Problem, match="cancelled"):
+                await tasks.submit_tasks(TaskBatch((), run=RUN))
+            assert not await tasks.submit_tasks(TaskBatch(()))
+    finally:
+        once.ASKED.reset(before)
+
+
+async def test_a_job_learns_of_an_operation_that_only_the_idempotency_key_had_noted(
+    tmp_path, monkeypatch
+):
+    """The node stopped between the two notes, and then the request came again."""
+    market, tasks = Market(), object.__new__(service.TaskService)
+    body = market.make_openings(1)[0][1]
+    request = SimpleNamespace(operation=Operation(7, body), digest=b"d" * 32, data=b"")
+
+    async def recall(*_, **__):
+        return SimpleNamespace(request=request, facts=(), position=1)
+
+    monkeypatch.setattr(service, "order", recall)
+    monkeypatch.setattr(service, "spread_files", recall)
+    monkeypatch.setattr(once, "is_repeated", lambda: True)
+    market.get_position, market.place.node.home.path = lambda: 1, tmp_path
+    tasks._node, tasks._place = market.place.node, market.place
+    tasks._jobs = jobs = Jobs(market.place.node)
+    job = jobs.begin(b"job", None, JobOrder(RUN, "job"))
+    for _ in range(2):
+        await tasks._open_tasks(body.tasks, TaskBatch(()), (), job)
+        assert (job.record.tasks, job.held > 0) == (1, True)
+    await jobs._store.close()
