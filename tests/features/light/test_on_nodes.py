@@ -89,7 +89,9 @@ def test_a_light_buyer_maps_over_a_light_worker_and_proves_a_result(town):
     words = [b"word %d" % number for number in range(300)]
     with econode.connect(town.buyer.home.path) as node:
         first = node.run("shout", b"alone")
-        done = list(node.map("shout", words))
+        done = list(node.map("shout", words, key="words"))
+        again = list(node.map("shout", words[::-1], key="words"))
+        assert {x.result.task for x in again} == {x.result.task for x in done}
         with pytest.raises(econode.TaskFailed, match="no such word"):
             node.run("shout", b"bad")
     assert {each.input: bytes(each.outcome) for each in done} == {x: x.upper() for x in words}
