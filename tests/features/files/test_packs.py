@@ -45,7 +45,7 @@ async def test_the_task_of_a_large_file_opens_before_the_next_file_is_copied(mon
             return {"position": 1, "tasks": list(map(json.dumps, body["tasks"]))}
 
     monkeypatch.setattr("econode.jobs.feeder.put_all", put_all)
-    monkeypatch.setattr("econode.files.upload", upload)
+    monkeypatch.setattr("econode.client.files.upload", upload)
     steps, paths = [], map(Path, ["large", "large", "small", "small"])
     feeder = Feeder(Node(), "x", paths, bytes, {}, sealed=False, key=None)
     while feeder.has_more:
