@@ -128,11 +128,19 @@ class Terms(TypedDict, total=False):
     specification: str
 
 
-_MEANING = (
-    *("sealed", "verification", "or_judged", "checks", "tolerance", "audit_ppm", "panel", "avoid"),
-    *("votes", "votes_max", "voters", "questions", "weights", "sure_ppm"),
-)
-"""The terms on which a result, or the trust in it, depends."""
+_MEANING: dict[str, object] = {
+    **dict.fromkeys(("verification", "tolerance", "votes", "votes_max", "weights")),
+    "sealed": False,
+    "or_judged": False,
+    "checks": "all",
+    "audit_ppm": 1_000_000,
+    "panel": 3,
+    "avoid": [],
+    "voters": [],
+    "questions": 1,
+    "sure_ppm": 700_000,
+}
+"""The terms on which a result, or the trust in it, depends, with their defaults."""
 _NOT_OPTIONS = frozenset(
     {"budget", "seconds", "params", "sealed", "hurry", "wait_for_seller", "specification"}
 )
@@ -239,7 +247,7 @@ async def _take_outcomes(
 
 def _make_marker(capability: str, terms: Terms) -> Callable[[Input], bytes]:
     """A mark stands for the work, the input, and how often that input came before."""
-    work = capability, {**(terms.get("params") or {})}, [terms.get(x) for x in _MEANING]
+    work = capability, {**(terms.get("params") or {})}, [terms.get(*x) for x in _MEANING.items()]
     salt, seen = json.dumps(work, sort_keys=True, default=str).encode(), Counter[bytes]()
 
     def mark(given: Input) -> bytes:

@@ -70,7 +70,7 @@ MAIN = "main"
 """`protocols.genesis.MAIN_COMMITTEE`, which takes long to import."""
 
 
-def make_app(help_text: str, cls: type[Group] = Group) -> typer.Typer:
+def make_app(help_text: str, cls: type[Group] = Group) -> App:
     """A group of verbs. Plain help: it starts faster and stays readable in narrow terminals."""
     return App(
         cls=cls,

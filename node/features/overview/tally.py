@@ -4,6 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 
 from crdt import facts
+from crdt.facts.amendments import AllowancePaid
 from crdt.moves import Fact, Move
 from node.features.overview.schemas import Period
 
@@ -11,7 +12,7 @@ PERIOD_MS, HOUR_MS = 900_000, 3_600_000
 DAY_MS = 24 * HOUR_MS
 KEPT_MS = 7 * DAY_MS
 _TRANSFERS = (
-    *(facts.Minted, facts.Paid, facts.PaidAll, facts.AllowancePaid, facts.AccountSucceeded),
+    *(facts.Minted, facts.Paid, facts.PaidAll, AllowancePaid, facts.AccountSucceeded),
     *(facts.CommitteeFormed, facts.Founded, facts.Exported, facts.Imported),
 )
 

@@ -59,8 +59,8 @@ class OnDemand:
                         heard[wish.capability].append((place, buyer, wish))
             for id_, item in self._offers.on_demand.items():
                 names = (item.name, f"{item.name}@{item.version}", id_.hex())
-                buyer = self._find_buyer(id_, [x for n in names for x in heard[n]])
-                self._decide(id_, buyer or self._find_stranded(id_))
+                found = self._find_buyer(id_, [x for n in names for x in heard[n]])
+                self._decide(id_, found or self._find_stranded(id_))
 
     def _find_stranded(self, id_: bytes) -> bytes | None:
         """The buyer of a task that waits since before this node started. Its wish ended when the

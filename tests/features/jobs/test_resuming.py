@@ -6,17 +6,20 @@ from collections import Counter
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from crdt.tasks import NOT_REPRODUCIBLE, REJECTED
 from econode import TaskFailed, work
 from econode.formats.pack_format import OUTPUT, encode_results
+from econode.work import _make_marker
 from node.features.jobs.schemas import JobOrder, JobTask
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import Entry
 from node.features.tasks import service
 from node.problem import Problem
 from node.schemas.service import TaskBatch
+from node.schemas.task_options import TaskOptions
 from node.services import once
 from protocols.economy.operations.operation import Operation
 from tests.features.forecasts.test_hurrier import Market
@@ -143,3 +146,9 @@ async def test_a_job_learns_of_an_operation_that_only_the_idempotency_key_had_no
         await tasks._open_tasks(body.tasks, TaskBatch(()), (), job)
         assert (job.record.tasks, job.held > 0) == (1, True)
     await jobs._store.close()
+
+
+def test_a_default_that_is_written_out_keeps_the_marks():
+    defaults = msgspec.to_builtins(TaskOptions()) | {"sealed": False}
+    marks = [_make_marker("w", x)(b"a") for x in ({}, defaults, {"tolerance": 0})]
+    assert marks[0] == marks[1] != marks[2]
