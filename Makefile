@@ -195,7 +195,7 @@ examples-test: setup-dev .venv/examples.stamp ## Test the README's examples, wit
 jobs: setup .venv/functions.stamp .venv/agents.stamp ## Run real jobs on real nodes with defaults alone; ARGS="batch --full"
 	@$(BIN)/econode bench jobs $(ARGS)
 
-soak: setup ## Let real nodes live through an hour of everything; ARGS="--minutes 120"
+soak: setup .venv/native.stamp ## Let real nodes live through an hour of everything; ARGS="--minutes 120"
 	@$(BIN)/econode soak $(ARGS)
 
 chaos: setup ## Let things go wrong in a local network, one plan after the other; ARGS="--storms 48"

@@ -25,6 +25,7 @@ from node.agents.work_receipts import Journal
 from node.api.feeds import LEDGER_TOPICS, LedgerSource, Start
 from node.consensus.driver import to_batch
 from node.features.auctions.descriptions import Known, describe, describe_summary
+from node.features.overview.tally import Tally
 from node.features.tasks.descriptions import describe_task
 from node.features.tasks.waits import Waits
 from node.ledger.opening import SCHEMA, write_rows
@@ -66,13 +67,14 @@ class Aftermath:
         self._tip = CommitteeTip(-1, log.GENESIS_PREVIOUS, CHAIN_START)
         self._watch, self._screening = Watch(), Screening()
         self._explanation = Explanation(me, None)
-        self._document = Document(client_id=1)
+        self._document, self._tally = Document(client_id=1), Tally(me)
         self._readers = {
             "the log": _read_again,
             "the ledger": self._write,
             "views": self._show,
             "anomalies": self._judge,
             "explanations": self._explain,
+            "the overview": self._count,
             "events": self._tell,
             "auctions": self._tell_auctions,
             **_make_listeners(state, me),
@@ -122,6 +124,10 @@ class Aftermath:
         write_rows(self._db, rows)
         for _, reason in rows.stale.values():
             raise LedgerError(f"projections are stale: {reason}")
+
+    def _count(self, executed: Executed) -> None:
+        for fact in executed.facts:
+            self._tally.add(fact, executed.time_ms)
 
     def _show(self, executed: Executed) -> None:
         self._document.apply_facts(executed.facts, executed.entry.header.time_ms)

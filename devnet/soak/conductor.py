@@ -5,6 +5,7 @@ import os
 import random
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -18,14 +19,18 @@ from devnet.processes import Interrupted, stop_all
 from devnet.soak import growth
 from devnet.soak.changes import CHANGES, form_second, prune, type_command
 from devnet.soak.chores import CHORES, Chore
+from devnet.soak.fines import list_unexplained, read_entries
 from devnet.soak.growth import Growth
 from devnet.soak.programs import PROGRAMS, deploy_counters
+from devnet.soak.sharing import SHARING, open_space, run_a_function
 from devnet.soak.tally import Tally, Wrong
 from devnet.soak.town import FOUNDERS, Node, found_town, make_home, make_process, wait_ready
 from devnet.soak.trades import TRADES
 from identity.keys import PrivateKey, compute_peer_id
 from node.client.client import NodeClient
+from node.home.built_in import NATIVE
 from node.home.folder import Home
+from node.native.fitness import check_fitness
 from node.problem import Problem
 
 KILL_EVERY_S = 60.0
@@ -78,11 +83,19 @@ class Conductor:
     def __init__(self, folder: Path, seed: int, say: Say) -> None:
         self._seed, self._say = seed, say
         self._draw = random.Random(seed)
-        self._town = found_town(folder, self._draw)
+        self._chores, offers = [*CHORES, *TRADES, *CHANGES, *PROGRAMS, *SHARING], []
+        try:
+            folder.mkdir(parents=True, exist_ok=True)
+            check_fitness(folder)
+            self._chores.append(run_a_function)
+            offers.append(msgspec.structs.replace(NATIVE, buyers=("all",)))
+        except Problem as problem:
+            say(f"SKIPPED: functions: {problem.detail}; {problem.remedy}")
+        self._town = found_town(folder, self._draw, offers)
         self._tally = Tally()
         self._stopping = threading.Event()
         self._readings: list[growth.Reading] = []
-        self._kills = 0
+        self._kills_ms: defaultdict[str, list[int]] = defaultdict(list)
         self._events: list[_Event] = []
         self._in_care: Node | None = None
 
@@ -97,11 +110,13 @@ class Conductor:
             wait_ready(town.nodes, FOUNDERS)
             form_second(town)
             deploy_counters(town)
+            open_space(town)
             self._say(
                 f"{len(town.nodes)} nodes in two committees; dashboard of {town.first.name}: "
                 f"{town.first.home.find_dashboard()}"
             )
             self._live(seconds)
+            town.first.ask(self._check_fines)
             self._settle()
             position = town.first.ask(lambda client: client.status().position)
         finally:
@@ -115,10 +130,9 @@ class Conductor:
     # --- the time between -------------------------------------------------------------------------
 
     def _live(self, seconds: float) -> None:
-        chores = [*CHORES, *TRADES, *CHANGES, *PROGRAMS]
         threads = [
             threading.Thread(target=self._repeat, args=(chore, self._draw.random()), daemon=True)
-            for chore in chores
+            for chore in self._chores
         ]
         for thread in threads:
             thread.start()
@@ -179,9 +193,9 @@ class Conductor:
 
     def _restart(self, node: Node) -> None:
         self._say(f"kill -9 {node.name}")
+        self._kills_ms[node.peer_id].append(time.time_ns() // 1_000_000)
         node.process.kill()
         node.process.start()
-        self._kills += 1
 
     def _care(self) -> None:
         """Routine maintenance by an operator: backup, pruning, a check."""
@@ -219,6 +233,10 @@ class Conductor:
         self._readings.append(growth.read(self._town.first))
 
     # --- the end ----------------------------------------------------------------------------------
+
+    def _check_fines(self, client: NodeClient) -> None:
+        for finding in list_unexplained(read_entries(client), self._kills_ms):
+            self._tally.find(finding)
 
     def _settle(self) -> None:
         """Wait until all nodes are at one position, and so is a new node that has only the genesis.
@@ -272,7 +290,7 @@ class Conductor:
             findings=findings,
             seed=self._seed,
             seconds=round(seconds, 1),
-            kills=self._kills,
+            kills=sum(map(len, self._kills_ms.values())),
             positions=positions,
             chores=chores,
             readings=tuple(self._readings),

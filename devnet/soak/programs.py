@@ -11,27 +11,24 @@ from devnet.soak.chores import BUDGET, DURATION_MS, WORDS, Chore
 from devnet.soak.tally import Wrong
 from devnet.soak.town import Node, Town
 from econode.node import Node as Connected
+from node.client.http import explain
 from node.features.actors.schemas import ActorOrder
-from node.problem import Problem
 
 COUNTERS = 50
 SECONDS = DURATION_MS // 1_000
 
 
 @contextmanager
-def _connect(node: Node) -> Iterator[Connected]:
+def connect(node: Node) -> Iterator[Connected]:
     """Raises Problem for the package's errors."""
-    try:
-        with econode.connect(node.home.path) as connected:
-            yield connected
-    except econode.Error as error:
-        raise Problem(error.type, error.detail) from None
+    with explain(), econode.connect(node.home.path) as connected:
+        yield connected
 
 
 def have_lengths_voted(town: Town, draw: random.Random) -> None:
     """`ask` finds out by itself that agents vote on this work."""
     word = draw.choice(WORDS)
-    with _connect(draw.choice(town.nodes)) as node:
+    with connect(draw.choice(town.nodes)) as node:
         result = node.ask_for("length", word, budget=BUDGET, seconds=SECONDS)
     if float(result) != len(word):
         raise Wrong(f"task {result.task}: the vote gave {word!r} another length")
@@ -44,14 +41,14 @@ def turn_twice(town: Town, draw: random.Random) -> None:
         "there": {**work, "text": "\n".join(words), "each": "line", "most": len(words)},
         "back": {**work, "from": "there", "each": "output"},
     }
-    with _connect(draw.choice(town.nodes)) as node:
+    with connect(draw.choice(town.nodes)) as node:
         ended = node.run_graph({"step": steps})
     if ended.results["back"].decode().split() != words:
         raise Wrong(f"graph {ended.graph} gave other words")
 
 
 def count_under_lock(town: Town, draw: random.Random) -> None:
-    with _connect(draw.choice(town.nodes)) as node, node.lock("soak/lock"):
+    with connect(draw.choice(town.nodes)) as node, node.lock("soak/lock"):
         first, second = node.count("soak/count"), node.count("soak/count")
     if second.value != first.value + 1 or second.fence <= first.fence:
         raise Wrong(f"a cell counted {second} after {first}")
@@ -74,7 +71,7 @@ def call_a_counter(town: Town, draw: random.Random) -> None:
 
     def add(caller: Node, key: str) -> int:
         def call(_: object) -> int:
-            with _connect(caller) as node:
+            with connect(caller) as node:
                 return int(node.actor(address, key=key).add(1))
 
         return caller.wait(call, f"an answer of {address}")

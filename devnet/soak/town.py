@@ -31,8 +31,15 @@ BOND, FREE = 20_000, 1_000_000
 ANSWER_S_MAX = 120.0
 """How long a request may take if its node was killed meanwhile."""
 POLL_S = 0.25
+END_BYTES = 1_000
 SKILLS = (
     FILE_STATS,
+    Capability(
+        name="end",
+        kind="command",
+        target=("tail", "-c", str(END_BYTES), "{input}", ">", "{output}"),
+        verification="exact",
+    ),
     Capability(
         name="rhyme",
         kind="python",
@@ -113,8 +120,8 @@ class Town:
         return self.nodes[0]
 
 
-def found_town(folder: Path, draw: random.Random) -> Town:
-    """Write the homes of a new network into `folder`."""
+def found_town(folder: Path, draw: random.Random, more: Sequence[Capability] = ()) -> Town:
+    """Write the homes of a new network into `folder`. All offer the SKILLS, and `more`."""
     keys = [PrivateKey.generate() for _ in range(FOUNDERS + 1)]
     peers = [compute_peer_id(key.public) for key in keys]
     addresses = choose_addresses(len(keys))
@@ -122,17 +129,22 @@ def found_town(folder: Path, draw: random.Random) -> Town:
     nodes = []
     for number, (key, peer, address) in enumerate(zip(keys, peers, addresses, strict=True), 1):
         home = Home(folder / f"node-{number}")
-        make_home(home, key, genesis, address, draw)
+        make_home(home, key, genesis, address, draw, more)
         nodes.append(Node(home.path.name, home, peer, make_process(home)))
     return Town(folder, tuple(nodes), genesis)
 
 
 def make_home(
-    home: Home, key: PrivateKey, genesis: Genesis, address: str, draw: random.Random
+    home: Home,
+    key: PrivateKey,
+    genesis: Genesis,
+    address: str,
+    draw: random.Random,
+    more: Sequence[Capability] = (),
 ) -> None:
     base = draw.randint(8, 16)
     values = {("agent", "price_base"): base, ("committees", "follow"): ("work",)}
-    tables = [render_table("capability", skill) for skill in SKILLS]
+    tables = [render_table("capability", skill) for skill in (*SKILLS, *more)]
     tables.append(render_table("want", Want(lots=("gpu-*",), value=20 * base, units_max=100_000)))
     tables.append(render_table("sell", Sell(lots=("gpu-*",), cost=10 * base, units_max=100_000)))
     write_home(home, key, genesis, address, values, "".join(tables))

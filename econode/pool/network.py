@@ -142,6 +142,8 @@ class Network:
                     self._note_away(error)
             if self._away_s == inf:
                 await self._record.report(closed=True, **self._count())
+                if shown := self._record.shown:  # the node pays the fees of `job cancel`
+                    self._purse.spent = max(self._purse.spent, shown["paid"])
         except Exception as error:  # a future that never ends would hang its program
             self._endings.fail_all(error)
 

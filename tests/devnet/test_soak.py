@@ -3,12 +3,14 @@
 import os
 import signal
 import threading
+from types import SimpleNamespace
 
 import pytest
 
 from devnet.processes import raise_on_signals
 from devnet.soak import changes
 from devnet.soak.conductor import Conductor
+from devnet.soak.fines import EXPLAINED_MS, list_unexplained
 from devnet.soak.growth import Growth, Reading
 from devnet.soak.skills import judge, rhyme, turn
 from devnet.soak.tally import Tally
@@ -58,6 +60,22 @@ def test_a_chore_that_stands_still_until_the_end_is_seen(monkeypatch):
     tally.refuse("pay", "not-running")
     ((_, count),) = tally.list_counts()
     assert count.longest_s == 700
+
+
+@pytest.mark.parametrize(
+    ("peer", "bucket", "time_ms", "count"),
+    [
+        ("ann", "locked", 1_000, 0),
+        ("ann", "locked", 999, 1),
+        ("ann", "bonded", 1_001 + EXPLAINED_MS, 1),
+        ("bob", "locked", 1_000, 1),
+        ("bob", "escrow", 1_000, 0),
+    ],
+)
+def test_only_a_recent_kill_of_its_node_explains_a_fine(peer, bucket, time_ms, count):
+    move = {"source": peer, "source_bucket": bucket, "target_bucket": "burned", "amount": 1}
+    entry = SimpleNamespace(position=7, time_ms=time_ms, facts=[{"kind": "k", "moves": [move]}])
+    assert len(list(list_unexplained([entry], {"ann": [1_000]}))) == count
 
 
 @pytest.mark.full

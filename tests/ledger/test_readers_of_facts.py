@@ -110,6 +110,7 @@ TRIED_ELSEWHERE = {
     "node/audit/verify_committee.py:_check_accounts": "a ledger with proofs",
     "node/monitoring/penalties.py:_read": "this node's own account: the test above",
     "node/monitoring/penalties.py:_describe": "this node's own account: the test above",
+    "node/features/overview/tally.py:_name": "this node's own account: features/overview/",
     "node/features/cells/service.py:_find_revision": "an operation of this node's own",
     "node/api/committee_service.py:_describe_entry": "it only calls `describe_fact`",
     "node/services/orders.py:order_fact": "an operation of this node's own",

@@ -32,8 +32,9 @@ class JobHandlers(Handlers):
     @handles(routes.REPORT)
     async def _report(self, request: Request) -> Response:
         """Report a job's progress, as its program counts it."""
-        told = parse(await request.body(), JobReport)
-        return answer(self._node.services[Jobs].report(told))
+        told, jobs = parse(await request.body(), JobReport), self._node.services[Jobs]
+        shown = jobs.report(told)
+        return answer(await jobs.show(shown.id) if told.closed else shown)
 
     @handles(routes.LIST)
     async def _list(self, limit: Limit = 100, cursor: Before = None) -> Response:

@@ -99,14 +99,20 @@ class Job:
         if record.is_cancelled:
             state = "cancelled"
         elif self.open or not report.closed:
-            state = "running" if self.open or now_ms < record.changed_ms + SILENT_MS else "stopped"
+            is_alive = self.open or now_ms < record.changed_ms + SILENT_MS
+            state = "running" if is_alive else "done" if total and done >= total else "stopped"
         (began_ms, before), left_ms = record.began, None
         if state == "running" and total is not None and done > before:
             left_ms = max(0, now_ms - began_ms) * max(0, total - done - failed) // (done - before)
         return JobShown(
             *(record.id.hex(), order.name, order.kind, state, total, done, failed),
             *(record.tasks, len(self.open), order.budget, record.paid, self.held),
-            *(record.created_ms, record.changed_ms, left_ms, record.reason),
+            *(
+                record.created_ms,
+                record.changed_ms,
+                left_ms,
+                "" if state == "done" else record.reason,
+            ),
         )
 
 

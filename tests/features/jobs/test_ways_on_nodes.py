@@ -18,7 +18,12 @@ from tests.system.network import wait_until
 from tests.system.town import Town
 
 pytestmark = [needs_landlock, pytest.mark.timeout(400)]
-SOURCE = "import time\ndef run(x):\n    time.sleep(600 * (x == b'stuck'))\n    return x * 2\n"
+SOURCE = """import time
+def run(x):
+    assert x != b"bad"
+    time.sleep(600 * (x == b"stuck"))
+    return x * 2
+"""
 OFFERS = (
     Capability(name="double", kind="python", target="double:run"),
     Capability(
@@ -130,7 +135,19 @@ def test_a_job_is_cancelled_by_its_id(way):
             node.jobs.cancel(way.list_jobs()[0]["id"][:12])
         with pytest.raises(Spent, match="cancel"):
             running.result()
-    assert await_job(way, "cancelled")["paid"] == way.before - read_free(way.buyer)
+    paid = await_job(way, "cancelled")["paid"]
+    assert paid == way.before - read_free(way.buyer)
+    assert type(way) is not Pool or way.pool.spent == paid
+
+
+def test_a_submission_that_had_a_failure_pays_only_for_the_corrected_file(town, tmp_path):
+    way = Folder(buyer := town.outside[0], tmp_path)
+    with pytest.raises(Spent, match="rejected"):
+        way.run(["a", "bad", "c"])
+    start = buyer.client.status().position + 1
+    assert way.run(["a", "b", "c"]) == ["aa", "bb", "cc"]
+    assert sum(x["kind"] == "task_opened" for x in read_facts(buyer, start)) == 1
+    assert await_job(way, "done")["reason"] == ""
 
 
 def test_a_key_belongs_to_its_token_and_to_the_latest_attempt(town):

@@ -145,8 +145,8 @@ class Pool(Way):
 
     def run(self, texts):
         try:
-            with self.open() as pool:
-                return list(self.begin(pool, texts))
+            with self.open() as self.pool:
+                return list(self.begin(self.pool, texts))
         except econode.Error as error:
             raise Spent(error) from error
 

@@ -127,10 +127,7 @@ def join(
     with node_home.lock():
         node_home.check_key_kept()
         listen = listen or ([] if no_start else avoid_busy_port(node_home))
-        is_new = not node_home.is_initialised()
         credits = enter(node_home, invitation, listen, json)
-        if is_new:
-            name_after_machine(node_home, json)
         if new_offers:
             add_offers(node_home.config_path, price_offers(new_offers, node_home))
         may_ask = not (offer or member or no_start or json)
@@ -250,6 +247,7 @@ def enter(home: "Home", invitation: "Invitation", listen: list[str], as_json: bo
         check_member_addresses(genesis, home.genesis_path)
         if not home.is_initialised():
             make_files(home, listen, False, _list_moved(invitation, genesis), invitation.light)
+            name_after_machine(home, as_json)
         put_genesis(home, genesis)
     _check_light(home, invitation)
     hint(f"network {genesis.name}: genesis checked", as_json)

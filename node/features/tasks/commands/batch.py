@@ -30,11 +30,11 @@ _LINE = re.compile(r"^([0-9a-f]{32})[0-9a-f]{32} (?:(\d{1,5})@)?([0-9a-f]{64})$"
 
 
 class Batch:
-    """The files of a submission. `is_begun`: it may have tasks."""
+    """The files of a submission. `is_begun`: it may have tasks. `is_well`: none has failed."""
 
     def __init__(self, files: Sequence[Path], note: "Note") -> None:
         self.files, self.note, self.is_begun = files, note, note.asked_at is not None
-        self._places = list(_place(files))
+        self.is_well, self._places = True, list(_place(files))
         self._marks: dict[int, bytes] = {}
 
     def mark(self, number: int) -> bytes:
@@ -91,7 +91,7 @@ def _count_items(client: "NodeClient", name: str) -> int:
 @contextlib.contextmanager
 def open_batch(home: Path, command: object, files: Sequence[Path]) -> Iterator[Batch]:
     """The batch of the command whose repr is that of `command`. Its note is removed at the end of
-    the block, unless an exception ends that while there may be tasks to collect."""
+    the block, unless there may be tasks to collect, or files to submit again."""
     from node.client.unanswered import Unanswered
 
     digest = hashlib.sha256(ascii(command).encode()).hexdigest()
@@ -99,7 +99,7 @@ def open_batch(home: Path, command: object, files: Sequence[Path]) -> Iterator[B
         batch = Batch(files, note)
         try:
             yield batch
-            note.is_answered = True
+            note.is_answered = batch.is_well
         finally:
             note.is_answered |= not batch.is_begun
 

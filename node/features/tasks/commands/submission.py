@@ -65,8 +65,8 @@ def run(terms: Terms, wanted: Wanted, committee: str | None, home: Path | None) 
         open_client(home, there) as client,
         open_batch(open_home(home).path, command, files) as batch,
     ):
-        is_well = _Submission(client, terms, wanted, batch, call).run(committee is None)
-    if not is_well:
+        batch.is_well = _Submission(client, terms, wanted, batch, call).run(committee is None)
+    if not batch.is_well:
         raise typer.Exit(1)
 
 

@@ -1,0 +1,33 @@
+"""Finds the fines in a committee's log that no kill explains: all nodes of the run are honest."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from node.client.client import NodeClient
+from node.schemas.log import LogEntry
+
+EXPLAINED_MS = 180_000
+"""A kill explains the fines of its node for so long: deadlines that it missed must pass first."""
+_PAGE = 256
+
+
+def read_entries(client: NodeClient) -> Iterator[LogEntry]:
+    """The log up to its present end. Raises Problem."""
+    position, last = 0, client.status().position
+    while position <= last and (page := client.facts(position, _PAGE)).entries:
+        yield from page.entries
+        position = page.next
+
+
+def list_unexplained(
+    entries: Iterable[LogEntry], kills_ms: Mapping[str, Sequence[int]]
+) -> Iterator[str]:
+    """`kills_ms` are the times at which each PeerId's node was killed."""
+    for entry in entries:
+        for fact, move in ((x, y) for x in entry.facts for y in x["moves"]):
+            is_fine = move["target_bucket"] == "burned" and move["source_bucket"] != "escrow"
+            ages_ms = (entry.time_ms - each for each in kills_ms.get(move["source"], ()))
+            if is_fine and not any(0 <= age_ms <= EXPLAINED_MS for age_ms in ages_ms):
+                yield (
+                    f"{move['source']} lost {move['amount']} credits by `{fact['kind']}` at"
+                    f" position {entry.position}, and no kill explains that"
+                )

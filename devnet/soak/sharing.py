@@ -1,0 +1,98 @@
+"""Chores of owners that share machines: jobs, functions, files, calls, notes and polls."""
+
+import random
+import tempfile
+from pathlib import Path
+
+import econode
+from devnet.soak.chores import WORDS, Chore
+from devnet.soak.programs import SECONDS, connect
+from devnet.soak.tally import Wrong
+from devnet.soak.town import END_BYTES, Town
+from node.client.http import explain
+from node.features.polls.routes import SHOW as SHOW_POLL
+
+_SPACE, _INPUTS, _FILE_BYTES = "soak", 200, 1 << 20
+
+
+def open_space(town: Town) -> None:
+    """The first node keeps a space in which all write."""
+    with connect(town.first) as keeper:
+        keeper.memory(_SPACE).create()
+        for node in town.nodes[1:]:
+            keeper.memory(_SPACE).allow(node.peer_id)
+    for node in town.nodes[1:]:
+        with connect(node) as member:
+            member.memory(_SPACE).join(town.first.peer_id)
+
+
+def resume_a_job(town: Town, draw: random.Random) -> None:
+    """A job is left after its first result, and resumed in another order."""
+    key = draw.randbytes(8).hex()
+    texts = [f"{key} {number}" for number in range(_INPUTS)]
+    with connect(draw.choice(town.nodes)) as node:
+        first = next(node.map("turn", texts, key=key, seconds=SECONDS))
+        draw.shuffle(texts)
+        for done in node.map("turn", texts, key=key, seconds=SECONDS):
+            if done.result.decode()[::-1] != done.input:
+                raise Wrong(f"task {done.result.task} gave the result of another input")
+            if done.input == first.input and done.result.task != first.result.task:
+                raise Wrong(f"the input of task {first.result.task} was paid again")
+
+
+def run_a_function(town: Town, draw: random.Random) -> None:
+    numbers = draw.sample(range(10**6), 8)
+    node = econode.connect(draw.choice(town.nodes).home.path)
+    with explain(), node, econode.Executor(local=0, node=node, seconds=SECONDS) as pool:
+        squares = list(pool.map(pow, numbers, [2] * len(numbers)))
+    if squares != [each * each for each in numbers]:
+        raise Wrong(f"the squares of {numbers} are not {squares}")
+
+
+def cut_a_file(town: Town, draw: random.Random) -> None:
+    data = draw.randbytes(_FILE_BYTES)
+    with tempfile.TemporaryDirectory() as folder, connect(draw.choice(town.nodes)) as node:
+        (path := Path(folder, "whole")).write_bytes(data)
+        result = node.run("end", path, seconds=SECONDS)
+        end = node.files.get(result.files[0], Path(folder, "end"), task=result.task).read_bytes()
+    if end != data[-END_BYTES:]:
+        raise Wrong(f"task {result.task} returned another file")
+
+
+def call_a_seller(town: Town, draw: random.Random) -> None:
+    with connect(draw.choice(town.nodes)) as node:
+        for word in WORDS:
+            if (answer := node.call("turn", word).decode()) != word[::-1]:
+                raise Wrong(f"a call turned {word!r} into {answer!r}")
+
+
+def pass_a_note(town: Town, draw: random.Random) -> None:
+    """Each writer replaces its own note, and another member reads the new one."""
+    (writer, reader), text = draw.sample(town.nodes, 2), draw.randbytes(8).hex()
+    with connect(writer) as node:
+        node.memory(_SPACE).remember(text, key=writer.name)
+
+    def has_arrived(_: object) -> bool:
+        with connect(reader) as node:
+            return text in [note.text for note in node.memory(_SPACE).get(writer.name)]
+
+    reader.wait(has_arrived, f"the note of {writer.name}")
+
+
+def hold_a_poll(town: Town, draw: random.Random) -> None:
+    opener, *voters = draw.sample(town.nodes, 4)
+    options = [draw.choice(("yes", "no")) for _ in voters]
+    with connect(opener) as node:
+        poll = node.polls.open("Go on?", voters=[x.peer_id for x in voters], seconds=SECONDS)["id"]
+    for voter, option in zip(voters, options, strict=True):
+        voter.wait(lambda client: client.call(SHOW_POLL, poll=poll), f"poll {poll}")
+        with connect(voter) as node:
+            node.polls.vote(poll, option)
+    opener.wait(lambda client: client.call(SHOW_POLL, poll=poll).state == "ended", f"end of {poll}")
+    tally = opener.wait(lambda client: client.call(SHOW_POLL, poll=poll), f"poll {poll}").tally
+    if tally != (options.count("yes"), options.count("no")):
+        raise Wrong(f"poll {poll} counted {tally} for the ballots {options}")
+
+
+SHARING: tuple[Chore, ...] = (resume_a_job, cut_a_file, call_a_seller, pass_a_note, hold_a_poll)
+"""All but `run_a_function`, which needs the extra `native` and its sandbox."""
