@@ -4,8 +4,9 @@ from functools import partial
 
 import pytest
 
+from devnet.manifest import choose_ports
 from identity.keys import PrivateKey
-from tests.system.network import Network, choose_ports, read_place, wait_until
+from tests.system.network import Network, read_place, wait_until
 
 GUEST = PrivateKey(b"g" * 32)
 
