@@ -181,7 +181,7 @@ class FileCalls:
 
     async def convert(self, given: Any, read: Callable[[Any], bytes]) -> bytes:
         """Return the task's input for `given`: one that names a file, or else what `read` gives."""
-        if not self._body and not isinstance(given, PathLike):
+        if not self._body and (type(given) is bytes or not isinstance(given, PathLike)):
             return read(given)
         if self._takes_files is None:
             self._takes_files = await takes_files(self._caller, self._capability)

@@ -311,7 +311,8 @@ class Feeder(Generic[T]):
                 faulty.append(Parcel([Item(number, given, b"")], fault=fault))
                 continue
             known, size = len(named), size + len(item.data)
-            named.update(file[:2] for file in find_files(item.data))
+            if files := find_files(item.data):
+                named.update(file[:2] for file in files)
             if (size > PACK_BYTES_MAX or len(named) > FILES_MAX) and inputs:
                 self._again.append([item])
                 return inputs

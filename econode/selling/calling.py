@@ -152,6 +152,8 @@ def _convert(function: Callable[..., Any], is_text: bool, data: bytes) -> bytes:
             detail = "the input is not UTF-8 text"
             raise RunFailed("crashed", detail, rejection="UnicodeDecodeError") from None
     output = function(given)
+    if type(output) is bytes:
+        return output
     if not isinstance(output, Generator):
         return _encode(output)
     pieces = _Pieces(get_control().emit)
