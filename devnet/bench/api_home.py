@@ -151,5 +151,6 @@ async def _write(path: Path, made: Ledgers, tasks: int, progress: Callable[[str]
                 ledger.put_certificate(batch.committee, batch.position, made.certify(batch.entry))
                 if batch.position % every == 0:
                     await ledger.keep_state(made.make_snapshot())
+                    await ledger.flush()  # certificates do not wait for room in its queue
             if batch.position % 500 == 0:
                 progress(f"{batch.position} batches written")

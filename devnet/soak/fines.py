@@ -25,6 +25,7 @@ def list_unexplained(
     for entry in entries:
         for fact, move in ((x, y) for x in entry.facts for y in x["moves"]):
             is_fine = move["target_bucket"] == "burned" and move["source_bucket"] != "escrow"
+            is_fine &= fact["kind"] not in ("charged", "rejected")  # the fee for a late answer
             ages_ms = (entry.time_ms - each for each in kills_ms.get(move["source"], ()))
             if is_fine and not any(0 <= age_ms <= EXPLAINED_MS for age_ms in ages_ms):
                 yield (

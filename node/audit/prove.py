@@ -55,7 +55,7 @@ def open_snapshot(path: Path) -> Iterator[sqlite3.Connection]:
 KINDS: Mapping[str, Sequence[str]] = {
     "poll": ("poll_ended",),
     "halt": ("market_halted",),
-    "result": ("answers_counted", "spot_checked", "task_ended"),
+    "result": ("answers_counted", "judged", "spot_checked", "task_ended"),
 }
 """Of what is asked about: the kinds of facts that are proven, where not all are."""
 

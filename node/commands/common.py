@@ -179,14 +179,13 @@ def make_printable(text: str) -> str:
 def render_pairs(pairs: Sequence[tuple[str, Any]]) -> list[str]:
     """`name  value` lines, the names padded to one width."""
     width = max((len(name) for name, _ in pairs), default=0)
-    return [f"{name:<{width}}  {describe_peers(str(value))}" for name, value in pairs]
+    return [f"{name:<{width}}  {_name(name, value, describe_peers)}" for name, value in pairs]
 
 
 def render_table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> list[str]:
     """`align_table`, with names for PeerIds."""
-    return align_table(
-        head, [[name_peers(x) if type(x) is str else x for x in row] for row in rows]
-    )
+    named = [[_name(*each, name_peers) for each in zip(head, row, strict=False)] for row in rows]
+    return align_table(head, named)
 
 
 def align_table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> list[str]:
@@ -207,6 +206,11 @@ def align_table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> list[str]
         pairs = [(name, cell) for name, cell in zip(head, row, strict=True) if cell]
         lines += [*([""] if lines else []), *render_pairs(pairs)]
     return lines
+
+
+def _name(title: str, cell: Any, name: Callable[[str], str]) -> Any:
+    """A stored value stays as it is, even if it is a PeerId."""
+    return name(cell) if type(cell) is str and title != "value" else cell
 
 
 def get_columns() -> int:

@@ -196,12 +196,12 @@ def _name_checks(facts: dict[str, Any]) -> str:
     if spot := facts.get("spot_checked"):
         fined = "" if spot["checks"] == "spot" else "; they find wrong results, but fine nobody"
         return f"{spot['checks']}{fined}"
-    if "answers_counted" in facts:
-        return "votes: the result is the answer of the majority"
+    if votes := facts.get("answers_counted"):
+        return f"votes: of {len(votes['seats'])}, {votes['sure_ppm'] // 10_000} % by weight agree"
     if judged := facts.get("judged"):
         return f"judged: a panel scored the result {judged['score']} of 100"
     if paid := {x["target"] for x in facts["task_ended"]["moves"] if x["target"] != x["source"]}:
-        return f"all: checkers ran the task again, and {len(paid)} got the same result"
+        return f"full: {len(paid)} agreed with the result, after running it again or as its judges"
     return "none that this proof shows: it proves what was delivered, not that it is right"
 
 

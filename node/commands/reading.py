@@ -135,6 +135,12 @@ def read_peer(value: str) -> str:
 
 
 @_name_cause
+def read_peer_or_name(value: str) -> str:
+    """`read_peer`, where the node looks the names up."""
+    return _check_whole(_cut_peer(value))
+
+
+@_name_cause
 def read_peers(value: str) -> str:
     """A list with commas or blanks, in which nicknames become PeerIds."""
     return re.sub(r"[^,\s]+", lambda found: find_peer(found[0]), read_text(value))
@@ -195,7 +201,6 @@ def parse_percent(text: str) -> int:
     return ppm
 
 
-@_name_cause
 def read_subject(value: str) -> str:
     """Any of these: an id, the name of a thing, or a PeerId."""
-    return _check_whole(_cut_peer(read_id(value)))
+    return str(read_peer_or_name(read_id(value)))

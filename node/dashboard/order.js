@@ -61,9 +61,9 @@ function describe(item) {
   const example = isScript(name) ? 'econode run script.py\nnode.run_script("print(6 * 7)")'
     : `econode task submit --capability ${name} --input input.txt --wait\nnode.run("${name}", "your input")`;
   return h("div", { class: "about", "data-key": item.id },
-    h("div", { role: "region", "aria-label": "Specification" }, isScript(name)
-      ? "Runs a Python script in a sandbox, with the standard library and without a network. Its result is what it prints."
-      : lines(item.specification || "Its sellers have published no specification.")),
+    h("div", { role: "region", tabindex: 0, "aria-label": "Specification" },
+      lines(item.specification || "Its sellers have published no specification.")),
+    isScript(name) ? h("p", {}, "Type a script, or choose its file: this page makes the JSON.") : null,
     h("p", { class: "soft" }, "For example, in a terminal and in Python:"), h("div", { class: "command" }, lines(example)),
     findExample(item) ? h("p", {}, h("button", { type: "button", onclick: fill }, "Fill in an example")) : null);
 }

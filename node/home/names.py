@@ -18,7 +18,7 @@ from node.text.json_text import can_be_seen
 FILE, HEARD_FILE = "names.json", "heard-names.json"
 NAMES_MAX, NAME_CHARS_MAX, FILE_BYTES_MAX = 10_000, 32, 4 << 20
 _PEER = re.compile("12D3KooW[1-9A-HJ-NP-Za-km-z]{44}")
-_RESERVED = ("all", "self")
+_RESERVED = ("all", "self", "anyone", "nobody")
 
 
 def is_peer_id(text: str) -> bool:
@@ -82,7 +82,7 @@ def set_name(home: Path, peer: str, name: str | None) -> None:
     if name is not None and not is_name(name):
         detail = (
             f"expected a name of up to {NAME_CHARS_MAX} letters, digits, -, _ and . that begins"
-            f" with a letter, and is neither `all` nor `self`; got {name[:64]!r}"
+            f" with a letter, and is none of {', '.join(_RESERVED)}; got {name[:64]!r}"
         )
         raise Problem("invalid-name", detail, remedy="choose one such as ann or lab-2")
     folder = os.open(home, os.O_RDONLY | os.O_CLOEXEC)

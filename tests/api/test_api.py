@@ -211,7 +211,7 @@ async def test_names_of_loopback_are_taken(served, host):
         ("POST", "/v1/transfers", b'{"to": "x", "amount": -4}', "invalid-request", 400),
         ("POST", "/v1/transfers", b'{"to": "x", "amount": 1.5}', "invalid-request", 400),
         ("POST", "/v1/transfers", b'{"to": "x", "amount": 1, "fee": 0}', "invalid-request", 400),
-        ("POST", "/v1/tasks", b"x" * (JSON_BYTES_MAX + 1), "too-large", 413),
+        ("POST", "/v1/transfers", b"x" * (JSON_BYTES_MAX + 1), "too-large", 413),
         ("GET", "/v1/status", b"a body", "too-large", 413),
     ],
 )
@@ -227,7 +227,7 @@ async def test_a_body_without_a_length_is_cut_at_its_limit(served):
         for _ in range(JSON_BYTES_MAX // 1_000 + 2):
             yield b"x" * 1_000
 
-    response = await served.client.post("/v1/tasks", content=endless())
+    response = await served.client.post("/v1/transfers", content=endless())
     _check_problem(response, "too-large", 413)
 
 

@@ -19,7 +19,7 @@ from node.commands.common import (
     show,
 )
 from node.commands.naming import name_end
-from node.commands.reading import read_peer, read_peer_part, read_text, resolve_peer
+from node.commands.reading import read_peer_or_name, read_peer_part, read_text, resolve_peer
 from node.problem import Problem
 from node.text.shell import repeat_command
 
@@ -61,12 +61,12 @@ KeyOption = Annotated[
     ),
 ]
 OwnerArgument = Annotated[
-    str, typer.Argument(metavar="PEERID", help="The actors' owner.", parser=read_peer)
+    str, typer.Argument(metavar="PEERID", help="The actors' owner.", parser=read_peer_or_name)
 ]
 
 
 def _peers(flag: str, text: str) -> Any:
-    return typer.Option(flag, metavar="PEERID", help=text, parser=read_peer)
+    return typer.Option(flag, metavar="PEERID", help=text, parser=read_peer_or_name)
 
 
 @app.command("deploy")

@@ -12,7 +12,7 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.features.actors import schemas
 from node.features.actors.driver import Actors
 from node.grants.purse import ASKER
-from node.home.names import find_named, read_names
+from node.home.names import find_named, is_peer_id, read_names
 from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.schemas.service import Executed
@@ -132,11 +132,14 @@ class ActorService:
             return self._me
         cell = self._node.main.chain.state.books.cells.get(self._me, NAMES + text)
         is_name = cell is not None and cell.holder == self._me and not text.startswith("12D3")
-        named = cell.value.decode("latin-1").strip() if cell and is_name else text
-        if named == text and not text.startswith("12D3"):
-            named = find_named(read_names(self._node.home.path), text) or text
+        named = cell.value.decode("latin-1").strip() if cell and is_name else None
+        chosen = None if is_peer_id(text) else find_named(read_names(self._node.home.path), text)
+        if named and chosen and named != chosen:
+            detail = f"the nickname {text} and the cell {NAMES}{text} name different accounts"
+            remedy = f"give the PeerId, or remove one: econode name remove {text}"
+            raise Problem("ambiguous", detail, where=where, remedy=remedy)
         try:
-            return parse_peer_id(named)
+            return parse_peer_id(named or chosen or text)
         except InvalidKey:
             raise Problem(
                 "invalid-request",

@@ -36,7 +36,8 @@ def _set(
     from node.home.names import set_name
 
     (node_home := open_home(home)).check_initialised()
-    set_name(node_home.path, peer := peer or node_home.load_peer_id(), name)
+    peer = node_home.load_peer_id() if peer is None else peer
+    set_name(node_home.path, peer, name)
     show({"peer_id": peer, "name": name}, json, lambda: [f"{name} is {peer}"])
 
 

@@ -38,7 +38,8 @@ class Tally:
         is_transfer = isinstance(fact, _TRANSFERS)
         if move.target == self._account:
             return "received" if is_transfer else "earned"
-        if move.target_bucket == "burned" and move.source_bucket != "escrow":
+        is_cost = move.source_bucket == "escrow" or isinstance(fact, facts.Charged | facts.Rejected)
+        if move.target_bucket == "burned" and not is_cost:
             return "fined"
         return "sent" if is_transfer and move.target_bucket != "treasury" else "spent"
 

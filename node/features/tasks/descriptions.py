@@ -3,7 +3,7 @@
 from typing import cast
 
 from crdt.facts.market import PPM
-from crdt.tasks import ENDED_STATES, REJECTED, TaskRow
+from crdt.tasks import REJECTED, TaskRow
 from identity.keys import compute_peer_id
 from node.features.tasks.waits import NO_BID, Waits, explain_unsold
 from node.problem import Problem
@@ -55,8 +55,8 @@ def find_grade(row: TaskRow) -> str | None:
     """The grade of the task's result. The row also keeps that of a seller who rightly rejected the
     input, handed the task back when it stopped, or had an earlier round."""
     is_handed_back = row.reason.endswith(": unreachable")
-    is_graded = row.state in ENDED_STATES and not row.reason.startswith(REJECTED)
-    return row.grade if is_graded and not is_handed_back else None
+    is_graded = row.state in ("settled", "failed") and not row.reason.startswith(REJECTED)
+    return row.grade if is_graded and row.winner and not is_handed_back else None
 
 
 def _name_checks(row: TaskRow) -> Checks:

@@ -13,7 +13,7 @@ from devnet.sim.market.crowd import CAPABILITY
 from identity.keys import compute_peer_id
 from node.features.crossings.funding import Funder
 from node.features.crossings.homing import Homing
-from node.features.growth import service
+from node.features.growth import chooser
 from node.features.growth.chooser import Chooser
 from node.features.growth.grower import Grower
 from node.features.growth.grown import GrownCommittees
@@ -138,7 +138,7 @@ def specs(monkeypatch):
     async def make_specs(place, wanted):
         return [TaskSpec(CAPABILITY.id, bytes(32), 1, BUDGET, 3_600_000, TaskTerms())]
 
-    monkeypatch.setattr(service, "make_specs", make_specs)
+    monkeypatch.setattr(chooser, "make_specs", make_specs)
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,7 @@ async def test_tasks_go_only_where_the_named_prices_are_enough(terms, committee)
 
 async def test_votes_stay_where_their_voters_were_counted(monkeypatch):
     voted = Chosen(CAPABILITY.id, "exact", form=object())
-    monkeypatch.setattr(service, "choose_for", lambda *_: voted)
+    monkeypatch.setattr(chooser, "choose_for", lambda *_: voted)
     assert await Node(2_500, buy=True).submit() == "main"
 
 

@@ -46,6 +46,7 @@ def test_tables_show_nicknames_and_only_a_terminal_the_other_names(home, monkeyp
     claim = " (~ann)" * is_terminal
     rows = render_table(["peer"], [[ANN], [EVE], [f"a note on {ANN}"]])
     assert rows[1:] == ["Ann", EVE + claim, f"a note on {ANN}"]
+    assert render_table(["value"], [[ANN]])[1:] == [ANN]
     assert render_pairs([("seller", ANN)]) == [f"seller  {ANN} (Ann)"]
     assert [shorten(ANN, 16), shorten(EVE, 16)] == ["Ann", EVE[:16] + claim]
 
@@ -56,13 +57,14 @@ def test_a_name_belongs_to_one_account(founder):
     founder.do("name", "set", "anna", "größe-1")
     me = founder.do("name", "set", "lab")["peer_id"]
     assert founder.do("name", "list")["chosen"] == {ANN: "anna", me: "lab"}
+    founder.fail("invalid-name", "name", "set", "bob", "")
     founder.do("name", "remove", "Anna")
     founder.fail("not-found", "name", "remove", "anna")
     assert read_names(founder.home) == {me: "lab"}
 
 
 @pytest.mark.parametrize(
-    "name", ["", "all", "Self", "a b", "a,b", "~a", "1st", "a.", "x" * 33, BOB]
+    "name", ["", "all", "Self", "nobody", "a b", "a,b", "~a", "1st", "a.", "x" * 33, BOB]
 )
 def test_what_commands_would_misread_is_no_name(founder, name):
     founder.fail("invalid-name", "name", "set", name, ANN)

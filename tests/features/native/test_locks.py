@@ -194,7 +194,7 @@ def test_a_bad_header_is_refused(inside, told):
 
 
 def test_the_module_needs_only_the_standard_library():
-    root = os.path.dirname(os.path.dirname(environments.__file__))
+    root = environments.__file__.rpartition("/econode/")[0]
     subprocess.run(
         [sys.executable, "-S", "-c", "import econode.machine.environments"], cwd=root, check=True
     )

@@ -58,11 +58,13 @@ def test_a_nickname_serves_in_commands_and_a_published_name_does_not(own_network
     assert ann.econode("cell", "set", "pump", "hall 2").code == 0
     wait_until(lambda: "hall 2" in me.econode("cell", "get", "@ann/pump").out, "her cell")
     assert any(line.startswith("ann ") for line in me.econode("peers").out.splitlines())
+    assert me.econode("cell", "set", "names/ann", me.peer_id).code == 0
+    assert "different accounts" in me.econode("actor", "call", "counter@ann", "add").err
     assert ann.econode("name", "remove", "ann-laptop").code == 0
     wait_until(lambda: "ann-laptop" not in me.econode("name", "list").out, "the name's end")
 
 
-@pytest.mark.parametrize(("work", "checks"), [("word-count", "all: "), ("summary", "none ")])
+@pytest.mark.parametrize(("work", "checks"), [("word-count", "full:"), ("summary", "none ")])
 def test_a_proof_names_the_checks_of_its_result(own_network, tmp_path, work, checks):
     me, path = own_network.nodes[2], tmp_path / "proof.json"
     with econode.connect(me.home.path) as node:

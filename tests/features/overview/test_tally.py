@@ -22,7 +22,8 @@ def test_a_burned_deposit_is_a_fine_and_a_burned_price_is_not():
     tally.add(end("settled", Move(ME, "locked", COMMON, "burned", 3)), 1)
     tally.add(end("settled", Move(ME, "escrow", COMMON, "burned", 10)), 2)
     tally.add(end("settled", Move(ME, "escrow", ME, "free", 99)), 3)
-    assert join_periods([tally, tally]) == (Period(0, spent=20, fined=6),)
+    tally.add(facts.Charged(moves=(Move(ME, "free", COMMON, "burned", 1),), operation=TASK), 4)
+    assert join_periods([tally, tally]) == (Period(0, spent=22, fined=6),)
     tally.forget(KEPT_MS + DAY_MS)
     assert join_periods([tally]) == ()
 
@@ -50,8 +51,11 @@ def test_credits_last_by_the_balance_of_the_last_day(earned, days):
         ("failed", f"{REJECTED}KeyError", None),
         ("failed", "the executor's capability failed: unreachable", None),
         ("working", "", None),
+        ("cancelled", "", None),
     ],
 )
 def test_a_task_shows_only_the_grade_of_its_result(state, reason, shown):
     row = TaskRow(*[None] * 24)
-    assert find_grade(replace(row, state=state, reason=reason, grade="poor")) == shown
+    assert (
+        find_grade(replace(row, state=state, reason=reason, grade="poor", winner=SELLER)) == shown
+    )

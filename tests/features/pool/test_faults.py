@@ -34,6 +34,7 @@ from econode.pool.disputes import Disputes
 from econode.pool.downloads import Downloads
 from econode.pool.endings import Endings
 from econode.pool.executor import _zip
+from econode.pool.market import Market
 from econode.pool.network import Network
 from econode.pool.notes import Notes, Speaker
 from econode.pool.open_tasks import OpenTasks
@@ -83,7 +84,7 @@ def test_a_call_of_an_earlier_run_fails_if_the_node_stays_away(tmp_path, monkeyp
     endings, purse, call = Endings(tmp_path, None), Purse(), make_call(tmp_path)
     tasks = OpenTasks(Gone(), endings, purse, make_disputes(tmp_path), lambda _: None, True)
     network, call.program.runs_here = (
-        Network(Gone(), None, endings, purse, tasks, Record(Gone()), dict),
+        Network(Gone(), Market(Gone(), {}), endings, purse, tasks, Record(Gone()), dict),
         False,
     )
     call.future.add_done_callback(lambda _: network.end())

@@ -93,6 +93,10 @@ def test_a_panel_of_three_judges_over_http(guild):
     task = submit(requester, "poem", b"sea sun wind", TaskOptions(panel=3))
     ended = wait_for(requester, task, lambda found: found.ended_ms, "a judged poem")
     assert (ended.state, ended.verification, ended.score) == ("settled", "judged", 100)
+    path = requester.home.path.with_suffix(".proof")
+    fetch = ("proof", "get", "result", task, "--out", path)
+    wait_until(lambda: requester.econode(*fetch).code == 0, "a certified end")
+    assert "a panel scored the result 100" in requester.econode("proof", "verify", path).out
     assert ended.grade in ("excellent", "satisfactory")
     assert len(ended.scores) == 3
     judges = {score.judge for score in ended.scores}

@@ -147,6 +147,7 @@ def test_progress_is_printed_now_and_then_without_a_terminal(running, job, monke
     assert "progress:" not in running.run(*SUBMIT, "--dir", job, "--wait").err
     monkeypatch.setattr("node.features.tasks.commands.wait.LINE_S", 0)
     done = running.run(*SUBMIT, "--dir", job, "--wait")
-    assert "progress: 1 of 2; submitting\n" in done.err
+    assert "progress: 1 of 2; submitting\n" in running.run(*SUBMIT, "--dir", job).err
+    assert "progress: 1 of 2; opened\n" in done.err
     assert done.err.count("progress: 2 of 2\n") >= 1
     assert "progress:" not in done.out
