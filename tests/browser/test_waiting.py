@@ -32,7 +32,7 @@ def halted(open_page, network, scene):
             page.route(f"**/v1/{path}", change)
         page.reload()
         page.wait_for_selector("#link.good")
-        clock = "ms => new Date(ms).toLocaleTimeString([], { hour12: false })"
+        clock = "ms => import('./dashboard/dom.js').then(dom => dom.time(ms))"
         return page, page.evaluate(clock, until_ms)
 
     return open_halted
@@ -40,7 +40,7 @@ def halted(open_page, network, scene):
 
 def test_a_halt_stands_wherever_its_tasks_do(halted, scene):
     page, clock = halted()
-    alerts = page.locator("section", has=page.get_by_role("heading", name="Alerts"))
+    alerts = page.locator("section", has=page.get_by_role("heading", name="Attention"))
     assert f"is halted until {clock}" in alerts.inner_text()
     show(page, "Market")
     assert (
@@ -59,6 +59,10 @@ def test_a_phone_shows_all_of_a_task_without_scrolling_aside(halted, scene):
     table = page.get_by_role("region", name="Tasks, newest first")
     assert table.evaluate("each => each.scrollWidth <= each.clientWidth")
     row = table.locator("tr", has=page.locator(f"a[href='#/task/{scene.task}']"))
+    while not row.count():
+        shown = table.locator("tbody tr").count()
+        table.get_by_role("button", name="Show more").click()
+        table.locator("tbody tr").nth(shown).wait_for()
     assert f"until {clock}" in row.inner_text()
     assert row.locator("td").evaluate_all(
         "all => all.every(each => each.getBoundingClientRect().right <= innerWidth)"

@@ -14,7 +14,9 @@ class Scripted:
     The last one is repeated. `asked` holds (method, path with query, headers, body)."""
 
     def __init__(self, answers):
-        self.answers = {"/health": [(200, {"peer_id": PEER_ID})], **answers}
+        job = {"id": "ab", "tasks": 0, "budget": None}
+        self.answers = {"/health": [(200, {"peer_id": PEER_ID})], "/v1/jobs": [(200, job)]}
+        self.answers |= answers
         self.asked = []
         script = self
 

@@ -232,7 +232,6 @@ def test_many_tasks_are_under_way_before_the_first_result_is_awaited():
     end = {"id": ids[0], "fact": {"kind": "task_ended", "outcome": "settled"}}
     answers = {
         "/v1/blobs/several": [(200, {"blobs": [{"digest": "ab"}] * count}) for count in (64, 36)],
-        "/v1/jobs": [(200, {"id": "ab", "tasks": 0, "budget": None})] * 2,
         "/v1/tasks/plan": [(200, {})],
         "/v1/tasks": [(200, {"tasks": part, "position": 7}) for part in (ids[:64], ids[64:])],
         "/v1/events": [(200, f"id: 8.0\nevent: task\ndata: {json.dumps(end)}\n\n".encode())],

@@ -60,5 +60,6 @@ def test_one_committee_costs_no_further_request_and_a_named_one_is_kept(named):
     with Scripted(answers) as server, econode.connect(url=server.url, token="t", **named) as node:
         assert [done.result for done in node.map("work", ["x"])] == [b"a"]
     paths = [each[1].partition("?")[0] for each in server.asked]
-    assert paths == ["/health", "/v1/blobs", "/v1/tasks", "/v1/events", f"/v1/tasks/{A}/result"]
+    task = ["/v1/blobs", "/v1/tasks", "/v1/events", f"/v1/tasks/{A}/result"]
+    assert paths == ["/health", "/v1/jobs", *task, "/v1/jobs"]
     assert ("anywhere" in list_queries(server, "/v1/tasks")[0]) == (not named)
