@@ -36,7 +36,8 @@ const chooser = document.getElementById("committee");
 const finder = document.getElementById("find");
 let store = null;
 let drawing = 0;
-let fresh = null;
+let isDrawing = false;
+let isStale = false;
 
 function route() {
   return location.hash.replace(/^#\/?/, "").split("/");
@@ -52,11 +53,17 @@ function missing() {
     link("", "Overview"))];
 }
 
-/** Show the view that the address names. `entered`: "opened" or "walked" to it, else it only changed. */
+/**
+ * Show the view that the address names. `entered`: "opened" or "walked" to it, else it only changed. A change waits
+ * for the draw under way: on a busy node, changes come faster than a view's responses.
+ */
 async function draw(entered = null) {
   const [name, ...rest] = route();
+  isStale = isDrawing && !entered;
+  if (isStale && store.state !== "live") drawLink();
+  if (isStale) return;
   const mine = ++drawing;
-  fresh = entered ?? fresh; // a draw that is overtaken hands this on to the one that overtakes it
+  isDrawing = true;
   let elements;
   try {
     elements = await chooseView(name, rest[0])(store, ...rest);
@@ -65,19 +72,23 @@ async function draw(entered = null) {
       h("p", {}, error.problem?.remedy ?? "")];
   }
   if (mine !== drawing) return;
+  isDrawing = false;
+  if (isStale) queueMicrotask(draw);
   drawFrame(name);
-  const shown = fresh;
-  fresh = null;
-  if (!shown) return void morph(content, elements);
+  if (!entered) return void morph(content, elements);
   content.replaceChildren(...elements);
   document.title = `${content.querySelector("h1").textContent} – Econode`;
-  if (shown === "walked") content.focus();
+  if (entered === "walked") content.focus();
 }
 
 function drawFrame(name) {
   const present = PARENTS[name] ?? name;
   morph(nav, NAV.map(([path, title]) => h("a", { href: `#/${path}`,
     "aria-current": path === present ? "page" : null }, title)));
+  drawLink();
+}
+
+function drawLink() {
   const status = document.getElementById("link");
   const state = reveal(store.state);
   if (status.textContent !== state) status.textContent = state;

@@ -91,6 +91,6 @@ function selling(own, trade) {
     ["capability", (row) => foreign(row.name)], ["tasks now", (row) => credits(row.tasks), true],
     ["workers busy", (row) => `${Math.min(row.runs, row.workers)} of ${row.workers}`, true],
     ["a run takes", (row) => duration(row.run_ms), true],
-  ], own.selling), h("p", { class: "soft" }, `This node also checks ${credits(trade.checking)} tasks of others now. `,
+  ], own.selling), h("p", { class: "soft" }, `Tasks of others that it checks now: ${credits(trade.checking)}. `,
     link("calls", "Calls and models"))];
 }

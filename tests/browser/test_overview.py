@@ -72,6 +72,18 @@ def test_a_node_that_hangs_is_told_from_one_that_needs_nothing(open_page):
     page.wait_for_selector("#link.good")
 
 
+def test_a_page_appears_although_changes_come_faster_than_its_responses(open_page):
+    page, held = open_page(), []
+    show(page, "Network")
+    page.route("**/v1/overview", lambda route: held.append(route))
+    page.get_by_role("link", name="Overview").click()
+    wait_until(
+        lambda: page.evaluate("() => dispatchEvent(new Event('redraw'))") and held, "a request"
+    )
+    held[0].continue_()
+    page.get_by_role("heading", name="Overview").wait_for()
+
+
 def test_what_did_i_earn_today(network, own, open_page):
     def count_credits():
         found = own.ask("GET", "/v1/overview")
