@@ -41,12 +41,13 @@ nav:
   - Tutorials:
       - Quick start: repository/README.md
       - pool.md
+      - models.md
+      - agents-memory.md
       - guide.md
       - programs.md
   - How-to guides:
       - Buy and sell work:
           - functions.md
-          - models.md
           - calls.md
           - jobs.md
           - packs.md
@@ -66,7 +67,6 @@ nav:
           - local-api.md
           - memory.md
           - documents.md
-          - agents-memory.md
           - memory-search.md
           - integrations.md
       - Run a node:

@@ -1,4 +1,4 @@
-"""The first tutorial as written: from a built wheel, as two ordinary users on two machines."""
+"""The three tutorials as written: from a built wheel, as two ordinary users on two machines."""
 
 import os
 import re
@@ -12,6 +12,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+from devnet.scripted_model import serving
 from econode.machine.package_index import make_command
 from tests.system import namespaces
 from tests.system.network import ROOT, wait_until
@@ -19,6 +20,7 @@ from tests.system.pages import list_shown
 
 PYTHON = "/usr/bin/python{}.{}".format(*sys.version_info)
 """The tests' own interpreter may lie where other users cannot read."""
+LIBRARIES = "pandas\npyarrow\nopenai\nlanggraph\n"
 
 
 def fill_index(index):
@@ -30,7 +32,7 @@ def fill_index(index):
     (override := source / "override.txt").write_text("fastecdsa==4.0.0")
     command, environment = make_command("compile")
     command.remove("--only-binary=:all:")
-    wanted, pins = f"{wheel}[native]\npandas\npyarrow\n".encode(), source / "pins.txt"
+    wanted, pins = f"{wheel}[native,mcp]\n{LIBRARIES}".encode(), source / "pins.txt"
     command += ["-", "--overrides", override, "--no-emit-package", "econode", "-o", pins]
     subprocess.run(command, input=wanted, env=environment, check=True)
     subprocess.run([*pip, "wheel", "--no-deps", "-w", index, "-r", pins], check=True)
@@ -73,12 +75,54 @@ class Owner:
         return wait_until(lambda: re.search(pattern, log.read_text()), pattern, 120)[0].strip()
 
 
+def find_peer(text):
+    return re.search(r"12D3KooW\w{44}", text)[0]
+
+
+def pool_machines(ann, bob):
+    *_, write, analyse = list_shown(ROOT / "docs" / "pool.md")
+    for buyer, seller in ((ann, bob), (bob, ann)):
+        buyer.type("uv pip install pandas pyarrow")
+        buyer.type(write)
+        *means, last = buyer.type(analyse).splitlines()
+        assert [round(float(each.split()[1])) for each in means] == [12] * 40
+        assert last.startswith("{'spot_by_buyer': 40}")
+        assert any((seller.home / ".econode" / "native").rglob("pandas"))
+
+
+def share_a_model(ann, bob):
+    serve, token, chat = list_shown(ROOT / "docs" / "models.md")
+    with namespaces.inside(bob.machine):
+        model = bob.stack.enter_context(serving())
+    bob.run_until(serve.replace("http://127.0.0.1:8080/v1", model.url), "Ctrl-C")
+    ann.type("uv pip install openai")
+    ann.environment |= re.findall("(OPENAI_[A-Z_]+)=(.*)", ann.type(token))
+    answer, cost = ann.type(chat).splitlines()
+    assert model.last["messages"][0]["content"] == "Why is the sky blue?"
+    assert answer
+    assert 0 < float(cost.removesuffix(" credits")) < 1
+
+
+def give_agents_a_memory(ann, bob):
+    new, allow, remember, join, answer, search, *_ = list_shown(ROOT / "docs" / "agents-memory.md")
+    bob.type("uv pip install langgraph")
+    keeper = find_peer(ann.type(new))
+    ann.type(allow.replace("12D3KooW…", find_peer(ann.type("econode peers"))))
+    ann.type(remember)
+    bob.type(join.replace("KEEPER", keeper))
+    assert bob.type(answer) == f"The pump in hall 2 fails above 40 °C {keeper} True\n"
+    for owner in (bob, ann):
+        found = owner.type(search)
+        assert "Order a fan" in found
+        assert "The pump" in found
+
+
 @pytest.mark.full
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1_200)
 @pytest.mark.skipif(not os.path.exists(PYTHON), reason=f"no {PYTHON} for other users")
-def test_two_commands_each_then_pandas_runs_on_the_partners_machine():
+def test_two_commands_each_then_the_three_tutorials():
     namespaces.require()
-    install, up, _, write, analyse = list_shown(ROOT / "docs" / "pool.md")
+    install, up, *_ = list_shown(ROOT / "docs" / "pool.md")
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory()))
         folder.chmod(0o755)
@@ -91,10 +135,7 @@ def test_two_commands_each_then_pandas_runs_on_the_partners_machine():
             owner.type(install.replace("WHEEL", str(wheel)))
         join = ann.run_until(f"{up} --share", r"econode join econode1-\S+\s")
         bob.run_until(f"{join} --share", "tasks arrive")
-        for buyer, seller in ((ann, bob), (bob, ann)):
-            buyer.type("uv pip install pandas pyarrow")
-            buyer.type(write)
-            *means, last = buyer.type(analyse).splitlines()
-            assert [round(float(each.split()[1])) for each in means] == [12] * 40
-            assert last.startswith("{'spot_by_buyer': 40}")
-            assert any((seller.home / ".econode" / "native").rglob("pandas"))
+        pool_machines(ann, bob)
+        share_a_model(ann, bob)
+        ann.type(install.replace("WHEEL[native]", f"{wheel}[native,mcp]"))
+        give_agents_a_memory(ann, bob)
