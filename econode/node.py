@@ -249,7 +249,7 @@ class BlockingMemory:
                 address.
 
         Returns:
-            The space. Its notes arrive in the background.
+            The space, once it has a connected writer's notes or five seconds have passed.
         """
         return finish(self._node.join(keeper))
 

@@ -248,7 +248,7 @@ class AsyncMemory:
                 address.
 
         Returns:
-            The space. Its notes arrive in the background.
+            The space, once it has a connected writer's notes or five seconds have passed.
         """
         if keeper is None:
             return await self._manage("POST", "/joined", address=self._space)

@@ -417,7 +417,7 @@ def join_as_the_other(desk, town):
     desk.home, desk.stand_ins["KEEPER"] = town.nodes[1].home.path, town.nodes[0].peer_id
 
 
-@before('key="pump/pressure"')
+@before('key="pump/pressure"', "econode memory import")
 def be_the_keeper(desk, town):
     desk.home = town.nodes[0].home.path
 

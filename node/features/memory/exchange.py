@@ -111,6 +111,7 @@ class Exchange:
             is_known = peer in space.members or space.may_read(peer)
             if is_known and message.digest == space.digest and space.roster is not None:
                 answer = m.SpaceRoster(space.id, schema.encode(space.roster))
+                self._get_talks(space).told.pop(peer, None)  # it could use no earlier announcement
         elif space.may_read(peer):
             answer = self._answer(space, peer, message, now)
         return ([(peer, answer)] if answer else []) + self._advance(space, now, reachable)

@@ -236,7 +236,7 @@ class MemoryHandlers(Handlers):
 
     @handles(routes.JOIN)
     async def _join(self, request: Request) -> Response:
-        """Hold a copy of a space from now on. Its notes arrive in the background."""
+        """Hold a copy of a space from now on. Notes may still arrive after `wait_ms`."""
         wanted = parse(await request.body(), schemas.SpaceJoin)
         if "/" not in wanted.address:
             raise invalid("address", "KEEPER/NAME, as `econode space show` prints it")

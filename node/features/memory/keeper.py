@@ -93,6 +93,7 @@ class Keeper:
             space = await self._hold(keeper, title, wanted.name or title)
         with trio.move_on_after(wanted.wait_ms / 1_000):
             await self._wait_current(space)
+            await self._memory.wait_caught_up(space)
         return space
 
     async def abandon(self, space: HeldSpace) -> None:

@@ -194,7 +194,7 @@ class SpaceOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 class SpaceJoin(Answer, frozen=True, forbid_unknown_fields=True):
     """A request to hold the space at `address`, KEEPER/NAME, under `name` or else under NAME. The
-    response waits up to `wait_ms` for the roster."""
+    response waits up to `wait_ms` for the roster and the notes."""
 
     address: SpaceName
     name: Annotated[str, msgspec.Meta(pattern=f"^{NAME_PATTERN}$")] | None = None

@@ -25,6 +25,7 @@ from protocols.memory.messages import FEATURE, MESSAGE_BYTES_MAX, decode_space_m
 from protocols.memory.roster import (
     MEMBER_ROLES,
     SPACES,
+    WRITING_ROLES,
     Roster,
     RosterMember,
     compute_space_id,
@@ -40,6 +41,7 @@ EXPIRED_SCRUB_SECONDS = 3_600.0
 WAITING_BYTES_MAX = 4 * 1024 * 1024
 """A peer that leaves so much unread is sent no more. It asks again."""
 _ASK_COPIES_SECONDS = 0.02
+_CAUGHT_UP_SECONDS = 0.02
 _SUCCESSOR_SECONDS = 2.0
 _UNLIMITED = 1 << 50
 _WINDOW_BYTES = 1 << 20
@@ -182,6 +184,14 @@ class Memory:
             remedy=f"see who is connected: econode space show {space.name}",
             status=504,
         )
+
+    async def wait_caught_up(self, space: HeldSpace) -> None:
+        """Until this node has pulled the notes of a connected writer, while it can."""
+        writers = [x for x in space.members if space.get_role(x) in WRITING_ROLES and x != self._me]
+        while space.may_read(self._me) and any(map(self.is_connected, writers)):
+            if await self._talk([space], Exchange.is_in_touch, space):
+                return
+            await trio.sleep(_CAUGHT_UP_SECONDS)
 
     async def wait_successor(self, space: HeldSpace, key: str) -> None:
         """An entry replaces a note a moment before its body arrives. Wait that moment, so that a

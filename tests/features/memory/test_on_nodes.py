@@ -66,6 +66,16 @@ def test_a_note_is_found_at_another_member_and_forgotten_everywhere(own_network,
     assert reader.status()["notes"] == 301
 
 
+@pytest.mark.parametrize("public", [False, True])
+def test_a_newcomer_finds_the_notes_as_soon_as_it_has_joined(own_network, clients, public):
+    keeper, newcomer, *_ = (each.memory(f"plant-{int(public)}") for each in clients)
+    address = keeper.create(public=public)["address"]
+    if not public:
+        keeper.allow(own_network.nodes[1].peer_id)
+    keeper.remember("The pump fails")
+    assert newcomer.join(address)["notes"] == 1
+
+
 def test_strangers_and_removed_members_get_no_note(own_network, clients):
     keeper, stays, leaves, stranger = share(own_network, clients, "club", ["writer", "writer"])
     stranger.join(own_network.nodes[0].peer_id)
