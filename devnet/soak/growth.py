@@ -88,7 +88,8 @@ def _measure(database: Path) -> int:
 
 
 def _add_up(folder: Path) -> int:
-    return sum(_get_size(path) for path in folder.rglob("*"))
+    """Unlike `rglob`, `os.walk` passes over a folder that was just deleted."""
+    return sum(_get_size(Path(top, name)) for top, _, names in os.walk(folder) for name in names)
 
 
 def _get_size(path: Path) -> int:

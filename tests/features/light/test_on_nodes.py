@@ -110,10 +110,13 @@ def test_a_light_buyer_maps_over_a_light_worker_and_proves_a_result(town):
 
 
 def test_a_light_node_has_its_owners_overview(town):
-    assert check_sums(town.buyer)["spent"] > check_sums(town.worker)["earned"] > 0
+    invited = 30_000 - 1  # claiming it costs a fee
+    bought, sold = (check_sums(node, before=invited) for node in (town.buyer, town.worker))
+    assert bought["spent"] > sold["earned"] > 0
     with econode.connect(town.buyer.home.path) as node:
         found = node.owner.overview()
         assert list(node.owner.names()["chosen"]) == [town.buyer.peer_id]
+    assert found["whole_since_ms"], "the invitation was paid before the node's log began"
     assert ["no such word" in each["task"]["reason"] for each in found["failures"]] == [True]
 
 

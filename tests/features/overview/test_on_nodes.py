@@ -6,8 +6,9 @@ import econode
 from tests.system.network import wait_until
 
 
-def check_sums(node):
-    """All that came and went is what the account has. Returns the sums."""
+def check_sums(node, before=0):
+    """What the account had before its node's log began, and all that came and went, is what it
+    has. Returns the sums."""
     with econode.connect(node.home.path) as client:
 
         def read():
@@ -15,7 +16,7 @@ def check_sums(node):
             kinds = ("earned", "received", "spent", "sent", "fined")
             sums = {kind: sum(each[kind] for each in found["periods"]) for kind in kinds}
             net = sums["earned"] + sums["received"] - sums["spent"] - sums["sent"] - sums["fined"]
-            return net == found["free"] + found["bonded"] + found["held"] and sums
+            return before + net == found["free"] + found["bonded"] + found["held"] and sums
 
         return wait_until(read, "the sums of the overview")
 
