@@ -351,7 +351,8 @@ class JobShown(TypedDict):
 
     `total`, `done` and `failed` count inputs. `paid` includes fees; `held` is what the `open_tasks`
     may still cost. In the state `stopped`, no task is open and the program has been silent for a
-    minute. `reason` says why a task last failed. `left_ms` assumes the present attempt's speed."""
+    minute. `reason` says why an input or a task last failed, and `waits` why a running job does not
+    get on. `left_ms` assumes the present attempt's speed."""
 
     id: str
     name: str
@@ -369,6 +370,7 @@ class JobShown(TypedDict):
     changed_ms: int
     left_ms: int | None
     reason: str
+    waits: str
 
 
 class JobPage(TypedDict):
@@ -402,10 +404,10 @@ class Period(TypedDict):
 
 
 class Sold(TypedDict):
-    """A capability that the node offers, and the `tasks` that it has won and not yet finished.
+    """A capability or a model on offer, and the `tasks` that the node has won and not yet finished.
 
     `runs` of any capability are under way on its `workers`, or wait for them. `run_ms` is the mean
-    of its latest runs."""
+    of its latest runs. A model has no tasks; its runs are the calls to its server."""
 
     name: str
     tasks: int

@@ -215,21 +215,23 @@ async def work_off(
     )
     scheduler = Scheduler(Pace(may_pack, first, ahead=ahead, is_lazy=True))
     feeder.join(record, scheduler, _make_marker(capability, terms) if key else None)
-    done = failed = 0
+    count: dict[str, Any] = {"done": 0, "failed": 0}
     try:
         async with aclosing(drive(feeder, Follower(caller))) as events:
             async for each in events:
                 for outcome in await _take_outcomes(feeder, each, accept):
-                    has_failed = isinstance(outcome.outcome, TaskFailed)
-                    done, failed = done + (not has_failed), failed + has_failed
+                    if isinstance(outcome.outcome, TaskFailed):
+                        count |= {"failed": count["failed"] + 1, "reason": outcome.outcome.detail}
+                    else:
+                        count["done"] += 1
                     yield outcome
-                await record.report(done=done, failed=failed)
+                await record.report(**count)
     except Error as error:
         if not is_away(error):
-            await record.report(total=total or feeder.count, done=done, failed=failed, closed=True)
+            await record.report(total=total or feeder.count, closed=True, **count)
         raise
     with suppress(Error):  # the program has all its results
-        await record.report(total=feeder.count, done=done, failed=failed, closed=True)
+        await record.report(total=feeder.count, closed=True, **count)
 
 
 async def _take_outcomes(

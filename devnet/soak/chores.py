@@ -79,7 +79,8 @@ def pay(town: Town, draw: random.Random) -> None:
         entries = client.facts(done.position, 1).entries
         if not entries:
             return False
-        if done.fact not in entries[0].facts:
+        is_skipped = entries[0].position > done.position  # it caught up by state transfer
+        if not is_skipped and done.fact not in entries[0].facts:
             raise Wrong(f"{witness.name} knows nothing of the transfer at {done.position}")
         return True
 

@@ -15,7 +15,7 @@ from econode.client.namespace import Namespace
 from econode.errors import Refused
 
 MARK_BYTES = 16
-_PATH, _NAME_CHARS, _REPORT_S = "/v1/jobs", 100, 2.0
+_PATH, _NAME_CHARS, _REASON_CHARS, _REPORT_S = "/v1/jobs", 100, 500, 2.0
 
 
 class Placed(NamedTuple):
@@ -78,12 +78,18 @@ class Record:
             params["cursor"] = page["next"]
         self.shown = shown
 
-    async def report(self, *, closed: bool = False, **counts: int | None) -> None:
+    async def report(self, *, closed: bool = False, **counts: int | str | None) -> None:
         """Tell the node of the progress, if that is due. Raises Error while the node is away."""
         if self.shown and (closed or time.monotonic() >= self._reported_s + _REPORT_S):
-            self._reported_s, body = time.monotonic(), {"run": self.run, "closed": closed, **counts}
+            told = {x: _fit(y) if isinstance(y, str) else y for x, y in counts.items()}
+            self._reported_s, body = time.monotonic(), {"run": self.run, "closed": closed, **told}
             with suppress(Refused):  # the next request for tasks is told why
                 self.shown = await self._caller.ask_json("PUT", _PATH, body=body)
+
+
+def _fit(reason: str) -> str:
+    """An exception's text may be long, and may hold surrogates."""
+    return reason[:_REASON_CHARS].encode(errors="replace").decode()
 
 
 class AsyncJobs:

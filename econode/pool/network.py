@@ -98,7 +98,7 @@ class Network:
         purse: Purse,
         tasks: OpenTasks,
         record: Record,
-        count: Callable[[], dict[str, int]],
+        count: Callable[[], dict[str, Any]],
         traffic: Traffic | None = None,
     ) -> None:
         self._caller, self._endings, self._purse, self._tasks = caller, endings, purse, tasks
@@ -108,6 +108,7 @@ class Network:
         self._adopted: list[tuple[Call, Placed]] = []
         self._slots, self._away_s = FIRST_TASKS, inf
         self._has_ended = self._leaves_tasks = False
+        self._waits = ""
 
     def tell_alone(self, error: Error) -> None:
         self._warn(f"this machine works alone for now: {error}", "alone")
@@ -190,14 +191,17 @@ class Network:
                 queue.changed.wait(_LOOK_SECONDS if queue.puts == puts else _LOOK_SECONDS / 10)
 
     async def _report(self) -> None:
-        record = self._record
-        await record.report(closed=False, **self._count())
+        record, queue = self._record, self._queue
+        self._waits = self._waits if queue.has_out or queue.list_programs() else ""
+        await record.report(closed=False, waits=self._waits, **self._count())
         if record.shown and record.shown["state"] == "cancelled":
             self._endings.fail_all(Error("job-cancelled", "the job was cancelled"))
 
     async def _watch_sellers(self) -> None:
         found = await self._sellers.look(self._tasks.shunned)
-        if isinstance(found, Error) and is_absence(found):
+        if not isinstance(found, Error):
+            self._waits = ""
+        elif is_absence(found):
             self._tasks.note_deserted()
             for program in (each for each, lane in self._lanes.items() if lane.scheduler.tasks):
                 self._tell_absence(program, found)
@@ -254,7 +258,7 @@ class Network:
         if isinstance(way := await self._sellers.look(self._tasks.shunned), Error):
             self._note_no_way(lane, way)
             return None
-        self._purse.fee, lane.way = way.fee, way
+        self._purse.fee, lane.way, self._waits = way.fee, way, ""
         terms = way.terms.copy()
         terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *sorted(program.avoid)]))
         if lane.feeder is None or lane.order != (way.capability, terms):
@@ -290,7 +294,8 @@ class Network:
         if program.runs_here:
             self.tell_alone(error)
         else:
-            self._warn(f"calls wait for a seller: {error}", "waiting")
+            self._waits = f"calls wait for a seller: {error}"
+            self._warn(self._waits, "waiting")
 
     def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]], done: Any) -> None:
         opened, cache = [each for each in parcels if each.fault is None], self._endings.cache

@@ -4,6 +4,7 @@ import shutil
 import sys
 import threading
 import time
+import traceback
 import warnings
 from collections.abc import Callable
 from concurrent.futures import CancelledError, Future
@@ -60,11 +61,11 @@ class Progress:
         self._describe = describe
         self._changed = threading.Condition()
         self._submitted = self._ended = self._failed = self._cancelled = 0
-        self._counts = {"done": 0, "failed": 0}
+        self._counts, self._reason = {"done": 0, "failed": 0}, ""
         self._began_s, self._ended_before, self._width = 0.0, 0, 0
 
-    def count(self) -> dict[str, int]:
-        return {**self._counts, "total": self._submitted}
+    def count(self) -> dict[str, Any]:
+        return {**self._counts, "total": self._submitted, "reason": self._reason}
 
     def follow(self, future: CallFuture) -> None:
         """Count a call. The bar ends its line before the program can print the last result."""
@@ -81,7 +82,8 @@ class Progress:
     def _note_ended(self, future: Future[Any]) -> None:
         if future.cancelled() or isinstance(future.exception(), CancelledError):
             self._count(is_cancelled=True)
-        elif future.exception() is not None:
+        elif (error := future.exception()) is not None:
+            self._reason = "".join(traceback.format_exception_only(error)).strip()
             self._count(has_failed=True)
 
     def _count(self, *, is_cancelled: bool = False, has_failed: bool = False) -> None:

@@ -32,6 +32,11 @@ export async function find(store, wanted) {
       found.push([`market/${item.capability}`, ["market of ", foreign(store.nameCapability(item.capability))]]);
     }
   }
+  for (const job of (await get("/v1/jobs")).jobs) {
+    if (job.name === wanted || (text.length >= LETTERS_MIN && job.id.startsWith(text))) {
+      found.push([`job/${job.id}`, ["job ", foreign(job.name), ` ${job.id.slice(0, 8)}`]]);
+    }
+  }
   if (text.length < LETTERS_MIN) return found;
   for (const item of store.evidence) {
     if (item.id.startsWith(text)) found.push([`evidence/${item.id}`, `offence ${item.id.slice(0, 8)}`]);

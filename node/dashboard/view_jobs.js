@@ -35,8 +35,9 @@ function progress({ done, failed, total, state: now }) {
     `${credits(done)} of ${credits(total)}`];
 }
 
-function timeLeft({ state: now, left_ms }) {
+function timeLeft({ state: now, left_ms, waits }) {
   if (now !== "running") return null;
+  if (waits) return h("span", { class: "warn" }, "it waits");
   return left_ms === null ? "not known yet" : `about ${duration(Math.max(left_ms, 10_000))}`;
 }
 
@@ -51,6 +52,7 @@ export async function jobDetail(store, id) {
       ["paid", credits(job.paid)], ["held", credits(job.held)], ["budget", credits(job.budget)],
       ["tasks", credits(job.tasks)], ["begun", time(job.created_ms)],
     ]), job.reason ? h("p", { class: "bad" }, "The last failure: ", told(job.reason)) : null,
+    job.waits ? h("p", { class: "warn" }, "It does not get on: ", told(job.waits)) : null,
     ["running", "stopped"].includes(job.state) ? canceller(store, job) : null),
     panel("Timeline", tasks.length ? timeline(tasks, job.open_tasks ? Date.now() : 0) : h("p", { class: "soft" }, "no task yet"),
       skipped ? h("p", { class: "soft" }, `The newest ${credits(tasks.length)} of ${credits(job.tasks)} tasks.`) : null),

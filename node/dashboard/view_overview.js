@@ -34,19 +34,28 @@ function concerns(store, own, jobs, polls) {
     ? [item(kind, "And more:", `${credits(count)} of your tasks ${what}.`, `tasks/${stage}`, "list them")] : []);
   const alerts = listAlerts(store).map((alert) => item(alert.bad ? "bad" : "warn", alert.bad ? "Alarm:" : "Note:",
     alert.text, alert.to, "more"));
+  const failures = own.failures.filter(({ task }, at) =>
+    at === own.failures.findIndex((each) => each.task.capability === task.capability && each.task.reason === task.reason));
+  const recent = (isWanted) => jobs.filter((job) => job.changed_ms > Date.now() - HOURS * HOUR_MS && isWanted(job))
+    .slice(0, JOBS_SHOWN);
+  const isLeft = (job) => job.state === "stopped" && job.kind === "executor" && job === jobs.find((each) => each.name === job.name);
   const items = [...alerts,
+    ...recent((job) => job.waits).map((job) => item("warn", "A job does not get on:", [foreign(job.name), ", ", told(job.waits)],
+      `job/${job.id}`, "see the job")),
+    ...recent(isLeft).map((job) => item("warn", "A job has stopped:", [foreign(job.name),
+      `, whose program ended with ${credits(job.done)} of ${credits(job.total)} results.`], `job/${job.id}`, "see the job")),
     ...own.answers.map((each) => item("warn", "Your answer is awaited:", ["a result of ", foreign(each.task.capability),
       ` costs ${credits(each.task.price)}, and nobody else checks it.`], about(each), "pay or reject it")),
     ...rest(own.awaiting, own.answers, "warn", "wait for your answer", "delivered"),
     ...polls.filter((poll) => poll.state === "open" && poll.own_weight && !poll.ballot).map((poll) =>
       item("warn", "A poll waits for your vote:", [foreign(poll.question), ` It ends in ${duration(Math.max(0, poll.ends_ms - Date.now()))}: `,
         h("code", {}, `econode poll vote ${poll.id.slice(0, 12)} OPTION`)], "polls", "see the options")),
-    ...own.failures.map((each) => item("bad", `A task failed at ${time(each.task.ended_ms)}:`,
+    ...failures.map((each) => item("bad", `A task failed at ${time(each.task.ended_ms)}:`,
       [foreign(each.task.capability), ", ", told(each.task.reason)], about(each), "details")),
-    ...rest(own.failed, own.failures, "bad", "failed within the last day", "failed"),
-    ...jobs.filter((job) => job.failed && !job.reason && job.changed_ms > Date.now() - HOURS * HOUR_MS).slice(0, JOBS_SHOWN)
+    ...rest(own.failed, failures, "bad", "failed within the last day", "failed"),
+    ...recent((job) => job.failed && !failures.some(({ task }) => job.reason && task.reason.startsWith(job.reason)))
       .map((job) => item("bad", "Inputs failed:", [`${credits(job.failed)} in the job `, foreign(job.name),
-        ". The program that ran it was told why."], `job/${job.id}`, "details"))];
+        job.reason ? [". The last: ", told(job.reason)] : ". The program that ran it was told why."], `job/${job.id}`, "details"))];
   return items.length ? h("ul", { class: "plain concerns" }, items) : h("p", { class: "good" }, "Nothing needs your attention.");
 }
 
@@ -59,7 +68,7 @@ function money(own) {
   return [figures([["free", credits(own.free)], ["lasts", lasts], ["earned today", credits(sum("earned", today))],
     ["spent today", credits(sum("spent", today))],
     ...(sum("fined", today) ? [["fined today", h("span", { class: "bad" }, credits(sum("fined", today)))]] : [])]),
-  hours(sum), h("p", { class: "soft" }, `Besides, ${credits(own.bonded)} are bonded and ${credits(own.held)} held for open trades. `,
+  hours(sum), h("p", { class: "soft" }, `Besides, ${credits(own.bonded)} are bonded and ${credits(own.held)} held for open tasks and tabs, or as deposits. `,
     week.length ? `In seven days: ${week.map((name) => `${credits(sum(name, 0))} ${name}`).join(", ")}. ` : null,
     "How long credits last assumes that each day costs what the last 24 hours did."),
   own.counting ? h("p", { class: "warn" }, "The node is still counting, so these sums are too low.") : null,
@@ -88,7 +97,7 @@ function selling(own, trade) {
       h("code", {}, "econode serve"), " sells a function, a command or a model.");
   }
   return [table("Your offers", [
-    ["capability", (row) => foreign(row.name)], ["tasks now", (row) => credits(row.tasks), true],
+    ["offer", (row) => foreign(row.name)], ["tasks now", (row) => credits(row.tasks), true],
     ["workers busy", (row) => `${Math.min(row.runs, row.workers)} of ${row.workers}`, true],
     ["a run takes", (row) => duration(row.run_ms), true],
   ], own.selling), h("p", { class: "soft" }, `Tasks of others that it checks now: ${credits(trade.checking)}. `,

@@ -19,7 +19,7 @@ class FakeJobs:
         if id_ not in self._tasks:
             raise not_found("job", id_)
         counts = None, 0, 0, len(self._tasks[id_]), 0, None
-        return JobShown(id_, "job", "map", "done", *counts, 0, 0, 0, 0, None, "")
+        return JobShown(id_, "job", "map", "done", *counts, 0, 0, 0, 0, None, "", "")
 
     async def open(self, order):
         id_ = self._ids[order.run] = hashlib.sha256((order.key or order.run).encode()).hexdigest()

@@ -142,6 +142,36 @@ def test_why_did_this_fail(own, open_page):
     assert not re.search("excellent|satisfactory", page.locator("main").inner_text())
 
 
+def test_a_job_that_waits_or_whose_function_raised_says_so(own, open_page):
+    page, run = open_page(), {"run": "ab" * 16}
+    own.ask("POST", "/v1/jobs", body=run | {"name": "means", "kind": "executor", "total": 9})
+    own.ask("PUT", "/v1/jobs", body=run | {"done": 2, "waits": "calls wait for a seller"})
+    concern = page.locator(".concerns li", has_text="means")
+    concern.get_by_text("calls wait for a seller").wait_for()
+    page.locator("tbody tr", has_text="means").get_by_text("it waits").wait_for()
+    own.ask("PUT", "/v1/jobs", body=run | {"done": 2, "closed": True})
+    concern.get_by_text("ended with 2 of 9 results").wait_for()
+    ended = {"done": 8, "failed": 1, "reason": "KeyError: <b>celsius", "closed": True}
+    own.ask("PUT", "/v1/jobs", body=run | ended)
+    concern.get_by_text("KeyError: <b>celsius").wait_for()
+    page.get_by_placeholder("Find an id").fill("means")
+    page.keyboard.press("Enter")
+    page.get_by_role("heading", name="Job means").wait_for()
+
+
+def test_the_longest_name_fits_a_phone(network, open_page):
+    (me, *_, peer), name = network.nodes, "W" * 32
+    assert me.econode("name", "set", name, peer.peer_id).code == 0
+    page = open_page(PHONE)
+    show(page, "Accounts")
+    page.get_by_role("link", name=name).first.wait_for()
+    assert page.evaluate("() => document.documentElement.scrollWidth") <= PHONE["width"]
+    page.get_by_role("link", name=name).first.click()
+    page.get_by_role("heading", name=f"Account {name}").wait_for()
+    assert page.evaluate("() => document.documentElement.scrollWidth") <= PHONE["width"]
+    assert me.econode("name", "remove", name).code == 0
+
+
 @pytest.mark.parametrize(("size", "scheme"), [(DESK, "light"), (PHONE, "dark")])
 def test_is_anything_waiting_for_me(network, own, open_page, size, scheme):
     page = open_page(size, color_scheme=scheme)

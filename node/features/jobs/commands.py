@@ -95,6 +95,7 @@ def _describe(job: "JobShown") -> dict[str, object]:
         "done": job.done if job.total is None else f"{job.done} of {job.total}",
         "failed": job.failed,
         "last failure": job.reason or None,
+        "waits": job.waits or None,
         "left": job.left_ms and str(timedelta(seconds=min(job.left_ms // 1_000, 10**9))),
         "tasks": f"{job.tasks}, {job.open_tasks} open",
         "paid": job.paid,

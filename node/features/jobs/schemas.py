@@ -7,10 +7,11 @@ import msgspec
 from node.schemas.answer import Answer
 from node.schemas.service import RunId
 
-NAME_CHARS_MAX = 100
+NAME_CHARS_MAX, REASON_CHARS_MAX = 100, 500
 Kind = Literal["map", "submit", "graph", "executor"]
 State = Literal["running", "stopped", "done", "failed", "cancelled"]
 _Count = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
+_Reason = Annotated[str, msgspec.Meta(max_length=REASON_CHARS_MAX)]
 
 
 class JobOrder(Answer, frozen=True, forbid_unknown_fields=True):
@@ -33,6 +34,7 @@ class JobReport(Answer, frozen=True, forbid_unknown_fields=True):
     """A program's count of its job's inputs: all, those with a result, and those that failed.
 
     Without counts the node goes by the tasks. `closed`: the program will submit nothing more.
+    `reason` says why an input last failed, and `waits` why the remaining ones cannot run now.
     """
 
     run: RunId
@@ -40,6 +42,8 @@ class JobReport(Answer, frozen=True, forbid_unknown_fields=True):
     done: _Count | None = None
     failed: _Count | None = None
     closed: bool = False
+    reason: _Reason = ""
+    waits: _Reason = ""
 
 
 class JobShown(Answer, frozen=True):
@@ -47,7 +51,8 @@ class JobShown(Answer, frozen=True):
 
     `total`, `done` and `failed` count inputs. `paid` includes fees; `held` is what the `open_tasks`
     may still cost. In the state `stopped`, no task is open and the program has been silent for a
-    minute. `reason` says why a task last failed. `left_ms` assumes the present attempt's speed.
+    minute. `reason` says why an input or a task last failed, and `waits` why a running job does not
+    get on. `left_ms` assumes the present attempt's speed.
     """
 
     id: str
@@ -66,6 +71,7 @@ class JobShown(Answer, frozen=True):
     changed_ms: int
     left_ms: int | None
     reason: str
+    waits: str
 
 
 class JobPage(Answer, frozen=True):

@@ -120,7 +120,10 @@ class Jobs:
 
     def report(self, told: JobReport) -> JobShown:
         job = self.get_run(told.run)
-        job.record.report, job.record.changed_ms = told, read_clock_ms()
+        if job.record.is_cancelled:  # its program sees the cancelled inputs fail
+            told = replace(told, failed=job.record.report.failed, reason=job.record.report.reason)
+        job.record.report = told
+        job.record.changed_ms = job.heard_ms = read_clock_ms()
         self._store.put(job.record.id, job.record)
         return job.describe(read_clock_ms())
 

@@ -18,6 +18,8 @@ from node.services.once import Begun
 
 FILE = "jobs.sqlite3"
 SILENT_MS = 60_000
+_UNHEARD_MS = 15_000
+"""An Executor reports every two seconds."""
 _PAGE_BYTES = 4 << 20
 _TABLES = (
     "CREATE TABLE jobs (id BLOB PRIMARY KEY, data BLOB NOT NULL) STRICT",
@@ -66,11 +68,13 @@ class Record(msgspec.Struct):
 
 @dataclass(slots=True, eq=False)
 class Job:
-    """A job with its open tasks. Whoever opens tasks for it holds `turn`."""
+    """A job with its open tasks. Whoever opens tasks for it holds `turn`. `heard_ms` is the time of
+    its program's last report since the node started."""
 
     record: Record
     open: dict[int, Entry]
     turn: trio.Lock
+    heard_ms: int = 0
 
     @property
     def held(self) -> int:
@@ -102,18 +106,24 @@ class Job:
             is_alive = self.open or now_ms < record.changed_ms + SILENT_MS
             state = "running" if is_alive else "done" if total and done >= total else "stopped"
         (began_ms, before), left_ms = record.began, None
-        if state == "running" and total is not None and done > before:
+        waits = self._explain_wait(now_ms) if state == "running" else ""
+        if state == "running" and total is not None and done > before and not waits:
             left_ms = max(0, now_ms - began_ms) * max(0, total - done - failed) // (done - before)
         return JobShown(
             *(record.id.hex(), order.name, order.kind, state, total, done, failed),
             *(record.tasks, len(self.open), order.budget, record.paid, self.held),
-            *(
-                record.created_ms,
-                record.changed_ms,
-                left_ms,
-                "" if state == "done" else record.reason,
-            ),
+            *(record.created_ms, record.changed_ms, left_ms),
+            reason="" if state == "done" else report.reason or record.reason,
+            waits=waits,
         )
+
+    def _explain_wait(self, now_ms: int) -> str:
+        record = self.record
+        if record.order.kind != "executor" or record.report.closed:
+            return ""
+        if self.heard_ms and now_ms > self.heard_ms + _UNHEARD_MS:
+            return "its program does not report: it may have been killed"
+        return record.report.waits
 
 
 class JobStore:

@@ -64,6 +64,14 @@ class Shelf:
             server.until = 0.0
         self._update()
 
+    def list_warnings(self) -> list[str]:
+        """A `serve` that ends renews its lease without models, too, but only while calls run."""
+        return [
+            f"no model of {url} is offered, for a reason that `econode serve` has printed"
+            for url, server in self._servers.items()
+            if server.until > server.stocked_until + 2 * LEASE_SECONDS and not server.under_way
+        ]
+
     def offer(self, wanted: ModelOfferRequest) -> ModelOffer:
         """Make, renew or withdraw the offer of a server. Raises Problem."""
         check_agent(self._node)
@@ -83,6 +91,7 @@ class Shelf:
             server = self._servers[wanted.url] = Server(wanted, buyers, _make_client(wanted.url))
         server.offer, server.buyers, server.turns.total_tokens = wanted, buyers, wanted.jobs
         server.until = trio.current_time() + LEASE_SECONDS
+        server.stocked_until = server.until if wanted.models else server.stocked_until
         self._update()
         counts = (server.under_way, server.done, server.failed, server.tokens_in, server.tokens_out)
         return ModelOffer(*counts, server.failure)

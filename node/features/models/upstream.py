@@ -37,12 +37,14 @@ class _Usage(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True, eq=False)
 class Server:
-    """A server that `econode serve --openai` has lent, `until` a time on trio's clock."""
+    """A server that `econode serve --openai` has lent, `until` a time on trio's clock.
+    `stocked_until` ends the last lease that had models."""
 
     offer: ModelOfferRequest
     buyers: frozenset[bytes] | None
     client: httpx.AsyncClient
     until: float = 0.0
+    stocked_until: float = 0.0
     turns: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(1))
     under_way: int = 0
     done: int = 0

@@ -21,10 +21,10 @@ class Period(Answer, frozen=True):
 
 
 class Sold(Answer, frozen=True):
-    """A capability that the node offers, and the `tasks` that it has won and not yet finished.
+    """A capability or a model on offer, and the `tasks` that the node has won and not yet finished.
 
     `runs` of any capability are under way on its `workers`, or wait for them. `run_ms` is the mean
-    of its latest runs.
+    of its latest runs. A model has no tasks; its runs are the calls to its server.
     """
 
     name: str

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterator
 import trio
 
 from node.features.jobs.service import Jobs
+from node.features.models.shelf import Shelf
 from node.features.overview.schemas import Concern, Overview, Sold
 from node.features.overview.takings import Takings
 from node.features.overview.tally import compute_lasting_ms, join_periods
@@ -75,6 +76,8 @@ class Overviews:
         for id_, name in sorted(names.items(), key=lambda pair: pair[1]):
             load = self._node.executor.get_load(id_)
             yield Sold(name, won[id_], load.held, load.workers, load.mean_ms or None)
+        for name, model in sorted(self._node.services[Shelf].own.items()):
+            yield Sold(name, 0, model.server.under_way, model.jobs, None)
 
 
 async def _describe_first(found: list[_Found], describe: Describe) -> tuple[Concern, ...]:

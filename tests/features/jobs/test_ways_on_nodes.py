@@ -135,9 +135,23 @@ def test_a_job_is_cancelled_by_its_id(way):
             node.jobs.cancel(way.list_jobs()[0]["id"][:12])
         with pytest.raises(Spent, match="cancel"):
             running.result()
-    paid = await_job(way, "cancelled")["paid"]
-    assert paid == way.before - read_free(way.buyer)
-    assert type(way) is not Pool or way.pool.spent == paid
+    job = await_job(way, "cancelled")
+    assert (job["failed"], job["paid"]) == (0, way.before - read_free(way.buyer))
+    assert type(way) is not Pool or way.pool.spent == job["paid"]
+
+
+def test_a_job_tells_the_exception_of_an_input_that_no_task_failed_for(town):
+    def check(number):
+        raise ValueError(f"row {number} is missing \udc80" + "!" * 1_000)
+
+    with econode.connect(town.outside[0].home.path) as node:
+        with econode.Executor(local=0, node=node) as pool:
+            assert pool.submit(check, 7).exception()
+        job = node.jobs.list()["jobs"][0]
+        assert (job["state"], job["reason"][:30]) == ("failed", "ValueError: row 7 is missing ?")
+        list(node.map("double", [*make_texts(300), "bad", *make_texts(300)]))
+        job = node.jobs.list()["jobs"][0]
+        assert (job["failed"], "AssertionError" in job["reason"]) == (1, True)
 
 
 def test_a_submission_that_had_a_failure_pays_only_for_the_corrected_file(town, tmp_path):

@@ -116,6 +116,21 @@ def test_the_openai_client_chats_streams_and_embeds(network, sell):
     assert not [x for x in network.nodes[1].home.path.glob("*.*") if KEY.encode() in x.read_bytes()]
 
 
+def test_the_owner_sees_its_model_and_is_warned_while_the_server_refuses(network, sell):
+    def list_warnings():
+        return [each for each in seller.client.status().warnings if server.url in each]
+
+    server, seller = sell(1, "--jobs", "3"), network.nodes[1]
+    with econode.connect(seller.home.path) as node:
+        offers = [(x["name"], x["workers"]) for x in node.owner.overview()["selling"]]
+    assert (server.name, 3) in offers
+    assert not list_warnings()
+    server.script.key = "another"
+    wait_until(list_warnings, "the warning")
+    assert server.serving.end() == 0
+    wait_until(lambda: not list_warnings(), "its end")
+
+
 def test_errors_have_the_form_of_that_api(network, sell):
     server, before = sell(1), wait_agreed(network)
     name = server.name

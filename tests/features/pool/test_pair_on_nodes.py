@@ -303,6 +303,7 @@ def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
         wait_state(node, "working")
         lab.nodes["buyer"].kill()
         wait_until(lambda: count_failed() > failed, "the task's failure", 90)
+        wait_until(lambda: "for a seller" in node.jobs.list()["jobs"][0]["waits"], "the job's wait")
         with econode.Executor(**options) as later:
             other = later.submit(abs, -1)
             wait_until(lambda: len(recwarn) == 2, "the warnings", 30)

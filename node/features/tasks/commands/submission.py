@@ -197,9 +197,10 @@ class _Submission:
                 self._saved.save_one(self._client, number, name)  # `show_ended` tells of failures
         feeder.put_back([item for item in opened.inputs if item.number not in self._ids])
 
-    def _count(self) -> dict[str, int]:
-        done = sum(task.state in DONE for task in self._ended.values())
-        return {"done": done, "failed": len(self._ended) - done}
+    def _count(self) -> dict[str, Any]:
+        reasons = [task.reason for task in self._ended.values() if task.state not in DONE]
+        failed, last = len(reasons), "".join(reasons[-1:])
+        return {"done": len(self._ended) - failed, "failed": failed, "reason": last}
 
     def _fund(self) -> None:
         """Another committee pays, and the tasks open when its credits arrive."""
