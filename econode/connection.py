@@ -84,7 +84,7 @@ class Connection(Node):
 
     def __enter__(self) -> Node:
         self._entered.append(finish(self._open(Blocking(self._choose_trust()))))
-        return Node(self._entered[-1])
+        return _Entered(self._entered[-1], self)
 
     def __exit__(self, *_: object) -> None:
         finish(self._entered.pop().close())
@@ -106,3 +106,20 @@ class Connection(Node):
             await caller.close()
             raise
         return caller
+
+
+class _Entered(Node):
+    """The client of a `with` block."""
+
+    def __init__(self, caller: Caller, connection: Connection) -> None:
+        super().__init__(caller)
+        self._connection = connection
+
+
+def connect_anew(node: Node | None) -> Connection:
+    """A client of the same node as `node`, or of the default one, that outlives `node`."""
+    found = node._connection if isinstance(node, _Entered) else node
+    if found is not None and not isinstance(found, Connection):
+        got = type(found).__name__
+        raise TypeError(f"expected `econode.connect()` as `node`, without `await`, got {got}")
+    return (found or Connection(None, None, None, None)).copy()

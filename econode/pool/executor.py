@@ -18,10 +18,11 @@ from pathlib import Path
 from typing import Any, Literal, ParamSpec, TypeVar
 
 from econode.client.transport import finish
-from econode.connection import Connection
+from econode.connection import connect_anew
 from econode.errors import FunctionFailed
 from econode.jobs.record import Placed, Record
 from econode.machine.cache_folder import find_cache
+from econode.node import Node
 from econode.pool import setup, termination, travelling
 from econode.pool.cache import Cache
 from econode.pool.calls import OWN, Call, Outcome, Program
@@ -113,7 +114,7 @@ class Executor(concurrent.futures.Executor):
         seconds: float | None = None,
         progress: bool | None = None,
         folder: str | os.PathLike[str] = "econode-results",
-        node: Connection | None = None,
+        node: Node | None = None,
         env: Sequence[str] = (),
         trust: Sequence[str] = (),
         name: str | None = None,
@@ -124,7 +125,7 @@ class Executor(concurrent.futures.Executor):
         setup.check_counts(budget=budget, local=local)
         setup.check_names(env=env, trust=trust)
         with ExitStack() as stack:
-            client = stack.enter_context((node or Connection(None, None, None, None)).copy())
+            client = stack.enter_context(connect_anew(node))
             market = Market(caller := client._caller, terms, may_sample=checks != "all")
             self._sellers, count, absence = finish(setup.count_workers(market, needs, local))
             requirements = setup.read_packages(packages)

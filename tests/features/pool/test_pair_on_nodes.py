@@ -293,6 +293,11 @@ def test_the_second_offer_has_no_gpus_either(node):
         node.submit("native-accepted", b"", needs={"gpus": 1})
 
 
+def test_a_home_in_place_of_a_client_is_refused():
+    with pytest.raises(TypeError, match=r"expected `econode\.connect\(\)` as `node`.* got str"):
+        econode.Executor(node="~/.econode")
+
+
 def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
     def count_failed():
         return len(node.ask("GET", "/v1/tasks", params={"state": "failed"})["tasks"])
@@ -303,7 +308,7 @@ def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
         wait_state(node, "working")
         lab.nodes["buyer"].kill()
         wait_until(lambda: count_failed() > failed, "the task's failure", 90)
-        wait_until(lambda: "for a seller" in node.jobs.list()["jobs"][0]["waits"], "the job's wait")
+        wait_until(lambda: "for a seller" in node.jobs.list()["jobs"][0]["waits"], "its wait", 30)
         with econode.Executor(**options) as later:
             other = later.submit(abs, -1)
             wait_until(lambda: len(recwarn) == 2, "the warnings", 30)
