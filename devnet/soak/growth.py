@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from devnet.soak.town import Node
+from devnet.soak.town import FILE_STORE_BYTES, Node
 from node.machine.memory import read_rss_bytes
 
 _MIB = 1 << 20
@@ -16,8 +16,8 @@ MEMORY_GROWTH_MAX = 0.25
 OPEN_FILES_GROWTH_MAX = 32
 VOTES_BYTES_MAX = 128 * _MIB
 OTHER_BYTES_MAX = 64 * _MIB
-"""Limit for everything in a home except its ledger, votes and blobs: logs, temporary files,
-notes."""
+"""Limit for everything in a home except its ledger, votes, blobs and files: logs, temporary
+files, notes."""
 
 
 class Reading(msgspec.Struct, frozen=True):
@@ -29,6 +29,7 @@ class Reading(msgspec.Struct, frozen=True):
     votes: int
     blobs: int
     other: int
+    files: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,22 +50,25 @@ class Growth:
             found.append(f"open files grew from {warm.open_files} to {last.open_files}")
         if last.votes > VOTES_BYTES_MAX:
             found.append(f"the vote log has {last.votes // _MIB} MiB")
+        if last.files > FILE_STORE_BYTES * 1.25:  # its trees and partial files come on top
+            found.append(f"the store of files has {last.files // _MIB} MiB")
         if last.other > OTHER_BYTES_MAX:
-            found.append(f"{last.other // _MIB} MiB besides ledger, votes and blobs")
+            found.append(f"{last.other // _MIB} MiB besides ledger, votes, blobs and files")
         return found
 
 
 def read(node: Node) -> Reading:
     home, process = node.home, Path("/proc", str(node.process.pid))
     ledger, votes = _measure(home.ledger_path), _measure(home.votes_path)
-    blobs = _add_up(home.path / "blobs")
+    blobs, files = _add_up(home.path / "blobs"), _add_up(home.path / "files")
     return Reading(
         memory=_read_memory(process),
         open_files=_count_open(process),
         ledger=ledger,
         votes=votes,
         blobs=blobs,
-        other=_add_up(home.path) - ledger - votes - blobs,
+        other=_add_up(home.path) - ledger - votes - blobs - files,
+        files=files,
     )
 
 

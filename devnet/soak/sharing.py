@@ -2,6 +2,7 @@
 
 import random
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 import econode
@@ -55,6 +56,8 @@ def cut_a_file(town: Town, draw: random.Random) -> None:
         (path := Path(folder, "whole")).write_bytes(data)
         result = node.run("end", path, seconds=SECONDS)
         end = node.files.get(result.files[0], Path(folder, "end"), task=result.task).read_bytes()
+        with suppress(econode.Refused):  # others' files cannot evict the node's own
+            node.files.remove(node.files.put(path))
     if end != data[-END_BYTES:]:
         raise Wrong(f"task {result.task} returned another file")
 

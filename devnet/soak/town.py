@@ -32,6 +32,8 @@ ANSWER_S_MAX = 120.0
 """How long a request may take if its node was killed meanwhile."""
 POLL_S = 0.25
 END_BYTES = 1_000
+FILE_STORE_BYTES = 48 << 20
+"""Files are kept for days, so only a small store shows within an hour that it stays bounded."""
 SKILLS = (
     FILE_STATS,
     Capability(
@@ -144,6 +146,7 @@ def make_home(
 ) -> None:
     base = draw.randint(8, 16)
     values = {("agent", "price_base"): base, ("committees", "follow"): ("work",)}
+    values["storage", "file_store_bytes_max"] = FILE_STORE_BYTES
     tables = [render_table("capability", skill) for skill in (*SKILLS, *more)]
     tables.append(render_table("want", Want(lots=("gpu-*",), value=20 * base, units_max=100_000)))
     tables.append(render_table("sell", Sell(lots=("gpu-*",), cost=10 * base, units_max=100_000)))

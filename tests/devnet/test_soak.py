@@ -29,6 +29,8 @@ def test_growth_counts_from_when_caches_are_full():
     memory, votes = Growth(leaking).list_findings()
     assert memory == "memory grew from 100 to 200 MiB"
     assert votes == "the vote log has 1024 MiB"
+    hoarding = [*filling, Reading(110 * MIB, 9, 0, 0, 0, other=0, files=96 * MIB)]
+    assert Growth(hoarding).list_findings() == ["the store of files has 96 MiB"]
 
 
 def test_a_judge_tells_a_rhyme_from_another_text():
