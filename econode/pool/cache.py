@@ -40,7 +40,7 @@ class Cache:
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._db = sqlite3.connect(
-                folder / "calls.sqlite3", 60, isolation_level=None, check_same_thread=False
+                folder / "calls.sqlite3", timeout=60, isolation_level=None, check_same_thread=False
             )
             self._db.executescript(_SCHEMA)
             oldest_s = time.time() - UNUSED_SECONDS_MAX

@@ -7,6 +7,7 @@ calls its `follow`.
 import hashlib
 import secrets
 import sqlite3
+import weakref
 from collections import deque
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
@@ -164,6 +165,7 @@ class Tables:
         except BaseException:  # nobody else could close it
             self.db.close()
             raise
+        weakref.finalize(self, self.db.close)  # services that use it may be restarted until the end
 
     def _notice_copy(self, path: Path) -> None:
         """A restored or copied file has another inode, and may lack entries of its own logs."""
