@@ -20,6 +20,7 @@ from identity.keys import PrivateKey
 from identity.sealing import agree, seal_result
 from node.agents.contexts import make_context
 from node.agents.findings import Finder, refuse_unreadable
+from node.agents.lagging import REVEALS, is_close_behind
 from node.agents.offers import LEASE_SECONDS, Offers
 from node.agents.offers import list_capabilities as list_capabilities
 from node.agents.offers import make_cost as make_cost
@@ -160,6 +161,8 @@ class Agent(Woken):
                     self._checker.start(nursery, STOPPED if self._has_given_up else None)
                     self._submit()
                     self._seen = self._describe_work()
+                elif is_close_behind(self._place):
+                    self._submit(only_reveals=True)
 
     def give_up(self) -> None:
         """Report every run as failed from now on: the node stops, and silence would cost more."""
@@ -302,7 +305,7 @@ class Agent(Woken):
         output = outcome.output if key is None else seal_result(key, blob, outcome.output)
         return output, Output(hashlib.sha256(output).digest(), len(output), None, outcome.run_us)
 
-    def _submit(self) -> None:
+    def _submit(self, *, only_reveals: bool = False) -> None:
         place = self._place
         account, pool, books = place.account, place.seat.core.pool, place.chain.state.books
         me = self._node.key.public
@@ -327,6 +330,8 @@ class Agent(Woken):
             held,
             replace(found, away=away, loads=loads, samples=self._checker.samples),
         ):
+            if only_reveals and not isinstance(body, REVEALS):
+                continue
             if account.try_submit(body) is None:
                 return
             self._finder.mark_submitted(body)

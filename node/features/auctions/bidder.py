@@ -8,6 +8,7 @@ import trio
 from crdt.facts import AuctionCancelled, AuctionEnded, Fact, decode_fact
 from crdt.facts.auctions import Bundles
 from identity.errors import EconodeError
+from node.agents.lagging import REVEALS, is_close_behind
 from node.consensus.account import Ordered
 from node.features.auctions.bid_book import BidBook
 from node.home import config
@@ -100,8 +101,10 @@ class Bidder:
                 pause_s = LOOK_SECONDS
                 if not self._place.seat.catch_up.is_behind():
                     pause_s = await self._act(nursery)
+                elif is_close_behind(self._place):
+                    pause_s = await self._act(nursery, only_reveals=True)
 
-    async def _act(self, nursery: trio.Nursery) -> float:
+    async def _act(self, nursery: trio.Nursery, *, only_reveals: bool = False) -> float:
         """Submit what is to be said now; seconds until the next look."""
         await self._close_ended()
         place, now_ms = self._place, self._place.estimate_agreed_ms()
@@ -123,6 +126,8 @@ class Bidder:
         )
         waits_s = [LOOK_SECONDS]
         for act in plan.acts:
+            if only_reveals and not isinstance(act.body, REVEALS):
+                continue
             if (paused_s := self._count_paused(act)) > 0:
                 waits_s.append(paused_s)
             else:

@@ -113,6 +113,18 @@ async def test_a_refused_sealed_bid_is_repeated(autojump_clock):
     assert place.world.state.get_auction(place.opened.auction).bidders == (place.node.key.public,)
 
 
+async def test_a_node_that_is_a_little_behind_reveals_its_bid_but_places_none(autojump_clock):
+    place = Place("vickrey", bid_ms=1_000, reveal_ms=20_000, bidders=(World(4).keys["m1"],))
+    place.chain.get_time_ms = lambda: place.estimate_agreed_ms() - 1_000
+    place.seat.catch_up.is_behind = lambda: True
+    await place.run(seconds=0.1)
+    assert not place.sent_ms
+    place.seat.catch_up.is_behind = lambda: bool(place.sent_ms)
+    await place.run(seconds=15)
+    assert len(place.sent_ms) == 2
+    assert place.world.state.get_auction(place.opened.auction) is None
+
+
 async def test_lasting_refusals_cost_few_fees(autojump_clock):
     place = Place("english", bid_ms=600_000)
     place.refusals = 1_000

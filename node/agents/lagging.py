@@ -1,0 +1,23 @@
+"""What a node still says while it knows that it is behind its committee.
+
+It commits to nothing new. But an unopened commitment is fined, and in a busy network a slow node
+is a batch or two behind for seconds on end.
+"""
+
+from node.place import Place
+from protocols.economy.operations.auctions import RevealAuctionBid
+from protocols.economy.operations.operation import RevealBids, RevealWork
+from protocols.economy.operations.samples import OpenRechecks, OpenSamples
+from protocols.economy.operations.tasks import RevealScores
+from protocols.economy.operations.votes import OpenAnswers
+
+REVEALS = (
+    *(RevealBids, RevealWork, RevealScores, RevealAuctionBid),
+    *(OpenSamples, OpenRechecks, OpenAnswers),
+)
+_LAG_MS_MAX = 5_000
+
+
+def is_close_behind(place: Place) -> bool:
+    """Whether the node's state is so recent that what it asks to reveal may still be due."""
+    return place.estimate_agreed_ms() - place.chain.get_time_ms() <= _LAG_MS_MAX
