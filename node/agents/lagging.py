@@ -1,6 +1,6 @@
-"""What a node still says while it knows that it is behind its committee.
+"""The operations that a node still submits while it is behind its committee.
 
-It commits to nothing new. But an unopened commitment is fined, and in a busy network a slow node
+The node commits to nothing new. But an unopened commitment is fined, and in a busy network a slow node
 is a batch or two behind for seconds on end.
 """
 
@@ -19,5 +19,5 @@ _LAG_MS_MAX = 5_000
 
 
 def is_close_behind(place: Place) -> bool:
-    """Whether the node's state is so recent that what it asks to reveal may still be due."""
+    """Whether the node's state is so recent that its reveals may still be due."""
     return place.estimate_agreed_ms() - place.chain.get_time_ms() <= _LAG_MS_MAX

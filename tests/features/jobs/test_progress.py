@@ -1,4 +1,4 @@
-"""What a job's record says of its time left."""
+"""A job has no estimate of its time left while its Executor is silent."""
 
 import pytest
 import trio

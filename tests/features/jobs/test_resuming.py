@@ -1,4 +1,4 @@
-"""What a later attempt at a job takes from the earlier ones, and what it pays again."""
+"""The tasks that a resumed job reuses, and the inputs that it pays for again."""
 
 import random
 from base64 import b64encode

@@ -7,8 +7,8 @@ from tests.system.network import wait_until
 
 
 def check_sums(node, before=0):
-    """What the account had before its node's log began, and all that came and went, is what it
-    has. Returns the sums."""
+    """The account's credits equal its opening balance, `before`, plus the overview's flows.
+    Returns the sums of the flows."""
     with econode.connect(node.home.path) as client:
 
         def read():
