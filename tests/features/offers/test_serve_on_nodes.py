@@ -82,7 +82,8 @@ def network(tmp_path_factory):
 
 @pytest.fixture
 def folder(tmp_path, network):
-    """An offer that the test before has withdrawn must not be taken for this test's."""
+    """The test before may have restarted a node, and withdrawn an offer of the same name."""
+    network.wait_linked()
     wait_until(lambda: not {"hold", "count-words"} & list_offered(network), "no earlier offer")
     (tmp_path / "words.py").write_text(WORDS)
     return tmp_path
