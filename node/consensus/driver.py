@@ -39,6 +39,7 @@ from protocols.step import (
     Persist,
     Send,
     Serve,
+    ServeBatches,
     Step,
     Transferred,
 )
@@ -48,6 +49,8 @@ logger = logging.getLogger("econode.driver")
 
 CHUNK_INPUTS_MAX = 256
 SERVE_WAITING_MAX = 64
+RECENT_BATCHES = 32
+"""A peer that asks for no older batches follows the log; any other peer catches up."""
 LOCAL_INPUTS_MAX = 10_000
 READ_SECONDS = 0.0005
 """What reading a batch from the ledger takes of the node's time, about."""
@@ -116,9 +119,12 @@ class Driver:
         self._serving = Serving(ledger)
         self._to_serve: set[Serve] = set()
         """A question that is repeated before its answer is ready gets one answer."""
-        self._serve_turns: Turns[Serve] = Turns(
-            transport.is_member, SERVE_WAITING_MAX, 0, sharing=transport.sharing
+        self._catching_up, self._following = (
+            Turns[Serve](transport.is_member, SERVE_WAITING_MAX, 0, sharing=transport.sharing)
+            for _ in range(2)
         )
+        """Two queues, because a long answer pauses its queue for up to two seconds, and a follower
+        that waits so long misses its deadlines."""
 
     def add_listener(self, committee: bytes, listener: Listener) -> None:
         """Tell `listener` of one committee's batches and certificates."""
@@ -167,7 +173,8 @@ class Driver:
         """Drive until cancelled. Raises VoteLogError, LedgerError or Diverged when this member
         must stop; nothing unsynced has been sent then."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._serve)
+            nursery.start_soon(self._serve, self._catching_up)
+            nursery.start_soon(self._serve, self._following)
             nursery.start_soon(self._confirmer.run)
             nursery.start_soon(self._keep_time)
             self._transport.on_frames = self._hurry
@@ -318,7 +325,7 @@ class Driver:
             self._ledger.put_certificate(certified.committee, certified.position, data)
             self.tell(certified)
         for serve in step.serve:
-            if serve in self._to_serve or self._serve_turns.put(serve.to, serve):
+            if serve in self._to_serve or self._choose_queue(serve).put(serve.to, serve):
                 self._to_serve.add(serve)
             else:
                 logger.debug(
@@ -420,9 +427,16 @@ class Driver:
         self._local.append(item)
         self._transport.inbound.wake()
 
-    async def _serve(self) -> None:
-        """Answer peers that catch up, from the ledger."""
-        async for serve in self._serve_turns:
+    def _choose_queue(self, serve: Serve) -> Turns[Serve]:
+        seat = self.router.seats.get(serve.committee)
+        if seat is None or not isinstance(serve, ServeBatches):
+            return self._catching_up
+        is_recent = seat.core.executed - serve.start < RECENT_BATCHES
+        return self._following if is_recent else self._catching_up
+
+    async def _serve(self, queue: Turns[Serve]) -> None:
+        """Answer peers that follow or catch up, from the ledger."""
+        async for serve in queue:
             await self._ledger.flush()
             asked = time.perf_counter()
             answers = await self._serving.answer(serve)
@@ -434,7 +448,7 @@ class Driver:
             batches = sum(len(answer.batches) for answer in answers if isinstance(answer, Batches))
             usual = (1 + batches) * READ_SECONDS
             read = min(max(usual, began - asked), SLOW_READ_FACTOR * usual)
-            self._serve_turns.charge(serve.to, read + took)
+            queue.charge(serve.to, read + took)
 
 
 def to_batch(executed: Executed) -> ExecutedBatch:

@@ -97,11 +97,12 @@ def list_lines(
 ) -> Iterator[tuple[int, dict[str, Any]]]:
     """The lines about a batch's facts from level `least` on: the level, and what each says."""
     where = {"committee": committee, "position": executed.position}
+    agreed_ms = executed.entry.header.time_ms
     for fact in executed.facts:
         kind = str(fact.__struct_config__.tag)
         level = logging.DEBUG if kind in QUIET else logging.INFO
         if level >= least and not drop(kind):
-            yield level, about(kind, **describe(fact), **where, agreed_ms=executed.time_ms)
+            yield level, about(kind, **describe(fact), **where, agreed_ms=agreed_ms)
 
 
 def describe(fact: Fact) -> dict[str, Any]:

@@ -8,12 +8,14 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from node.consensus.driver import Driver
+from node.consensus.serving import Serving
 from node.consensus.vote_log import VoteLogError
 from node.links.transport import Inbound
 from node.links.turns import Turns
-from protocols.messages import Submit
+from protocols.messages import Batches, CommittedBatch, Submit
+from protocols.pbft.catch_up import FETCH_TIMEOUT_MS
 from protocols.router import encode_frame
-from protocols.step import Persist, Send, Step
+from protocols.step import Persist, Send, ServeBatches, Step
 
 PEER, COMMITTEE = b"p" * 32, b"c" * 16
 
@@ -104,3 +106,28 @@ async def test_a_failed_sync_ends_the_driver_and_not_the_reader(nursery):
     await has_ended.wait()
     rig.arrive(b"#3")
     assert rig.effects == []
+
+
+async def test_a_peer_that_catches_up_delays_no_follower(nursery, autojump_clock, monkeypatch):
+    last, answered = 10_000, {}
+
+    async def answer(_, serve):
+        batch = CommittedBatch(serve.start, 0, (), (), b"")
+        return [Batches(committee=COMMITTEE, batches=(batch,) * min(1_000, last + 1 - serve.start))]
+
+    rig = Rig(is_quick=True)
+    rig.is_member = lambda _: False
+    core = SimpleNamespace(executed=last)
+    rig.seats = {COMMITTEE: SimpleNamespace(core=core, set_clock_offset=lambda _: None)}
+    monkeypatch.setattr(Serving, "answer", answer)
+    driver = Driver(rig, rig, SimpleNamespace(flush=trio.lowlevel.checkpoint), rig)
+    driver.send = lambda send: answered.update({send.to: trio.current_time() * 1_000})
+    nursery.start_soon(driver.run)
+    began_ms = trio.current_time() * 1_000
+    for peer, start in ((b"newcomer", 1), (b"other", 1), (b"follower", last)):
+        step = Step(serve=[ServeBatches(COMMITTEE, peer, start)])
+        driver.post(lambda _, step=step: step)
+        await wait_all_tasks_blocked()
+    await trio.sleep(10)
+    assert answered[b"other"] - began_ms > FETCH_TIMEOUT_MS * 0.9
+    assert answered[b"follower"] - began_ms < 1
