@@ -23,7 +23,7 @@ QUESTIONS = (
     *("genesis show", "committee list", "committee show main", "member list", "task list"),
     *("auction list", "market prices", "market halts", "market screens", "variable list"),
     *("stake show", "reputation top", "reputation show", "directory find", "data list soak"),
-    *("evidence list", "ledger log", "ledger verify", "upgrade status", "upgrade list"),
+    *("evidence list", "ledger log", "upgrade status", "upgrade list"),
     *("stake show --committee work", "member list --committee work", "status --json"),
     *("actor list", "cell list", "graph list"),
 )

@@ -35,7 +35,7 @@ from node.problem import Problem
 
 KILL_EVERY_S = 60.0
 CARE_EVERY_S = 420.0
-"""A node is stopped, backed up, pruned, checked and started again this often."""
+"""A node is backed up, stopped, pruned, started again and checked this often."""
 READ_EVERY_S = 15.0
 PAUSE_S = 2.0
 """Pause before a chore is repeated."""
@@ -198,15 +198,16 @@ class Conductor:
         node.process.start()
 
     def _care(self) -> None:
-        """Routine maintenance by an operator: backup, pruning, a check."""
+        """An operator's routine: a backup, a stop for pruning, and a check of the running node."""
         node = self._in_care = self._draw.choice(self._town.nodes[1:])
         self._say(f"{node.name} is backed up, pruned and checked")
         before = self._tick_during(lambda: self._back_up(node)) - KEPT_POSITIONS
         for fault in stop_all([node.process]):
             self._tally.find(fault)
-        self._tick_during(lambda: self._check_ledger(node, before))
+        self._tick_during(lambda: self._prune(node, before))
         node.process.start()
         self._in_care = None
+        self._tick_during(lambda: self._check_ledger(node))
 
     def _tick_during(self, work: Callable[[], T]) -> T:
         """Other nodes are still killed on time while a long command runs."""
@@ -228,6 +229,13 @@ class Conductor:
         finally:
             file.unlink(missing_ok=True)
         return status.stable_checkpoint
+
+    def _prune(self, node: Node, before: int) -> None:
+        try:
+            if before > 0:
+                prune(node, before)
+        except (Problem, Wrong) as error:
+            self._tally.find(f"pruning of {node.name}: {error}")
 
     def _read(self) -> None:
         self._readings.append(growth.read(self._town.first))
@@ -264,10 +272,8 @@ class Conductor:
         with ThreadPoolExecutor(os.cpu_count()) as pool:
             list(pool.map(self._check_ledger, self._town.nodes))
 
-    def _check_ledger(self, node: Node, prune_before: int = 0) -> None:
+    def _check_ledger(self, node: Node) -> None:
         try:
-            if prune_before > 0:
-                prune(node, prune_before)
             type_command(node, "ledger", "verify")
         except (Problem, Wrong) as error:
             self._tally.find(f"the ledger of {node.name}: {error}")
