@@ -4,7 +4,7 @@
 import { get, follow, Refused } from "./api.js";
 import { setNames } from "./dom.js";
 
-const PAGE = 256;
+const PAGE = 64;
 const HISTORY_ENTRIES = 1024;
 const RECENT_MAX = 4000;
 const POINTS_MAX = 400;
@@ -37,7 +37,6 @@ export class Store extends EventTarget {
     this.names = new Map();
     this.capabilityOf = new Map();
     this.changed = new Map();
-    this.fromPosition = 0;
     this.stopping = new AbortController();
   }
 
@@ -47,21 +46,35 @@ export class Store extends EventTarget {
     this.recall(this.status.position);
   }
 
-  /** Read the newest entries up to `last`, then follow the log. No view waits for that. */
+  /** Read the newest entries up to `last`, until they hold enough facts; then follow the log. No
+   * view waits for that. */
   async recall(last) {
     const { signal } = this.stopping;
-    this.fromPosition = Math.max(0, last - HISTORY_ENTRIES + 1);
-    for (let from = this.fromPosition; from <= last && !signal.aborted;) {
+    const entries = [];
+    const oldest = Math.max(0, last - HISTORY_ENTRIES + 1);
+    for (let end = last + 1, facts = 0; end > oldest && facts < RECENT_MAX; end -= PAGE) {
+      const page = await this.readEntries(Math.max(oldest, end - PAGE), end);
+      entries.unshift(...page);
+      facts += page.reduce((sum, entry) => sum + entry.facts.length, 0);
+    }
+    entries.forEach((entry) => this.fold(entry));
+    follow(this.committee, last + 1, (entry) => this.onEntry(entry), (link) => this.setState({ link }), signal);
+  }
+
+  /** The entries from `from` on that the node holds, without `end`. Retries until the store stops. */
+  async readEntries(from, end) {
+    const entries = [];
+    while (from < end && !this.stopping.signal.aborted) {
       try {
-        const page = await get("/v1/facts", { committee: this.committee, from, limit: PAGE });
-        page.entries.filter((entry) => entry.position <= last).forEach((entry) => this.fold(entry));
-        from = page.next > from ? page.next : Infinity;
+        const page = await get("/v1/facts", { committee: this.committee, from, limit: end - from });
+        entries.push(...page.entries.filter((entry) => entry.position < end));
+        from = page.next > from ? page.next : end;
       } catch (error) {
         this.setState({ link: error.message });
         await new Promise((done) => setTimeout(done, POLL_MS));
       }
     }
-    follow(this.committee, last + 1, (entry) => this.onEntry(entry), (link) => this.setState({ link }), signal);
+    return entries;
   }
 
   stop() {

@@ -1,7 +1,4 @@
-"""With 100,000 tasks in the ledger, no view reads more than a page of them. `-s` prints times.
-
-The log's last 1,024 entries, which the page reads once for its charts, do not count.
-"""
+"""With 100,000 tasks in the ledger, no view reads more than a page of them. `-s` prints times."""
 
 import time
 
@@ -15,20 +12,26 @@ from tests.browser.pages import VIEWS, read_figure, show
 from tests.system.network import wait_until
 
 TASKS, BYTES_MAX = 100_000, 2 << 20
-READ_BYTES = """() => {
-  const read = performance.getEntriesByType("resource").filter((x) => /v1.(?!facts)/.test(x.name));
+LOG_BYTES_MAX = 8 << 20
+"""For the newest entries of the log, which the page reads once for its charts."""
+LIST_READS = """() => {
+  const read = performance.getEntriesByType("resource").filter((x) => x.name.includes("/v1/"));
   performance.clearResourceTimings();
-  return read.reduce((sum, each) => sum + each.decodedBodySize, 0);
+  return read.map((each) => [each.name.includes("/v1/facts"), each.decodedBodySize]);
 }"""
 
 
 @pytest.mark.full
 @pytest.mark.timeout(3_600)
 def test_each_view_reads_a_bounded_part(browser, tmp_path):
+    log_sizes = []
+
     def look(name, is_shown):
         began = time.monotonic()
         is_shown()
-        seconds, read = time.monotonic() - began, page.evaluate(READ_BYTES)
+        seconds, reads = time.monotonic() - began, page.evaluate(LIST_READS)
+        log_sizes.extend(size for is_log, size in reads if is_log)
+        read = sum(size for is_log, size in reads if not is_log)
         print(f"{name}: {seconds:.2f} s, {read // 1_000} kB")
         assert read < BYTES_MAX, name
 
@@ -43,3 +46,5 @@ def test_each_view_reads_a_bounded_part(browser, tmp_path):
         assert int(read_figure(page, "earned today").replace(",", "")) > TASKS
         for name in reversed(VIEWS):
             look(name, lambda name=name: show(page, name))
+    print(f"the log: {sum(log_sizes) // 1_000} kB")
+    assert 0 < sum(log_sizes) < LOG_BYTES_MAX
