@@ -2,15 +2,16 @@
 have sealed."""
 
 import logging
+import math
 from collections.abc import Sequence
 
 import trio
 
 from node.agents.agent import Agent
+from node.agents.commitments import count_commitments
 from node.agents.offers import Offers, is_busy
 from node.logger.lines import about
 from node.place import Place
-from protocols.economy.model import Task
 
 logger = logging.getLogger("econode.agent")
 
@@ -20,6 +21,8 @@ DEPARTURE_SECONDS_MAX = 2.0
 SEALED_SECONDS_MAX = 30.0
 """The longest stop where a seal waits to be opened. It cannot be handed back, and silence is fined.
 Whatever ends a node by force must wait longer. After Ctrl-C the owner decides that."""
+_AWAITED_MS = 1_000 * (SEALED_SECONDS_MAX - DEPARTURE_SECONDS_MAX)
+"""A stop does not wait for an auction whose bidding lasts longer."""
 _POLL_SECONDS, _OPENED_POLL_SECONDS = 0.02, 0.1
 
 
@@ -56,7 +59,7 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
         )
         with trio.move_on_at(began_s + SEALED_SECONDS_MAX):
             await _wait_opened(places)
-    if count := _count_sealed(places):
+    if count := _count_sealed(places, math.inf):
         logger.warning(
             "this node stops with %d results or bids that it has not revealed; start it again "
             "before they are due, or it is not paid and may be fined",
@@ -72,22 +75,8 @@ async def _wait_opened(places: Sequence[Place]) -> None:
         await _wait_released(places)
 
 
-def _count_sealed(places: Sequence[Place]) -> int:
-    return sum(
-        _has_sealed(task, place.node.key.public)
-        for place in places
-        if not place.chain.state.is_banned(place.node.key.public)
-        for task in place.chain.state.books.tasks.values()
-    )
-
-
-def _has_sealed(task: Task, me: bytes) -> bool:
-    """Whether `me` has a bid, a result, a score or answers in the task that it has yet to open."""
-    if (bid := task.bids.get(me)) is not None:
-        return bid.commitment is not None and bid.price is None
-    if (work := task.works.get(me)) is not None:
-        return work.commitment is not None and work.output is None and work.score is None
-    return me in task.answers and task.answers[me].opened is None
+def _count_sealed(places: Sequence[Place], within_ms: float = _AWAITED_MS) -> int:
+    return sum(count_commitments(place, within_ms) for place in places)
 
 
 async def _wait_released(places: Sequence[Place]) -> None:

@@ -26,6 +26,8 @@ class _Stopping:
             transport=SimpleNamespace(links=lambda: links),
             is_stop_attended=is_attended,
         )
+        self.account = SimpleNamespace(get_pending=list)
+        self.estimate_agreed_ms = lambda: town.state.time_ms
         catch_up = SimpleNamespace(is_behind=lambda: is_behind)
         self.seat = SimpleNamespace(is_halted=False, catch_up=catch_up)
 

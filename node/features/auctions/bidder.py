@@ -59,6 +59,7 @@ class Bidder:
         self._ended: list[tuple[bytes, int]] = []
         self._has_gap = True
         """Auctions may have ended that `on_executed` did not tell of."""
+        self._is_leaving = False
         self._news = trio.Event()
 
     # --- the driver's listener ----------------------------------------------------------------
@@ -104,6 +105,10 @@ class Bidder:
                 elif is_close_behind(self._place):
                     pause_s = await self._act(nursery, only_reveals=True)
 
+    async def leave(self) -> None:
+        """The node stops: place no further bid, but go on revealing."""
+        self._is_leaving = True
+
     async def _act(self, nursery: trio.Nursery, *, only_reveals: bool = False) -> float:
         """Submit what is to be said now; seconds until the next look."""
         await self._close_ended()
@@ -126,7 +131,7 @@ class Bidder:
         )
         waits_s = [LOOK_SECONDS]
         for act in plan.acts:
-            if only_reveals and not isinstance(act.body, REVEALS):
+            if (only_reveals or self._is_leaving) and not isinstance(act.body, REVEALS):
                 continue
             if (paused_s := self._count_paused(act)) > 0:
                 waits_s.append(paused_s)
@@ -150,6 +155,8 @@ class Bidder:
                     extra=about("bid_failed", auction=auction),
                 )
                 self._pause(act)
+                return
+            if self._is_leaving:  # the stop began while the bid was stored
                 return
         ordered = self._place.account.try_submit(act.body)
         if ordered is not None:

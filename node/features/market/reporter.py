@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from identity.errors import EconodeError, InvalidBytes
 from node.agents.agent import compute_agent_secret
+from node.agents.lagging import is_close_behind
 from node.consensus.account import Ordered
 from node.consensus.driver import read_clock_ms
 from node.consensus.listeners import Woken
@@ -109,7 +110,8 @@ class Reporter(Woken):
                 with trio.move_on_after(LOOK_SECONDS):
                     await self._news.wait()
                 self._news = trio.Event()
-                if self._notes and not self._place.seat.catch_up.is_behind():
+                is_behind = self._place.seat.catch_up.is_behind()
+                if self._notes and (not is_behind or is_close_behind(self._place)):
                     await self._act(nursery)
 
     async def _load(self) -> None:

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from crdt.facts import Rejected
+from node.agents.departure import depart
 from node.consensus.account import Ordered
 from node.features.auctions.bid_book import BidBook
 from node.features.auctions.bidder import Bidder
@@ -85,7 +86,19 @@ class Place:
         with trio.move_on_after(seconds):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._order)
-                nursery.start_soon(Bidder(self, digest("secret"), BidBook(self)).run)
+                self.bidder = Bidder(self, digest("secret"), BidBook(self))
+                nursery.start_soon(self.bidder.run)
+
+    async def stop(self):
+        """Stop in good order, as a node that sells nothing; the seconds that this took."""
+        links = [SimpleNamespace(peer=key, connected=True) for key in self.committee.members]
+        self.node.transport = SimpleNamespace(links=lambda: links)
+        self.node.is_stop_attended = self.seat.is_halted = False
+        seller = SimpleNamespace(close=lambda: None, give_up=lambda: None)
+        began_s = trio.current_time()
+        await self.bidder.leave()
+        await depart(seller, [(self, seller)])
+        return trio.current_time() - began_s
 
 
 @pytest.mark.parametrize("extend_ms", [200, 2_000])
@@ -123,6 +136,43 @@ async def test_a_node_that_is_a_little_behind_reveals_its_bid_but_places_none(au
     await place.run(seconds=15)
     assert len(place.sent_ms) == 2
     assert place.world.state.get_auction(place.opened.auction) is None
+
+
+@pytest.mark.parametrize("after_s", [ORDERING_S / 2, 1])
+async def test_a_node_that_stops_reveals_its_bid_first(autojump_clock, nursery, after_s):
+    keys = World(4).keys
+    place = Place("vickrey", bid_ms=20_000, reveal_ms=20_000, bidders=(keys["m1"], keys["m2"]))
+    world, auction = place.world, place.opened.auction
+
+    async def pass_later():
+        await trio.sleep(7)
+        world.run(world.sign("m2", CommitAuctionBid(auction, None)))
+
+    nursery.start_soon(place.run, 60)
+    nursery.start_soon(pass_later)
+    await trio.sleep(after_s)
+    assert 6 < await place.stop() < 12
+    assert (len(place.sent_ms), world.state.get_auction(auction)) == (2, None)
+
+
+async def test_a_node_that_stops_places_no_further_bid(autojump_clock, nursery):
+    place = Place("vickrey", bid_ms=20_000)
+    place.seat.catch_up.is_behind = lambda: True
+    place.chain.get_time_ms = place.estimate_agreed_ms
+    nursery.start_soon(place.run, 60)
+    await trio.sleep(1)
+    await place.stop()
+    place.seat.catch_up.is_behind = lambda: False
+    await trio.sleep(15)
+    assert not place.sent_ms
+
+
+async def test_a_stop_does_not_wait_for_long_bidding_but_warns(autojump_clock, nursery, caplog):
+    place = Place("vickrey", bid_ms=600_000)
+    nursery.start_soon(place.run, 60)
+    await trio.sleep(1)
+    assert await place.stop() < 1
+    assert "stops with 1 results or bids that it has not revealed" in caplog.text
 
 
 async def test_lasting_refusals_cost_few_fees(autojump_clock):

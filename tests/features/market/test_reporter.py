@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from crdt.facts import Rejected
 from identity.keys import PrivateKey
+from node.agents.commitments import count_commitments
 from node.features.market.reporter import Reporter
 from node.ledger.ledger import Ledger
 from node.problem import Problem
@@ -98,6 +99,35 @@ async def test_a_restarted_node_opens_what_it_sealed(tmp_path):
             NETWORK, COMMITTEE, ID, 1, KEY.public, opened.objective_ppm, opened.salt
         )
         assert expected == before.compute_seal(ASKED, 800_000)
+
+
+async def test_a_node_that_is_a_little_behind_opens_its_report(tmp_path):
+    async with open_ledger(tmp_path) as ledger:
+        place = Place(ledger)
+        place.seat.catch_up.is_behind = lambda: True
+        place.chain.get_time_ms, place.estimate_agreed_ms = lambda: 0, lambda: 1_000
+        reporter = Reporter(place)
+        await reporter.keep(ASKED, 5)
+        place.seal(reporter.compute_seal(ASKED, 5))
+        await act(reporter, lambda: place.submitted)
+        assert [each.objective_ppm for each in place.submitted] == [5]
+
+
+@pytest.mark.parametrize(
+    ("stage", "report", "count"),
+    [
+        ("report_reveal", SealedReport(KEY.public, ID), 1),
+        ("report_reveal", SealedReport(KEY.public, ID, 5), 0),
+        ("report_reveal", SealedReport(ID, ID), 0),
+        ("report", SealedReport(KEY.public, ID), 0),
+    ],
+)
+def test_a_stop_waits_for_its_own_report_that_is_soon_due(stage, report, count):
+    place = Place(None)
+    place.shown = [replace(ASKED, stage=stage, deadline_ms=60_000, reports=(report,))]
+    place.books = SimpleNamespace(auctions={}, tasks={})
+    place.is_banned, place.estimate_agreed_ms = lambda _: False, lambda: 0
+    assert count_commitments(place, 30_000) == count
 
 
 async def test_notes_go_with_the_term(tmp_path):

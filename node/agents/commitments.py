@@ -1,0 +1,49 @@
+"""Counts the commitments that a node has yet to reveal. Missing a reveal costs a deposit."""
+
+from node.place import Place
+from protocols.economy.model import Task
+from protocols.economy.operations.auctions import CommitAuctionBid
+from protocols.economy.operations.operation import CommitBids, CommitWork
+from protocols.economy.operations.variables import CommitReport
+from protocols.economy.operations.votes import SealAnswers
+
+_COMMITS = (CommitBids, CommitWork, SealAnswers, CommitAuctionBid, CommitReport)
+
+
+def count_commitments(place: Place, within_ms: float) -> int:
+    """In tasks, auctions and variables, and in operations that are not ordered yet. An auction or
+    a variable counts only if its commit phase ends within `within_ms`."""
+    state, me = place.chain.state, place.node.key.public
+    if state.is_banned(me):
+        return 0
+    until_ms = place.estimate_agreed_ms() + within_ms
+    bids = (
+        auction.bids[me]
+        for auction in state.books.auctions.values()
+        if me in auction.bids
+        and (
+            auction.stage == "auction_reveal"
+            or (auction.stage == "auction_commit" and auction.stage_deadline_ms <= until_ms)
+        )
+    )
+    reports = (
+        report
+        for variable in state.variables()
+        if variable.stage == "report_reveal" or variable.deadline_ms <= until_ms
+        for report in variable.reports
+    )
+    return (
+        sum(isinstance(each.body, _COMMITS) for each in place.account.get_pending())
+        + sum(_has_committed(task, me) for task in state.books.tasks.values())
+        + sum(bid.commitment is not None and bid.bundles is None for bid in bids)
+        + sum(report.member == me and report.objective_ppm is None for report in reports)
+    )
+
+
+def _has_committed(task: Task, me: bytes) -> bool:
+    """Whether `me` has a bid, a result, a score or answers in the task that it has yet to open."""
+    if (bid := task.bids.get(me)) is not None:
+        return bid.commitment is not None and bid.price is None
+    if (work := task.works.get(me)) is not None:
+        return work.commitment is not None and work.output is None and work.score is None
+    return me in task.answers and task.answers[me].opened is None
