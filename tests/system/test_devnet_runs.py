@@ -93,8 +93,9 @@ def test_the_default_job_with_a_liar():
 
 
 @pytest.mark.full
-def test_seven_nodes_with_two_liars(job):
-    check_liars(run("--nodes", 7, "--byzantine", 2, "--job", job))
+def test_seven_nodes_with_two_liars():
+    """Only a second lie costs the bond, and the small job can end before that."""
+    check_liars(run("--nodes", 7, "--byzantine", 2))
 
 
 @pytest.mark.full
