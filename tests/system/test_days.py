@@ -11,7 +11,7 @@ from protocols.economy.operations.operation import (
     Export,
     Operation,
 )
-from tests.system.days import DAY_S, refuse, send, set_clocks, wait_arrived
+from tests.system.days import DAY_S, let_agreed_time_follow, refuse, send, set_clocks, wait_arrived
 from tests.system.network import Network, RealNode, wait_until
 from tests.system.town import form
 from tests.system.trading import open_auction, wait_ended
@@ -81,6 +81,7 @@ def test_weeks_pass(network):
     wait_until(lambda: first.client.crossings().borders[0].sent == 2, "it has left main")
 
     set_clocks(network.nodes, 24 * DAY_S)
+    let_agreed_time_follow(first, second, "main")
     upgrade(awake, "work")
     assert refuse(first, "main", "work") == refuse(first, "work", "main") == "stale-border"
     assert count_arrived(first) == 0
