@@ -363,7 +363,8 @@ def test_a_failure_prints_how_to_see_it_again():
 @pytest.mark.full
 @pytest.mark.timeout(7_200)
 def test_many_seeds_hold_every_invariant():
-    report = run_market_seeds(10_000, 1_000, 1, lambda _: None)
+    report = run_market_seeds(10_000, 1_000, 2, lambda _: None)
+    assert not report.failures, "\n".join(map(str, report.failures))
     assert (report.violations, report.fines_of_sound, report.gaining) == (0, 0, ())
     assert all(role.gain > 0 for role in report.roles[:2])
 
