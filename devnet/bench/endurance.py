@@ -7,7 +7,9 @@ fitted to the readings after the first `WARM_UP_READINGS`, because caches, pools
 arenas fill up in the beginning.
 """
 
+import sqlite3
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from pathlib import Path
 
 import trio
@@ -35,7 +37,7 @@ class Sample:
         homes = [member.home for member in group.members]
         self.readings = readings
         self.operations = max(reading.operations for reading in readings)
-        self.ledger_bytes = [get_file_bytes(home.ledger_path) for home in homes]
+        self.ledger_bytes = [count_page_bytes(home.ledger_path) for home in homes]
         self.votes_bytes = [get_file_bytes(home.votes_path) for home in homes]
 
 
@@ -92,6 +94,13 @@ def get_file_bytes(path: Path) -> int:
     """Size of a database with its write-ahead log."""
     files = (path, path.with_name(path.name + "-wal"))
     return sum(file.stat().st_size for file in files if file.exists())
+
+
+def count_page_bytes(path: Path) -> int:
+    """Size of a database's content. Its files show growth only after the next checkpoint."""
+    with closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)) as database:
+        query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
+        return int(database.execute(query).fetchone()[0])
 
 
 async def _measure(

@@ -133,4 +133,6 @@ async def _wait(group: Group, is_done: Callable[[list[Reading]], bool]) -> list[
         while not is_done(found := await group.read()):
             await trio.sleep(POLL_SECONDS)
         return found
-    raise Problem("bench-stalled", f"members still differ after {RECOVERY_SECONDS_MAX:.0f} s")
+    places = [(reading.position, reading.view) for reading in await group.read()]
+    detail = f"after {RECOVERY_SECONDS_MAX:.0f} s the members' positions and views are {places}"
+    raise Problem("bench-stalled", detail)

@@ -50,6 +50,8 @@ LEFT_OUT = {
     ("GET", "/v1/views/events"): "it does not end: tests/features/data/test_api.py reads it",
     ("GET", "/v1/data/events"): "it does not end: tests/features/data/test_api.py reads it",
 }
+IN_VAIN = (":not-arrived", ":too-few-copies")
+"""A request may wait for a made-up note, or for members that its space lacks."""
 CHECKS = [
     checks.status_code_conformance,
     checks.content_type_conformance,
@@ -97,7 +99,8 @@ class Target:
         response = case.call(
             base_url=self.url, session=self.session, timeout=ANSWER_S_MAX, headers=case.headers
         )
-        assert response.status_code < 500, (case.as_curl_command(), response.text)
+        is_in_vain = response.status_code == 504 and response.json()["type"].endswith(IN_VAIN)
+        assert response.status_code < 500 or is_in_vain, (case.as_curl_command(), response.text)
         case.validate_response(response, checks=CHECKS)
         return response
 

@@ -113,7 +113,7 @@ def test_it_joins_verifies_and_submits(peer_folder: Path, network: Network) -> N
         wait_until(write_and_look, "gossip", PEER_S_MAX)
         wait_until(lambda: peer.process.poll() is not None, "its end", PEER_S_MAX)
         log = (peer_folder / "peer.log").read_text()
-        assert peer.process.returncode == 0, (sorted(peer.done), log)
+        assert peer.process.returncode == 0, f"{sorted(peer.done)}: {log}"
     finally:
         peer.end()
     paid = peer.done["operation executed"]["seq"]

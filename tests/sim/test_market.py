@@ -360,6 +360,10 @@ def test_a_failure_prints_how_to_see_it_again():
     assert "auction_opened" in again.stdout
 
 
+def test_an_underpaid_task_may_end_while_its_market_is_halted():
+    assert not MarketWorld(make_plan(10_176, None)).run().referee.violations
+
+
 @pytest.mark.full
 @pytest.mark.timeout(7_200)
 def test_many_seeds_hold_every_invariant():

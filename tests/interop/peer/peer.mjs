@@ -79,6 +79,7 @@ const host = await createLibp2p({
 });
 const links = new Map();
 let executed = 0;
+let certified = 0;
 
 function send(link, fields) {
   const message = encode(new Map(Object.entries(fields)));
@@ -107,25 +108,30 @@ function hear(message, peer) {
   tell(`heard ${type}`);
   if (type === "batches") {
     for (const batch of message.get("batches")) takeBatch(batch);
-  } else if (type === "status" && message.get("executed") > executed) {
+  } else if (type === "status") {
+    // A batch may be served before its certificate exists: then it is fetched once more.
+    const isBehind = message.get("executed") > executed;
     const link = links.get(peer);
-    if (link) send(link, { type: "fetch_batches", committee: place.committee, start: executed + 1 });
+    if (link && (isBehind || message.get("certified") > certified)) {
+      send(link, { type: "fetch_batches", committee: place.committee, start: executed + Number(isBehind) });
+    }
   } else if (type === "log_entries") {
     takeEntries(message, "log entries verified");
   }
 }
 
 function takeBatch(batch) {
-  if (batch.get("seq") !== executed + 1) return;
-  checkBatch(place, batch);
-  executed++;
-  tell("batch verified", { seq: executed });
-  const certificate = batch.get("certificate");
-  if (certificate?.length) {
-    const head = checkCertificate(place, certificate);
-    tell("certificate verified", { position: Number(head.get("position")) });
+  if (batch.get("seq") === executed + 1) {
+    checkBatch(place, batch);
+    executed++;
+    tell("batch verified", { seq: executed });
+    if (batch.get("operations").some((data) => isEqual(data, operation))) tell("operation executed", { seq: executed });
   }
-  if (batch.get("operations").some((data) => isEqual(data, operation))) tell("operation executed", { seq: executed });
+  const certificate = batch.get("certificate");
+  if (batch.get("seq") === executed && certificate?.length) {
+    certified = Number(checkCertificate(place, certificate).get("position"));
+    tell("certificate verified", { position: certified });
+  }
 }
 
 function takeEntries(message, what) {
@@ -172,7 +178,7 @@ while (!WANTED.every((what) => done.has(what)) && Date.now() < end) {
     active: true,
     stable: 0,
     executed,
-    certified: 0,
+    certified,
     waiting: false,
   };
   for (const link of links.values()) {

@@ -70,7 +70,7 @@ class Halts:
                 if until_ms is None or self.world.state.time_ms < until_ms:
                     raise Breach("A2 recomputed", "reopened too early")
                 self.stalls[fact.capability] = Stall(price=stall.price)
-            case BiddingOpened():
+            case BiddingOpened() if fact.bidders:  # one without bidders only ends an underpaid task
                 if self.stalls[self.fold.jobs[fact.task].capability].halted_until_ms is not None:
                     raise Breach("A2 recomputed", "an auction opens while its market is halted")
             case PricePosted():
