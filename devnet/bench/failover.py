@@ -79,10 +79,12 @@ async def _kill_primary(group: Group, rest_seconds: float) -> dict[str, float]:
     await group.members[primary].kill()
     events, executed_s = await _watch_recovery(loaded, view, before.operations + 2 * OUTSTANDING)
     phases = evaluate(killed_s, executed_s, events, group.members[primary].home.load_peer_id())
-    await loaded.ask(Load(0))
+    await loaded.ask(Load(1))  # a member asks for the new view only when it waits for a batch
     await group.restart(primary)
     others = len(group.members) - 1
     await _wait(group, lambda found: min(reading.connected for reading in found) >= others)
+    await _wait(group, lambda found: len({reading.view for reading in found}) == 1)
+    await loaded.ask(Load(0))
     await wait_equal(group)
     return phases
 
