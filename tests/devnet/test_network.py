@@ -25,7 +25,11 @@ def start(*arguments: str) -> subprocess.Popen[bytes]:
 
 
 def finish(devnet: subprocess.Popen[bytes]) -> tuple[int, bytes, bytes]:
-    out, err = devnet.communicate(timeout=WAIT_S_MAX)
+    with devnet:
+        try:
+            out, err = devnet.communicate(timeout=WAIT_S_MAX)
+        finally:
+            devnet.kill()
     return devnet.returncode, out, err
 
 

@@ -375,6 +375,12 @@ def recall_the_sale(desk, town):
     desk.home, desk.stand_ins[ID] = town.nodes[0].home.path, (desk.folder / "sold").read_text()
 
 
+@before("--wait-for-seller 1h")
+def wish_for_a_moment(desk, _):
+    desk.write("scan.png", b"\x89PNG")
+    desk.until = "waiting for a seller"
+
+
 # --- data, cells, actors --------------------------------------------------------------------------
 
 

@@ -78,6 +78,9 @@ def test_an_observer_joins_and_works(five, tmp_path):
 @pytest.mark.full
 def test_a_leader_is_killed_while_one_leaves(five):
     *_, joiner = five.nodes
+    if joiner.client.status().roles[0] == "observer":  # without the short tests
+        do(joiner, "member", "join", "--bond", "12000")
+    wait_epoch(five, 1)
     leader = min(five.nodes, key=lambda node: node.key.public)
     leaver = next(node for node in five.nodes[:MEMBERS] if node is not leader)
     done = []

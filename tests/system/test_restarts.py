@@ -150,6 +150,9 @@ class Load(threading.Thread):
 def test_kill_at_random_moments_loses_and_doubles_nothing(four):
     """Any node, the primary too, while all of them pay: afterwards one head everywhere, every
     acknowledged transfer is there once, and all four ledgers are sound."""
+    if not four.nodes[-1].is_running():  # without the short tests
+        four.nodes[-1].start()
+    four.wait_linked()
     source, stop = random.Random(4), threading.Event()
     primary = next(n for n in four.nodes if n.peer_id == n.client.status().primary)
     before = sum(account.free for account in four.nodes[0].client.stake().accounts)

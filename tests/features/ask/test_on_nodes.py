@@ -94,10 +94,10 @@ def test_a_second_attempt_takes_another_mode(tmp_path):
         node = network.nodes[0]
         done = node.econode("ask", "a", "x", "--deadline", "5m")
         assert (done.code, done.out) == (0, "2"), done.err
-        assert "once more, votes in main" in done.err
+        assert "retrying, votes in main" in done.err
         with econode.connect(node.home.path) as client:
             result, again = (client.ask_for("b", "x", seconds=300, key="once") for _ in "12")
         assert (result, result.task) == (b"2", again.task)
-        assert "at most 99 credits; not exact: 1 of the last 1 ended badly" in result.why
+        assert "at most 34 credits; not exact: 1 of the last 1 ended badly" in result.why
     finally:
         network.end()
