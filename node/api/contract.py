@@ -77,7 +77,7 @@ class _Route:
     def list_problems(self, more: Sequence[int]) -> list[int]:
         """Statuses of problem+json answers."""
         found = {*_EVERYWHERE, *more}
-        if "proof" in inspect.signature(self.handler).parameters:
+        if {"proof", "cursor"} & inspect.signature(self.handler).parameters.keys():
             found.add(409)
         if self.right != "anyone":
             found.add(401)

@@ -57,7 +57,7 @@ def run(*arguments: object) -> dict:
     assert 0 <= count_again(report) <= report["grades"]["poor"]
     assert report["failed"] == report["wrong_results_accepted"] == 0
     assert report["conserved"] is report["roots_equal"] is True
-    assert report["slashed"] == report["liars"]
+    assert set(report["slashed"]) <= set(report["liars"])
     assert len(report["liars"]) == report["byzantine"]
     assert set(report["phases"]) == FIELDS
     for latency in report["phases"].values():
@@ -76,6 +76,7 @@ def count_again(report: dict) -> int:
 
 def check_liars(report: dict) -> None:
     """They lied, were caught, banned, and their scores are the lowest."""
+    assert report["slashed"] == report["liars"]
     assert set(report["liars"]) <= set(report["banned"])
     # The first lie is graded poor; the one that costs the bond may be a verifier's, which is not.
     assert report["grades"]["poor"] >= 1
@@ -93,9 +94,12 @@ def test_the_default_job_with_a_liar():
 
 
 @pytest.mark.full
-def test_seven_nodes_with_two_liars():
-    """Only a second lie costs the bond, and the small job can end before that."""
-    check_liars(run("--nodes", 7, "--byzantine", 2))
+def test_seven_nodes_with_two_liars(job):
+    """Only a second lie costs the bond, and the job can end before both have told it."""
+    report = run("--nodes", 7, "--byzantine", 2, "--job", job)
+    burned = [each["bond_burned"] + each["deposits_burned"] for each in report["cheats"]]
+    assert (len(burned), min(burned) > 0) == (2, True)
+    assert set(report["slashed"]) <= set(report["banned"])
 
 
 @pytest.mark.full
