@@ -101,10 +101,7 @@ def check_peer(field: str, text: str) -> str:
     try:
         parse_peer_id(text)
     except InvalidKey as error:
-        remedy = (
-            "give the PeerId that `econode id` prints on that node; commands also take the"
-            " nicknames in `econode name list`"
-        )
+        remedy = "give a whole PeerId; commands also take the nicknames in `econode name list`"
         raise Problem("invalid-request", str(error), where=field, remedy=remedy) from None
     return text
 

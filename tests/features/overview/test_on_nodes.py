@@ -49,7 +49,7 @@ def test_a_nickname_serves_in_commands_and_a_published_name_does_not(own_network
     assert ann.econode("name", "set", "ann-laptop").code == 0
     wait_until(lambda: "ann-laptop" in me.econode("name", "list").out, "the published name")
     assert "calls itself" in me.econode("stake", "transfer", "ann-laptop", 5).err
-    assert "`econode name list`" in me.econode("stake", "transfer", "ann", 5).err
+    assert "`econode name list" in me.econode("stake", "transfer", "ann", 5).err
     with econode.connect(me.home.path) as node:
         node.owner.set_name(ann.peer_id, "ann")
         assert node.owner.names() == {
