@@ -52,6 +52,17 @@ async def test_news_reaches_all_others_with_its_source_once():
             peers[0].gossip.receive_nowait()
 
 
+async def test_old_news_is_not_kept():
+    one, other = make(1), make(2)
+    async with running(one, other):
+        await meet(one, other)
+        one.publish("news", b"old")
+        await collect(other, 1)
+        for router in (one._gossip.router, other._gossip.router):
+            await until(lambda router=router: not router.mcache.msgs)
+            assert router.equivocation_detection == {}
+
+
 async def test_a_node_restarted_with_its_key_that_publishes_fast_is_heard():
     listener, before, after = make(1), make(2), make(2)
     async with running(listener):
