@@ -238,7 +238,9 @@ def run_home(home: "Home", config: "Config", *, shows_log: bool = False) -> int:
     concerns the owner, unless `shows_log` or the configuration asks for more."""
     from node.links import leave_out_autotls
     from node.logger.file import keep_log
+    from node.machine.memory import share_one_heap
 
+    share_one_heap()
     leave_out_autotls()
     begin_service()
     shows_log = shows_log or config.log.level == "debug" or config.log.format == "json"

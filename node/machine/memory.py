@@ -7,6 +7,8 @@ from pathlib import Path
 import trio
 
 RELEASE_EVERY_S = 60.0
+_M_ARENA_MAX = -8
+"""A parameter of glibc's mallopt(3)."""
 
 
 def read_rss_bytes(pid: int | str = "self") -> int:
@@ -14,10 +16,18 @@ def read_rss_bytes(pid: int | str = "self") -> int:
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
+def share_one_heap() -> None:
+    """Call it before threads start. Otherwise glibc gives each thread a heap of its own, whose free
+    end `keep_releasing` cannot release: up to twice the largest buffer that the process freed."""
+    library = ctypes.CDLL(None)
+    if hasattr(library, "gnu_get_libc_version"):
+        library.mallopt(_M_ARENA_MAX, 1)
+
+
 async def keep_releasing() -> None:
     """Give freed memory back to the system, until cancelled. glibc keeps it wherever something in
-    use lies behind it, so a node would stay as large as each of its threads ever was. Other C
-    libraries have no such call."""
+    use lies behind it, so a node would stay as large as it ever was. Other C libraries have no
+    such call."""
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     while trim is not None:
         await trio.sleep(RELEASE_EVERY_S)
