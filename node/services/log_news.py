@@ -72,7 +72,9 @@ class LogNews:
 
     async def wait_certified(self, position: int) -> None:
         """Until the entry at `position` is proven by a certificate that the ledger holds: the core
-        knows it earlier."""
-        while self._proven < position:
-            await self._certified.wait()
-        await self._place.node.ledger.flush()
+        knows it earlier, except after a start, when it knows none until a peer sends one."""
+        ledger = self._place.node.ledger
+        if self._proven < position and not await ledger.find_certificate(self._place.id, position):
+            while self._proven < position:
+                await self._certified.wait()
+        await ledger.flush()
