@@ -28,6 +28,8 @@ RUN_US, RUN_US_MIN = 5_000_000, 2_000_000
 """The run time of a pack, and the least to which it falls near the end of a job."""
 GROWTH = 16
 """A pack has at most so many times the items whose run time is known."""
+SKEW_MAX = 4
+"""The mean of single runs counts up to so many times their median; more is taken for set-up."""
 DEADLINE_PARTS = 8
 """A pack runs for at most this part of the time until its deadline."""
 SPOT_PACKS_HELD, SPOT_RUN_US_MAX = 2, 8_000_000
@@ -119,7 +121,7 @@ def _list_bounds(
     terms = timed[-1].opened.terms
     by_item = read_checking(terms).get_sampled(terms) == "items"
     run_us, run_us_min = (SPOT_RUN_US_MAX, SPOT_RUN_US_MIN) if by_item else (RUN_US, RUN_US_MIN)
-    item_us = max(1, _estimate_us(timed))
+    item_us = max(1, _estimate_mean_us(timed))
     item_bytes = max(
         compute_item_bytes(max(each.opened.input_bytes, each.output_bytes), each.items)
         for each in timed
@@ -161,3 +163,13 @@ def _estimate_us(timed: Sequence[Measured]) -> int:
     if packs:
         return sum(each.run_us for each in packs) // sum(each.items for each in packs)
     return sorted(each.run_us for each in timed)[len(timed) // 2]
+
+
+def _estimate_mean_us(timed: Sequence[Measured]) -> int:
+    """What an item adds to a pack. Where a few items take most of the time, packs sized by the
+    median run far too long, and workers idle while the last ones end."""
+    usual_us = _estimate_us(timed)
+    if any(each.items > 1 for each in timed):
+        return usual_us
+    mean_us = sum(each.run_us for each in timed) // len(timed)
+    return max(usual_us, min(mean_us, SKEW_MAX * usual_us))

@@ -179,6 +179,17 @@ def test_a_pack_is_as_large_as_its_tightest_bound(run_us, more, items, why):
     assert (chosen.items, why in chosen.why) == (items, True)
 
 
+@pytest.mark.parametrize(
+    ("usual_us", "long_us", "items"),
+    [(300_000, 300_000, 16), (300_000, 3_000_000, 5), (400_000, 8_000_000, 1), (1_000, 10**7, 256)],
+)
+def test_a_few_long_runs_make_packs_smaller_unless_the_others_are_tiny(usual_us, long_us, items):
+    town = make_town()
+    (opened,) = (fact for fact in town.submit() if isinstance(fact, facts.TaskOpened))
+    earlier = [Measured(opened, HOUR_MS, us) for us in [usual_us] * 12 + [long_us] * 4]
+    assert choose_pack_size(town.state, earlier, None, 10**9).items == items
+
+
 def test_nothing_is_packed_for_agents_or_rules_without_packs():
     assert "too few agents" in size(100, town=Town()).why
     assert "version 5" in size(100, town=Town(semantics=4)).why
