@@ -50,7 +50,8 @@ def measure_tasks(
                 before_ms, begun = read_cpu_ms(homes), time.monotonic()
                 run(inputs)
                 rates[how].append(tasks / (time.monotonic() - begun))
-                cpu_ms.append((read_cpu_ms(homes) - before_ms) / tasks)
+                if how == "batches":  # `map` packs its inputs
+                    cpu_ms.append((read_cpu_ms(homes) - before_ms) / tasks)
             progress(f"{number + 1} of {repetitions}: {rates['batches'][-1]:.1f} tasks/s")
         client.close()
     recorder.add("batches", "tasks/s", rates["batches"])
