@@ -166,8 +166,8 @@ def _estimate_us(timed: Sequence[Measured]) -> int:
 
 
 def _estimate_mean_us(timed: Sequence[Measured]) -> int:
-    """What an item adds to a pack. Where a few items take most of the time, packs sized by the
-    median run far too long, and workers idle while the last ones end."""
+    """The mean run time of one item, for sizing packs. If a few items take most of the time, the
+    median makes packs too long, and workers idle while the last packs end."""
     usual_us = _estimate_us(timed)
     if any(each.items > 1 for each in timed):
         return usual_us
