@@ -70,3 +70,11 @@ def test_reasons_of_refusals_are_told():
     reasons = {reason for path in files for reason in REFUSED.findall(path.read_text())}
     assert len(reasons) > 100
     assert [reason for reason in sorted(reasons) if f"`{reason}`" not in TEXT] == []
+
+
+def test_transport_names_every_protocol_id():
+    sources = "\n".join(path.read_text() for path in (ROOT / "protocols").rglob("*.py"))
+    features = re.findall(r'^FEATURE = "([\w-]+)"', sources, re.M)
+    transport = TEXT.partition("## 2. Transport")[2].partition("\n## ")[0]
+    assert len(features) >= 5
+    assert [feature for feature in features if f"`/{feature}`" not in transport] == []
