@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from msgspec import inspect as types
 
+from protocols.economy.statefile import StateRecord
 from tests.docs.wire import DOCUMENTS, ROOT, describe_fields, list_structs
 
 STRUCTS = list_structs()
@@ -78,3 +79,13 @@ def test_transport_names_every_protocol_id():
     transport = TEXT.partition("## 2. Transport")[2].partition("\n## ")[0]
     assert len(features) >= 5
     assert [feature for feature in features if f"`/{feature}`" not in transport] == []
+
+
+def test_every_key_of_the_state_is_told_as_required_or_optional():
+    page = (ROOT / "docs" / "protocol-operations.md").read_text(encoding="utf-8")
+    tables = re.findall(r"^\| key \| holds \|\n((?:\|.*\n)+)", page, re.M)
+    cells = (" ".join(re.findall(r"^\| (`[^|]+) \|", table, re.M)) for table in tables)
+    required, optional = (set(re.findall(r"`(\w+)`", names)) for names in cells)
+    fields = msgspec.structs.fields(StateRecord)
+    assert required == {field.name for field in fields if field.required}
+    assert optional == {field.name for field in fields if not field.required}
