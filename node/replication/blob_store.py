@@ -38,6 +38,10 @@ logger = logging.getLogger("econode.blobs")
 
 DIGEST_BYTES = 32
 WRITERS_MAX = 128
+BLOCK_BYTES = 4_096
+"""A small blob takes a block of the disk, and memory in the index. So a store keeps one blob that
+is neither pinned nor paid for per block of its quota, or `PLAIN_MIN` if that is more."""
+PLAIN_MIN = 16_384
 _PARTIAL = "partial"
 _READ_BYTES = 1 << 20
 _FOLDER, _FILE = re.compile("[0-9a-f]{2}"), re.compile("[0-9a-f]{64}")
@@ -210,6 +214,7 @@ class BlobStore:
         self._folder = folder
         self._bytes_max = bytes_max
         self._blob_bytes_max = min(blob_bytes_max, bytes_max)
+        self._plain_max = max(PLAIN_MIN, bytes_max // BLOCK_BYTES)
         self._lock = threading.RLock()
         self._entries: dict[bytes, _Entry] = {}
         self.spare, self.sync_time = SpareBlobs(), SyncTime()
@@ -360,6 +365,8 @@ class BlobStore:
             digest = self.spare.pick()
             lacking -= self._entries[digest].size
             self._remove(digest)
+        if self.spare.plain and len(self.spare.plain) + len(self._writers) >= self._plain_max:
+            self._remove(self.spare.pick())
 
     def _make_folder(self, digest: bytes) -> None:
         """The one that this blob belongs into."""

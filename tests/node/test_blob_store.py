@@ -12,6 +12,7 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
+from node.replication import blob_store
 from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import (
     WRITERS_MAX,
@@ -376,3 +377,25 @@ def test_what_was_paid_for_goes_last_and_never_without_a_word(
     (alarm,) = store.spare.list_alarms()
     assert "(1)" in alarm
     assert store.bytes_used == 900
+
+
+def test_small_blobs_fill_the_store_by_their_number(tmp_path, monkeypatch):
+    monkeypatch.setattr(blob_store, "PLAIN_MIN", 2)
+    store = store_at(tmp_path, 8 * blob_store.BLOCK_BYTES)
+    pinned, paid = store.put(b"pinned", pin=True), store.put(b"paid")
+    store.keep(paid)
+    alone = [store.put(b"%d" % number) for number in range(20)]
+    assert list(filter(store.has, alone)) == alone[-8:]
+    together = store.put_all([b"a", b"b", b"c"])
+    kept = {pinned, paid, *alone[-5:], *together}
+    assert {bytes.fromhex(path.name) for path in files(tmp_path)} == kept
+    assert store.spare.list_alarms() == []
+
+
+def test_a_store_that_opens_with_too_many_blobs_keeps_its_number(tmp_path, monkeypatch):
+    digests = store_at(tmp_path).put_all([b"%d" % number for number in range(10)])
+    monkeypatch.setattr(blob_store, "PLAIN_MIN", 2)
+    store = store_at(tmp_path)
+    assert all(map(store.has, digests))
+    assert store.has(store.put(b"new"))
+    assert len(files(tmp_path)) == 10
