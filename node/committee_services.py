@@ -11,6 +11,7 @@ from node.monitoring.metrics import Telemetry
 from node.monitoring.versions import Announcer
 from node.place import Place
 from node.replication.blob_pins import Keeper
+from node.services.trading import list_trading_alarms
 from protocols.pbft.pool import Request
 
 
@@ -25,6 +26,7 @@ class CommitteeServices:
             is_idle = feature.is_idle_on(place.node)
             self.services.build(feature.per_committee, place, is_idle=is_idle)
         self.services.add(Announcer(place))
+        self.services.alarms.append(partial(list_trading_alarms, place))
         if place.light is not None:
             self.services.alarms.append(place.light.list_alarms)
 

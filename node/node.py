@@ -18,7 +18,7 @@ from identity.legacy.services import find_former_service
 from node.agents.offers import list_capabilities
 from node.audit.pruner import HOUR_MS, Pruner
 from node.committee_services import CommitteeServices
-from node.consensus.vote_log import VoteLog
+from node.consensus.vote_log import VoteLog, mark_restored
 from node.feature import load_features
 from node.features.hooks.book import HookBook, open_hooks
 from node.grants.book import GrantBook, open_book
@@ -219,6 +219,7 @@ async def open_node(
     _check_size(genesis, config, key)
     check_writable(home.path)
     network = genesis.compute_network_id()
+    _note_lost_ledger(home, genesis, key)
     retention_ms = config.ledger.retention_hours * HOUR_MS
     with open_book(home.grants_path) as grants, open_hooks(home.hooks_path) as hooks:
         async with Ledger.open(home.ledger_path, network, retention_ms=retention_ms) as ledger:
@@ -240,6 +241,15 @@ async def open_node(
                     nursery.cancel_scope.cancel()
             finally:
                 vote_log.close()
+
+
+def _note_lost_ledger(home: Home, genesis: Genesis, key: PrivateKey) -> None:
+    """A lone founder without its ledger would begin a second history. It must fetch the first one
+    from its partners, as after a restore."""
+    is_founder = [member.peer for member in genesis.members] == [compute_peer_id(key.public)]
+    if is_founder and home.votes_path.exists() and not home.ledger_path.exists():
+        VoteLog(home.votes_path, genesis.compute_network_id(), key.public).close()  # migrates it
+        mark_restored(home.votes_path, 0)
 
 
 def _check_size(genesis: Genesis, config: Config, key: PrivateKey) -> None:

@@ -33,6 +33,7 @@ from node.links.transport import ADDRESSES_PER_PEER_MAX, PEERS_MAX, PeerAddress,
 from node.logger.lines import about
 from node.machine.clock import read_timer_ms
 from node.nearby.neighbours import Neighbours
+from node.problem import Problem
 from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import BlobStore
 from node.replication.blobs import Blobs
@@ -79,6 +80,8 @@ class NodeContext:
         self.services = ServiceSet()
         """The services that the node has once."""
         self.alarms, self.warnings = self.services.alarms, self.services.warnings
+        self.obstacles: list[Callable[[Place], Problem | None]] = []
+        """Each may say why a committee's operations cannot be ordered now."""
         self._peers: list[PeerAddress] = []
         self.actor_peers: dict[bytes, bool] = {}
         """Hosts of actors, which this node dials, too, and whether it hosts a group with them."""

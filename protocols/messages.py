@@ -36,6 +36,7 @@ EPOCH_END_BYTES_MAX = 128 * 1024
 EPOCHS_OFFERED_MAX = 1_024
 
 VoteBytes = Annotated[bytes, msgspec.Meta(max_length=VOTE_BYTES_MAX)]
+OptionalDigest = Annotated[bytes, msgspec.Meta(max_length=32)]
 
 # --- statements -------------------------------------------------------------------------------
 
@@ -201,6 +202,11 @@ class Status(Hop, frozen=True, tag="status"):
     resigns."""
     clock_ms: TimeMs = 0
     """The time on its wall clock, for telling people whose clock is wrong."""
+    head: OptionalDigest = b""
+    """The hash of its log's entry at `executed`. Earlier releases send none."""
+    paused: bool = False
+    """It orders and executes nothing new for now: it is the only member and was restored from a
+    backup, or it has seen a history that contradicts its own."""
 
 
 class FetchBatches(Hop, frozen=True, tag="fetch_batches"):
@@ -222,9 +228,11 @@ class CommittedBatch(msgspec.Struct, frozen=True):
 
 
 class Batches(Hop, frozen=True, tag="batches"):
-    """The answer to FetchBatches: as many consecutive batches as fit."""
+    """The answer to FetchBatches: as many consecutive batches as fit. `previous` is the hash of the
+    sender's log entry before the first of them; earlier releases send none."""
 
     batches: Annotated[tuple[CommittedBatch, ...], msgspec.Meta(max_length=BATCHES_MAX)]
+    previous: OptionalDigest = b""
 
 
 ChunkIndex = Annotated[int, msgspec.Meta(ge=0, le=CHUNKS_MAX - 1)]

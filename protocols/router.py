@@ -58,6 +58,7 @@ from protocols.pbft.followed import EndSeeker
 from protocols.pbft.pool import Request
 from protocols.pbft.restore import make_core, restore
 from protocols.requests import load_admissible, load_batch
+from protocols.seats import AskSeat, TellSeat
 from protocols.step import Certified, Fault, Persist, Send, Step
 from protocols.task_logs import GiveTaskLog, WantTaskLog
 
@@ -85,14 +86,25 @@ class Seat:
     def __init__(self, core: Core) -> None:
         self.core = core
         self.catch_up = CatchUp(core)
-        self.is_halted = False
-        """Its log was forked by a quorum, or goes on by semantics that this program does not know:
-        nothing is signed or executed any more, history is still served
-        (docs/adr/0018-forks-and-frozen-committees.md, docs/adr/0025-versions.md)."""
+        self._is_halted = False
         self.ends: EndSeeker | None = None
         """Where the ledger lacks what proves the members of former epochs."""
         self._later_rows: list[Persist] = []
         """What the vote log holds of epochs that the ledger, put back or lost, does not reach."""
+
+    @property
+    def is_halted(self) -> bool:
+        """True while nothing is signed or executed; history is still served. See `halt` and
+        `pause`."""
+        return self._is_halted or self.is_paused
+
+    @is_halted.setter
+    def is_halted(self, is_halted: bool) -> None:
+        self._is_halted = is_halted
+
+    @property
+    def is_paused(self) -> bool:
+        return self.catch_up.is_paused
 
     def load(self, operations: Sequence[bytes]) -> tuple[Request, ...]:
         return load_batch(self.core, operations)
@@ -122,13 +134,31 @@ class Seat:
         return self._go_on(step, now_ms)
 
     def halt(self) -> None:
-        """Take no part any more. It is not stored: after a restart the fork is proven again, and a
-        newer program can enter the epoch that this one cannot."""
+        """Take no part any more: a quorum forked the log, or it goes on by semantics that this
+        program does not know (docs/adr/0018-forks-and-frozen-committees.md,
+        docs/adr/0025-versions.md). It is not stored: after a restart the fork is proven again, and
+        a newer program can enter the epoch that this one cannot."""
         self.is_halted = True
+
+    def pause(self) -> None:
+        """Take no part until `proceed`, because a peer holds a history that contradicts this one.
+        Peers still learn where this node stands, and can fetch its batches and states."""
+        self.catch_up.is_paused = True
+
+    def proceed(self, durable: int, now_ms: int) -> Step:
+        """End a pause. The ledger has synced everything up to `durable`."""
+        self.catch_up.is_paused = False
+        step = self.on_durable(durable, now_ms)
+        step.wake(now_ms)
+        return step
+
+    def end_wait(self, now_ms: int) -> Step:
+        """See `Memory.end_wait`."""
+        return Step() if self.is_halted else self._go_on(self.catch_up.end_wait(now_ms), now_ms)
 
     def on_timer(self, now_ms: int) -> Step:
         if self.is_halted:
-            return Step()
+            return self.catch_up.tell_paused(now_ms) if self.is_paused else Step()
         step = self.catch_up.on_timer(now_ms)
         if self.ends is not None and self.ends.is_done(self.core.committee):
             self.ends = None
@@ -176,15 +206,24 @@ class Seat:
     def handle(self, peer: bytes, message: CommitteeMessage, now_ms: int) -> Step:
         """Raises InvalidBytes for what no honest peer sends."""
         if self.is_halted:
-            if isinstance(message, FetchBatches):
-                return self.catch_up.on_fetch(peer, message)
-            return Step()
+            return self._serve_halted(peer, message, now_ms)
         self.core.views.note_heard(peer, now_ms)
         try:
             step = self._handle(peer, message, now_ms)
         except _OtherEpoch as other:
             step = self.catch_up.on_other_epoch(peer, other.epoch, now_ms)
         return self._go_on(step, now_ms)
+
+    def _serve_halted(self, peer: bytes, message: CommitteeMessage, now_ms: int) -> Step:
+        match message:
+            case FetchBatches():
+                return self.catch_up.on_fetch(peer, message)
+            case AskState() | FetchState() if self.is_paused:
+                return self._handle(peer, message, now_ms)
+            case Status() if self.is_paused and self.core.is_member:
+                return self.catch_up.tell_paused(now_ms, peer)
+            case _:
+                return Step()
 
     def _go_on(self, step: Step, now_ms: int) -> Step:
         """Enter the next epoch, if the present one is over and this program can execute the next;
@@ -208,10 +247,11 @@ class Seat:
 
     def _set_core(self, core: Core) -> None:
         core.suspicion.follow(self.core.suspicion)
-        distance = self.catch_up.transfer_batches_min
+        former = self.catch_up
         self.core = core
         self.catch_up = CatchUp(core)
-        self.catch_up.transfer_batches_min = distance
+        self.catch_up.transfer_batches_min = former.transfer_batches_min
+        self.catch_up.is_paused = former.is_paused
 
     def _handle(self, peer: bytes, message: CommitteeMessage, now_ms: int) -> Step:
         match message:
@@ -286,7 +326,7 @@ class Seat:
 
     def _on_submit(self, peer: bytes, message: Submit, now_ms: int) -> Step:
         requests, fault = load_admissible(self.core, message.operations)
-        step = self.core.on_requests(requests, now_ms)
+        step = self.core.on_requests(requests, now_ms, peer)
         if fault is not None:
             violations = FORGED_SUBMIT_VIOLATIONS if isinstance(fault, ForgedSignature) else 0
             step.faults.append(Fault(peer, str(fault), violations))
@@ -368,6 +408,8 @@ AnyHop = (
     | GiveTaskLog
     | ToMember
     | ToLight
+    | AskSeat
+    | TellSeat
 )
 """All hop messages there are."""
 

@@ -27,7 +27,8 @@ async def go_onward(place: Place) -> None:
     while True:
         await trio.sleep(IDLE_SECONDS)
         position = place.chain.get_position()
-        if position == seen and place.seat.core.memory.is_observing():
+        has_others = place.committee.q < place.committee.n  # a quorum that can order without it
+        if position == seen and has_others and place.seat.core.memory.is_observing():
             logger.info(
                 "%s is idle while this member observes there: it pays itself to get past its old "
                 "votes",

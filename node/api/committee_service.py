@@ -26,6 +26,9 @@ from node.features.market.reporter import Reporter
 from node.features.market.service import MarketService
 from node.features.market.variables import VariableService
 from node.features.offers.offered import list_offered
+from node.features.seats.application import Application
+from node.features.seats.book import SeatBook
+from node.features.seats.gate import Gate
 from node.features.tasks.service import TaskService
 from node.light.following import Following
 from node.machine.clock import read_timer_ms
@@ -38,6 +41,7 @@ from node.schemas import service
 from node.services.log_news import LogNews
 from node.services.orders import order_fact, order_transfer, require_rules, tell_fact
 from node.services.proofs import ProofService
+from node.services.trading import describe_trading
 from node.services.upgrades import UpgradeService
 from node.services.views import ViewsService
 from node.services.votes import VoteService
@@ -46,19 +50,17 @@ from protocols.briefs.content import TOTAL_BUCKETS, cut_account
 from protocols.economy.operations.operation import (
     AnyBody,
     Bond,
-    JoinCommittee,
     LeaveCommittee,
     Transfer,
     Unbond,
 )
 from protocols.economy.operations.payments import PayAll, Payment
-from protocols.economy.semantics import SUPPORTED
 from protocols.messages import Submit
 from protocols.named_rules import SINCE
 from protocols.requests import parse_request
 from protocols.step import Send, Step
 
-OwnFact = facts.MemberJoined | facts.MemberLeft | facts.Bonded | facts.UnbondingBegan
+OwnFact = facts.MemberLeft | facts.Bonded | facts.UnbondingBegan
 PAGE_BYTES_MAX = 64 * 1024 * 1024
 
 
@@ -138,6 +140,7 @@ class CommitteeService(TaskService):
             dialable=node.transport.reach.is_dialable,
             relays=tuple(map(compute_peer_id, node.transport.reach.relays)),
             own=self._describe_trade(),
+            trading=describe_trading(place),
         )
 
     def _describe_trade(self) -> service.OwnTrade:
@@ -246,6 +249,8 @@ class CommitteeService(TaskService):
         connected = {link.peer for link in node.transport.links() if link.connected}
         addresses = {peer.public_key: peer.multiaddr for peer in reversed(node.list_peers())}
         votes = sorted(state.votes().items())
+        is_main = self._place is node.main
+        gatekeeper = self.services[SeatBook].find_gatekeeper() if is_main else None
         return service.Members(
             epoch=now.epoch,
             start=now.start,
@@ -270,26 +275,27 @@ class CommitteeService(TaskService):
                 )
                 for key in now.members
             ),
+            gatekeeper=None if gatekeeper is None else compute_peer_id(gatekeeper),
+            applicants=self.services[Gate].list_applicants() if is_main else (),
         )
 
     async def join_committee(self, bond: int | None) -> service.Executed:
         """Make this node a member of the committee, staking `bond` credits.
 
         Problems: `already-member`, `banned`, `bond-too-small`, `committee-full`, `epoch-full`,
-        `insufficient-credits`.
+        `insufficient-credits`, `seat-awaited`, `seat-refused`.
         """
-        node, state = self._node, self._place.chain.state
-        if bond is None:
-            bonded = state.get_standing_bond(node.key.public)
-            bond = max(0, state.parameters.member_bond_min - bonded)
-        body = JoinCommittee(bond=bond, semantics=SUPPORTED)
-        return await self._order_own(body, facts.MemberJoined)
+        return await self.services[Application].join(self._place, bond)
 
     async def leave_committee(self) -> service.Executed:
         """End this node's membership of the committee.
 
-        Problems: `not-a-member`, `members-needed`, `epoch-full`.
+        Problems: `not-a-member`, `members-needed`, `epoch-full`; `request-withdrawn` where the node
+        only waited for a seat.
         """
+        if self.services[Application].withdraw(self._place):
+            detail = "this node was no member yet; its request for a seat is withdrawn"
+            raise Problem("request-withdrawn", detail, status=409)
         return await self._order_own(LeaveCommittee(), facts.MemberLeft)
 
     async def bond(self, amount: int) -> service.Executed:

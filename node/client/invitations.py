@@ -11,8 +11,10 @@ class InvitationClient:
     def __init__(self, client: HttpClient) -> None:
         self._client = client
 
-    def make(self, credits: int, duration_ms: int) -> InvitationLine:
+    def make(self, credits: int, duration_ms: int, member: bool = False) -> InvitationLine:
         order = {"credits": credits, "duration_ms": duration_ms}
+        if member:  # an earlier release knows no such field
+            order["member"] = True
         return self.show(self._client.call(routes.MAKE, order).id)
 
     def show(self, id_: str) -> InvitationLine:

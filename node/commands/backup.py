@@ -1,5 +1,6 @@
 """econode ledger backup, restore, prune: care of what a home holds."""
 
+import logging
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -25,6 +26,29 @@ if TYPE_CHECKING:
 
 _HOUR_MS = 3_600_000
 _AGE_MS_MAX = 10 * 366 * 24 * _HOUR_MS
+PartnerOption = Annotated[
+    str | None,
+    typer.Option(
+        "--from",
+        metavar="ADDRESS",
+        help="Without a backup: a running partner, as HOST:PORT or as `econode id` prints it.",
+    ),
+]
+GenesisOption = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FILE",
+        help="Without a backup, where no partner can be dialled: a partner's genesis.json.",
+    ),
+]
+CurrentOption = Annotated[
+    bool,
+    typer.Option(
+        "--votes-are-current",
+        help="For a planned move: the node was stopped before the backup and never restarted. If"
+        " that is wrong, the node signs twice, which splits the ledger or burns its bond.",
+    ),
+]
 
 
 @app.command("backup")
@@ -92,20 +116,15 @@ def backup(
 
 @app.command("restore")
 def restore(
-    source: Annotated[Path, typer.Argument(metavar="FILE", help="The backup file.")],
+    source: Annotated[
+        Path | None,
+        typer.Argument(metavar="[FILE]", help="The backup file.", show_default=False),
+    ] = None,
     key: Annotated[
         Path | None,
         typer.Option("--key", metavar="FILE", help="The key file, if not in the backup."),
     ] = None,
-    votes_are_current: Annotated[
-        bool,
-        typer.Option(
-            "--votes-are-current",
-            help="Confirm that this key has signed nothing since the backup: the node was stopped"
-            " before it and never restarted. If that is wrong, the node votes twice and loses its"
-            " bond.",
-        ),
-    ] = False,
+    votes_are_current: CurrentOption = False,
     with_tokens: Annotated[
         bool,
         typer.Option(
@@ -124,20 +143,29 @@ def restore(
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
+    partner: PartnerOption = None,
+    genesis: GenesisOption = None,
 ) -> None:
-    """Restore a node from a backup file into a new data directory (its home).
+    """Restore a node into a new data directory (its home), from a backup or from its key.
 
-    The node then fetches newer log entries from its peers. A restored committee member does not
-    vote at first, so that it cannot contradict votes that it cast after the backup. Never start the
-    old home again.
+    The node then fetches the newer part of the ledger from its peers. A member signs nothing at
+    first, so that it cannot contradict what it signed after the backup. A lone founder waits for
+    all its partners. Never start the old home again.
 
     \b
     Example:
       econode ledger restore home.backup --home /srv/econode
+      econode ledger restore --key node.key --from 192.0.2.7:4710
     """
     from node.maintenance.restore import restore_backup
 
     node_home = open_home(home)
+    if source is None:
+        if votes_are_current or with_tokens or with_actors:
+            raise typer.BadParameter("these options need a backup", param_hint="FILE")
+        return _restore_key(node_home, key, partner, genesis, json)
+    if partner is not None or genesis is not None:
+        raise typer.BadParameter("a backup holds the genesis: omit --from and --genesis")
     with show_progress(json) as progress:
         manifest = restore_backup(
             source,
@@ -148,7 +176,44 @@ def restore(
             with_tokens=with_tokens,
             with_actors=with_actors,
         )
-    _show_restored(manifest, node_home, votes_are_current, json)
+    return _show_restored(manifest, node_home, votes_are_current, json)
+
+
+def _restore_key(
+    home: "Home", key: Path | None, partner: str | None, genesis: Path | None, json: bool
+) -> None:
+    source = genesis if partner is None else partner
+    if key is None or source is None or (partner is not None and genesis is not None):
+        raise typer.BadParameter(
+            "give a backup; or --key FILE with either --from ADDRESS or --genesis FILE",
+            param_hint="FILE",
+        )
+    from node.features.invitations.commands.roles import name_after_machine
+    from node.maintenance.restore_key import restore_key
+
+    logging.getLogger().addHandler(logging.NullHandler())  # libp2p logs each failed attempt
+    found = restore_key(home, key, source)
+    name_after_machine(home, json)
+    document = {
+        "home": str(home.path),
+        "peer_id": home.load_peer_id(),
+        "network": found.name,
+        "network_id": found.compute_network_id().hex(),
+    }
+    show(document, json, lambda: render_pairs(list(document.items())))
+    hint("settings, offers, tokens, private notes and unused invitations are not restored", json)
+    _hint_start(json, is_current=False)
+
+
+def _hint_start(json: bool, *, is_current: bool) -> None:
+    hint("on another machine: see [network] listen and announce in its config.toml", json)
+    hint("never start the old home again", json)
+    if not is_current:
+        hint(
+            "next: econode up. The node first fetches what its peers hold, and `econode status`"
+            " says whom it waits for",
+            json,
+        )
 
 
 def _show_restored(
@@ -177,8 +242,7 @@ def _show_restored(
         hint(
             "unfinished graphs are not resumed: they may have been paid for since the backup", json
         )
-    hint("on another machine: see [network] listen and announce in its config.toml", json)
-    hint("never start the old home again", json)
+    _hint_start(json, is_current=votes_are_current)
 
 
 @app.command("prune")

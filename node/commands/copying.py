@@ -20,7 +20,9 @@ _PAGE = re.compile(r"(?<![\w/])docs(?=/[\w/-]+\.md)")
 _SHARED = ("--home", "--committee")
 _ELSEWHERE = " join"
 """Is typed on another machine."""
-_FOR_OTHERS = re.compile(r"(they then run|(ask|have) (the|its) keeper [a-z ]+): $")
+_FOR_OTHERS = re.compile(
+    r"((they then run|(ask|have) (the|its) keeper [a-z ]+): |owners? (must )?runs? `)$"
+)
 """Introduces a command that another owner types."""
 _choose_branch: Callable[[Sequence[str]], typer.Typer] | None = None
 

@@ -1,4 +1,4 @@
-"""econode member join, leave, list, remove, replace, keep: who the members of the committee are."""
+"""econode member: who the members of the committee are, and who may become one."""
 
 from collections import Counter
 from pathlib import Path
@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from node.commands.asking import YesOption, confirm, is_attended
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -21,9 +22,16 @@ from node.commands.common import (
 from node.commands.reading import read_peer
 
 if TYPE_CHECKING:
-    from node.schemas.service import CommitteeMember
+    from node.schemas.service import CommitteeMember, Members
 
 BOND_MAX = (1 << 63) - 1
+_APPLICANTS = {"waiting": "asks for a seat", "admitted": "admitted", "refused": "refused"}
+_RISKS = {
+    2: "a committee of two stops whenever either member is off, and for good if one never returns:"
+    " neither can remove the other.",
+    3: "in a committee of three, any two members can order without the third, vote it out, and"
+    " give its credits to another key. It stops whenever two are off.",
+}
 
 app = make_app("""Join, leave and vote on the committee.
 
@@ -62,6 +70,8 @@ def list_members(
     sums += [
         (f"about {each.peer_id}", text) for each in now.members for text in _count(each, now.q)
     ]
+    sums += [("admits members", now.gatekeeper)] if now.gatekeeper else []
+    sums += [(_APPLICANTS[each.state], each.peer_id) for each in now.applicants]
     show(now, json, lambda: [*render_table(head, rows), "", *render_pairs(sums)])
 
 
@@ -72,6 +82,57 @@ def _count(member: "CommitteeMember", needed: int) -> list[str]:
         f"{count} of {needed} votes: " + ("remove it" if key is None else f"replace it by {key}")
         for key, count in wanted.items()
     ]
+
+
+def confirm_growth(now: "Members", applicant: str | None, is_confirmed: bool) -> None:
+    """Say what one more member risks if the committee is then two or three, and ask. Admitted
+    applicants count as members. Raises Problem if the answer is no."""
+    admitted = {each.peer_id for each in now.applicants if each.state == "admitted"}
+    members = {each.peer_id for each in now.members}
+    if applicant in members:
+        return
+    sizes = [size for size in _RISKS if now.n < size <= now.n + len(admitted - {applicant}) + 1]
+    if sizes:
+        risk = " Then, ".join(_RISKS[size] for size in sizes)
+        advice = "Buying and selling need no seat. The first safe size is four members."
+        confirm(f"{risk} {advice}", "Go on?", is_confirmed=is_confirmed)
+
+
+@app.command("admit")
+def admit(
+    applicant: Annotated[
+        str, typer.Argument(metavar="PEERID", help="The applicant.", parser=read_peer)
+    ],
+    refuse: Annotated[
+        bool, typer.Option("--refuse", help="Refuse the request, or take an admission back.")
+    ] = False,
+    yes: YesOption = False,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """As the founder, let an account become a member.
+
+    Until the committee has four members, nobody gets a seat without the founder's consent. The
+    applicant runs `econode member join`, before or after this command. `econode member list` shows
+    who has asked.
+
+    \b
+    Example:
+      econode member admit 12D3KooWA…
+    """
+    from node.features.seats import routes
+    from node.features.seats.schemas import Admission
+
+    with open_client(home) as client:
+        now = client.members()
+        if not refuse and now.gatekeeper == client.info.peer_id:
+            confirm_growth(now, applicant, yes)
+        done = client.call(routes.ADMIT, Admission(applicant, admitted=not refuse))
+    show(done, json, lambda: render_pairs([("refused" if refuse else "admitted", applicant)]))
+    if now.gatekeeper is None:
+        hint("seats in this committee are open to every account with the bond", json)
+    elif not refuse:
+        hint("its node takes the seat once it runs and its owner has typed `member join`", json)
 
 
 @app.command("join")
@@ -97,17 +158,21 @@ def join(
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
+    yes: YesOption = False,
 ) -> None:
     """Make this node a voting member of the committee, the group of nodes that keeps the ledger.
 
     The node needs credits and must then stay online: a committee of n members tolerates only f = (n
-    - 1) // 3 absent ones. Returns once the change is committed.
+    - 1) // 3 absent ones. Returns once the change is committed. If the founder has yet to admit
+    this node, the command fails, and the node takes the seat by itself once it is admitted.
 
     \b
     Example:
       econode member join --bond 10000
     """
     with open_client(home, committee) as client:
+        if replaces is None and is_attended():
+            confirm_growth(client.members(), client.info.peer_id, yes)
         done = client.join_committee(bond, replaces)
     pairs: list[tuple[str, object]] = [("joined after position", done.position)]
     pairs += [("bonded", done.fact["bond"])] if replaces is None else [("in place of", replaces)]
@@ -124,14 +189,24 @@ def leave(
     """End this node's membership of the committee.
 
     The node keeps following the ledger, but no longer votes. Its security deposit (bond) stays
-    locked. Members of a committee of four cannot leave. Returns when the change is committed.
+    locked. Members of a committee of four cannot leave. Returns when the change is committed. A
+    node that still waits for a seat withdraws its request.
 
     \b
     Example:
       econode member leave
     """
+    from node.problem import Problem
+
     with open_client(home, committee) as client:
-        done = client.leave_committee()
+        try:
+            done = client.leave_committee()
+        except Problem as problem:
+            if problem.type != "request-withdrawn":
+                raise
+            lines = [problem.detail]
+            show({"withdrawn": True}, json, lambda: lines)
+            return
     show(done, json, lambda: render_pairs([("left after position", done.position)]))
 
 

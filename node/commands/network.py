@@ -20,7 +20,7 @@ from node.commands.common import (
 from node.features.tasks.commands.wait_reasons import tell_halt
 
 if TYPE_CHECKING:
-    from node.schemas.service import OwnTrade
+    from node.schemas.service import OwnTrade, Trading
 
 _MEASURE_SECONDS = 0.5
 
@@ -30,8 +30,8 @@ def status(
 ) -> None:
     """Show the state of the running node.
 
-    Begins with its credits, offers, running work and disk. Its committee, log position, connections
-    and memory use follow.
+    Begins with whether trading works, and if not, why and what to do. Its credits, offers, running
+    work and disk follow, then its committee, log position, connections and memory use.
 
     \b
     Example:
@@ -66,7 +66,21 @@ def status(
     if now.frozen_borders:
         pairs.append(("ALARM", f"frozen: the bridge to {', '.join(now.frozen_borders)}"))
     pairs = [(name, value) for name, value in pairs if value != ""]
-    show(now, json, lambda: render_pairs([*_list_own(now.own, open_home(home).path), *pairs]))
+    path = open_home(home).path
+    show(
+        now,
+        json,
+        lambda: render_pairs([*_list_trading(now.trading), *_list_own(now.own, path), *pairs]),
+    )
+
+
+def _list_trading(trading: "Trading | None") -> list[tuple[str, str]]:
+    """`trading` is None while an earlier release still runs the node."""
+    if trading is None:
+        return []
+    if trading.works:
+        return [("trading", "works")]
+    return [("trading", f"STOPPED: {trading.reason}"), ("to do", trading.remedy)]
 
 
 def _list_own(own: "OwnTrade | None", home: Path) -> list[tuple[str, str]]:

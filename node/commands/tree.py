@@ -9,7 +9,6 @@ import typer
 
 from node.commands import (
     a2a,
-    backup,
     committee,
     completion,
     config,
@@ -21,6 +20,7 @@ from node.commands import (
     member,
     network,
     proof,
+    recovery,
     reputation,
     stake,
     start,
@@ -132,7 +132,7 @@ app.add_typer(genesis.app, name="genesis")
 app.add_typer(committee.app, name="committee")
 app.add_typer(proof.app, name="proof")
 app.add_typer(stake.stake_app, name="stake")
-app.add_typer(backup.app, name="ledger")
+app.add_typer(recovery.app, name="ledger")
 app.add_typer(reputation.app, name="reputation")
 app.add_typer(directory.app, name="directory")
 app.add_typer(member.app, name="member")

@@ -199,6 +199,12 @@ class Account:
             self._unsent.clear()
             self._room.set()
 
+    def stop_waiting(self, reason: str) -> None:
+        """Fail whoever waits for an operation: the seat is paused. The operations are still sent
+        again when it goes on."""
+        for ordered in self._ordered.values():
+            ordered.lose(reason)
+
     def on_executed(self, executed: Executed) -> None:
         own = [digest for digest in executed.operation_digests if digest in self._ordered]
         rejected = find_rejected(executed.facts) if own else {}

@@ -28,7 +28,8 @@ from node.links.turns import Turns
 from node.logger.lines import about
 from node.machine.clock import read_clock_ms as read_clock_ms
 from node.machine.clock import read_timer_ms
-from protocols.messages import Batches, CommitteeMessage
+from protocols.briefs.messages import WantBriefs
+from protocols.messages import Batches, CommitteeMessage, GiveState, OfferState, Status
 from protocols.router import AnyHop, Router, Seat, decode_frame, encode_frame, pack_votes
 from protocols.step import (
     Certified,
@@ -62,6 +63,9 @@ RESIGN_S_MAX = 1.0
 RESIGN_POLL_S = 0.01
 VOTE_ROWS = frozenset({"accepted", "prepared"})
 COMMITTEE_KINDS = frozenset(get_args(CommitteeMessage))
+FROM_STRANGERS = (Status, Batches, OfferState, GiveState, WantBriefs)
+"""The messages of peers that are no accounts, while `Transport.admit_strangers` lets them in: how
+far they are, and history that proves itself."""
 TOLD = {Executed: "on_executed", Certified: "on_certified", Transferred: "on_transferred"}
 
 Input = Callable[[int], Step]
@@ -69,6 +73,10 @@ Input = Callable[[int], Step]
 
 ViewWatcher = Callable[[int, bool], None]
 """Gets the view, and whether it has begun."""
+
+Tap = Callable[[bytes, CommitteeMessage], bool]
+"""Gets a peer's consensus message before the seat does, and must not block. True: the seat does not
+get the message."""
 
 
 class Listener(Protocol):
@@ -106,8 +114,9 @@ class Driver:
         self._accusers: dict[bytes, list[Callable[[Equivocation], None]]] = {}
         self._view_watchers: dict[bytes, list[ViewWatcher]] = {}
         self._other: OtherMessages | None = None
+        self._taps: dict[type, list[Tap]] = {}
         transport.on_link = self._on_link
-        transport.on_refused = lambda peer: self._insist(partial(self.router.on_refused, peer))
+        transport.on_refused = lambda peer: self.insist(partial(self.router.on_refused, peer))
         self._local: deque[Input] = deque()
         self._alarm = trio.CancelScope()
         self._alarm_ms: int | None = None
@@ -147,17 +156,24 @@ class Driver:
             place = (committee, "stable", 0, start.position)
             rows.append(Persist(*place, start.certificate, start.read_epoch()))
 
+        if any(row.kind == "restored" for row in rows):
+            seat.core.memory.mark_restored()  # services may start before the driver does
+
         def restore(now_ms: int) -> Step:
             self.router.add(seat)
             seat.set_clock_offset(read_clock_ms() - now_ms)
             return seat.restore(rows, now_ms)
 
-        self._insist(restore)
+        self.insist(restore)
 
     def add_view_watcher(self, committee: bytes, watcher: ViewWatcher) -> None:
         """Call `watcher` when this member leaves a view of a committee, and when one has begun,
         once that is durable; it must not block."""
         self._view_watchers.setdefault(committee, []).append(watcher)
+
+    def add_tap(self, kind: type[CommitteeMessage], tap: Tap) -> None:
+        """Show `tap` every message of this class that a peer sends, for any committee."""
+        self._taps.setdefault(kind, []).append(tap)
 
     def set_other(self, other: OtherMessages) -> None:
         self._other = other
@@ -166,7 +182,7 @@ class Driver:
         """Have `item` called between two other inputs. False when too much is waiting."""
         if len(self._local) >= LOCAL_INPUTS_MAX:
             return False
-        self._insist(item)
+        self.insist(item)
         return True
 
     async def run(self) -> None:
@@ -196,7 +212,7 @@ class Driver:
             has_resigned.set()
             return self.router.resign(now_ms)
 
-        self._insist(resign)
+        self.insist(resign)
         seats = self.router.seats.values()
         with trio.move_on_after(RESIGN_S_MAX):
             await has_resigned.wait()
@@ -268,8 +284,12 @@ class Driver:
         began, peer = time.perf_counter(), inbound.peer
         try:
             message = self._decode(inbound)
-            if type(message) in COMMITTEE_KINDS:
-                step.extend(self.router.handle(peer, cast(CommitteeMessage, message), now_ms))
+            if self._transport.is_stranger(peer) and not isinstance(message, FROM_STRANGERS):
+                pass
+            elif type(message) in COMMITTEE_KINDS:
+                told = cast(CommitteeMessage, message)
+                if not any(tap(peer, told) for tap in self._taps.get(type(told), ())):
+                    step.extend(self.router.handle(peer, told, now_ms))
             elif message is not None and self._other is not None:
                 self._other.handle(peer, message)
         except InvalidBytes as error:
@@ -413,15 +433,15 @@ class Driver:
                     hand_over(member, frame)
 
     def _on_durable(self, committee: bytes, position: int) -> None:
-        self._insist(partial(self.router.seats[committee].on_durable, position))
+        self.insist(partial(self.router.seats[committee].on_durable, position))
 
     def _on_link(self, peer: bytes, is_up: bool) -> None:
         """A link is there, or broke. `compute_retry` bounds how often one can."""
-        self._insist(lambda now_ms: self.router.on_link(peer, is_up, now_ms))
+        self.insist(lambda now_ms: self.router.on_link(peer, is_up, now_ms))
         if self._other is not None:
             self._other.note_link(peer, is_up)
 
-    def _insist(self, item: Input) -> None:
+    def insist(self, item: Input) -> None:
         """Post what must not be dropped and is bounded by itself: one input for each sync and
         seat, and one for each change of a link."""
         self._local.append(item)

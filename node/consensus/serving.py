@@ -3,7 +3,7 @@
 from identity import schema
 from node.ledger.epoch_ends import read_ends
 from node.ledger.ledger import Ledger
-from node.ledger.served import read_committed
+from node.ledger.served import read_committed, read_previous
 from protocols.light import EpochEnd
 from protocols.messages import (
     BATCHES_MAX,
@@ -44,7 +44,8 @@ class Serving:
         found = await read_committed(
             self._ledger, serve.committee, serve.start, count_max=BATCHES_MAX, bytes_max=BYTES_MAX
         )
-        return Batches(committee=serve.committee, batches=tuple(found))
+        previous = await read_previous(self._ledger, serve.committee, serve.start) if found else b""
+        return Batches(committee=serve.committee, batches=tuple(found), previous=previous)
 
     async def _offer(self, serve: ServeOffer) -> list[Hop]:
         states = await self._ledger.read_snapshots(serve.committee)

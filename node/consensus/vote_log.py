@@ -11,6 +11,7 @@ import sqlite3
 import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from pathlib import Path
 
 import trio
@@ -35,6 +36,18 @@ _DELETING = frozenset({"stable", "epoch", "view"})
 
 class VoteLogError(EconodeError):
     """The vote log cannot be used; the message says why and what to do."""
+
+
+def mark_restored(path: Path, copied_ms: int) -> None:
+    """Note in a vote log, which no node has open, that its member may have signed more than the
+    home holds. `copied_ms` is when the home was last complete."""
+    with closing(sqlite3.connect(path, isolation_level=None)) as votes:
+        votes.execute("PRAGMA synchronous = FULL")
+        votes.execute("BEGIN IMMEDIATE")
+        votes.execute("DELETE FROM passed")
+        row = (copied_ms, time.time_ns() // 1_000_000)
+        votes.execute("INSERT INTO restored VALUES (?, ?)", row)
+        votes.execute("COMMIT")
 
 
 class VoteLog:

@@ -49,6 +49,26 @@ async def read_committed(
     ]
 
 
+async def read_previous(ledger: LedgerReader, committee: bytes, position: int) -> bytes:
+    """The hash that the entry at `position` links to; empty if that entry is not held. Raises
+    LedgerError."""
+    query = "SELECT previous FROM entries WHERE committee = ? AND position = ?"
+    rows = await ledger._fetch(query, committee, position)
+    return bytes(rows[0][0]) if rows else b""
+
+
+async def read_digests(
+    ledger: LedgerReader, committee: bytes, start: int, count: int
+) -> list[tuple[int, bytes, bytes]]:
+    """Of the batches held among `count` positions from `start` on: the position, the digest, and
+    the hash of the log before it. Raises LedgerError."""
+    query = (
+        "SELECT position, digest, previous FROM batches JOIN entries USING (committee, position) "
+        "WHERE committee = ? AND position >= ? AND position < ?"
+    )
+    return list(await ledger._fetch(query, committee, start, start + count))
+
+
 async def count_ends(ledger: LedgerReader, committee: bytes) -> int:
     """Ends of epochs that are held with their certificates. Raises LedgerError."""
     return int((await ledger._fetch(_ENDS, committee))[0][0])

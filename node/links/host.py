@@ -552,6 +552,26 @@ class Host:
             return False
         return True
 
+    async def find_peer(self, address: str) -> bytes:
+        """The key of the node that answers at `address`. No connection is kept. Raises
+        DialError."""
+        reason = f"no answer in {DIAL_SECONDS_MAX:.0f} s"
+        with trio.move_on_after(DIAL_SECONDS_MAX):
+            try:
+                raw = await self._connect((await resolve(address))[0])
+                try:
+                    security: Any = self.swarm.upgrader.security_multistream
+                    secured = await security.secure_outbound(raw, None)
+                finally:
+                    with shield_for(CLOSE_SECONDS_MAX):
+                        await raw.close()
+                if (key := read_public_key(secured.get_remote_peer())) is not None:
+                    return key
+                reason = "its key is not an Ed25519 key"
+            except Exception as error:  # as in `dial`
+                reason = name_cause(error)
+        raise DialError(f"{address}: {reason}")
+
     def serve(self, protocol: str, handler: Callable[[Any], Awaitable[None]]) -> None:
         """Call `handler` with each stream of `protocol` that a peer opens."""
         self.libp2p.set_stream_handler(TProtocol(protocol), handler)

@@ -7,7 +7,7 @@ connected; a peer that connects by itself and passes `allow` gets a link over th
 """
 
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
@@ -158,6 +158,9 @@ class Transport:
         self._has_taken = False
         self.guests: frozenset[bytes] = frozenset()
         """Those named by `set_peers` that are only dialled, and else treated as any account."""
+        self._admits_strangers = False
+        self.witnesses: Container[bytes] = ()
+        """Strangers that have shown a history of this network, and may send any frame."""
         self.unknown_drops = 0  # frames for peers we have no link to
         self.violations = 0  # streams ended for breaking the framing
         self.faults.on_fault = self._on_fault
@@ -231,6 +234,41 @@ class Transport:
                 link.addresses = tuple(own)
                 link.poke()
             self._start(link)
+
+    def admit_strangers(self, is_admitted: bool) -> None:
+        """Whether peers that `allow` refuses get links, too. A node that has lost part of the
+        ledger does not know every account. Their connections end when they are refused again."""
+        if is_admitted == self._admits_strangers:
+            return
+        strangers = [peer for peer in {*self._links, *self._readers} if self.is_stranger(peer)]
+        self._admits_strangers = is_admitted
+        for peer in strangers:
+            if peer in self._readers:
+                self._readers[peer].cancel()
+            self._host.disconnect(peer)
+
+    def is_stranger(self, peer: bytes) -> bool:
+        """Whether the peer may send frames only because of `admit_strangers`."""
+        return self._admits_strangers and not self._allow(peer) and peer not in self.witnesses
+
+    def _may_link(self, peer: bytes) -> bool:
+        return self._admits_strangers or self._allow(peer)
+
+    def serve_protocol(
+        self, protocol: str, answer: Callable[[bytes, Any], Awaitable[None]]
+    ) -> None:
+        """Call `answer` with the key and the stream of each allowed peer that opens `protocol`."""
+
+        async def serve(stream: Any) -> None:
+            peer = read_public_key(stream.muxed_conn.peer_id)
+            try:
+                if peer is not None and self._allow(peer):
+                    await answer(peer, stream)
+            finally:
+                with shield_for(RESET_SECONDS_MAX):
+                    await stream.reset()
+
+        self._host.serve(protocol, serve)
 
     def send(self, peer: bytes, frame: bytes) -> bool:
         """Queue `frame` for `peer`; False (and a counted drop) if it is unknown or full."""
@@ -335,7 +373,7 @@ class Transport:
     def _on_connected(self, peer: bytes) -> None:
         """A peer connected to us: worth a link of its own, or an attempt at once."""
         link = self._links.get(peer)
-        if link is None and self._nursery is not None and self._allow(peer):
+        if link is None and self._nursery is not None and self._may_link(peer):
             link = self._links[peer] = self._make_link(peer)
             self._start(link)
         if link is not None:
@@ -386,7 +424,7 @@ class Transport:
 
     async def _keep(self, link: Link) -> None:
         try:
-            await link.keep(self._host, self.protocol, self._allow)
+            await link.keep(self._host, self.protocol, self._may_link)
         finally:
             link.is_running = False
             if self._links.get(link.peer) is link and not link.addresses:
@@ -396,7 +434,7 @@ class Transport:
 
     async def _serve(self, net_stream: Any) -> None:
         peer = read_public_key(net_stream.muxed_conn.peer_id)
-        if peer is None or not self._allow(peer):
+        if peer is None or not self._may_link(peer):
             await net_stream.reset()
             return
         self._on_connected(peer)  # it may not have been allowed when it was

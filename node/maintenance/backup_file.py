@@ -36,6 +36,8 @@ _OF_FEATURES = [name for each in load_features() for name in each.databases]
 DATABASES = (VOTES, *_OF_FEATURES, LEDGER, "grants.sqlite3", "a2a.sqlite3")
 """In the order in which they are copied. Votes and features must not be ahead of the ledger;
 what tokens have spent must not be behind it."""
+PARTS_MAX = 1_024
+"""Far above the parts that all features have, so that a backup can always list them."""
 UNANSWERED = "unanswered.json"
 """The names and times of the notes in the home's folder `unanswered`."""
 BLOB = re.compile(r"blobs/([0-9a-f]{64})")
@@ -86,7 +88,7 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     schemas: dict[str, int]
     """Of each SQLite file."""
     tips: Annotated[tuple[Tip, ...], msgspec.Meta(max_length=4_096)]
-    parts: Annotated[tuple[Part, ...], msgspec.Meta(max_length=16)]
+    parts: Annotated[tuple[Part, ...], msgspec.Meta(max_length=PARTS_MAX)]
     blobs: int = 0
     blob_bytes: int = 0
 

@@ -20,6 +20,7 @@ from typing import Literal
 import msgspec
 
 from identity.errors import EconodeError
+from node.features.recovery.record import read_record
 from node.home.addresses import check_address
 from node.home.config import Config
 from node.home.config_file import list_missing, load_config
@@ -240,6 +241,7 @@ def check_databases(home: Home) -> Iterator[Finding]:
         else:
             yield check_database(path, schema, remedies[path])
     yield from _check_mark(home)
+    yield from _check_splits(home)
 
 
 def check_database(path: Path, schema: Schema, remedy: str) -> Finding:
@@ -263,6 +265,14 @@ def check_database(path: Path, schema: Schema, remedy: str) -> Finding:
     return Finding("databases", "ok", f"{path.name} is whole, schema {version}")
 
 
+def _check_splits(home: Home) -> Iterator[Finding]:
+    """A running node reports its splits itself."""
+    if not is_locked(home):
+        for split in read_record(home.path).splits:
+            if split.stops:
+                yield Finding("databases", "fail", split.describe(), "econode ledger rejoin")
+
+
 def _check_mark(home: Home) -> Iterator[Finding]:
     with closing(connect_readonly(home.votes_path)) as votes:
         version = read_version(home.votes_path, migrations.VOTES) or 0
@@ -274,8 +284,8 @@ def _check_mark(home: Home) -> Iterator[Finding]:
         yield Finding(
             "databases",
             "warn",
-            "restored from a backup: this member observes, and signs nothing yet, so that it"
-            " cannot contradict votes that it cast after the backup",
-            "no action needed: it signs again once the committee's log has moved beyond those"
-            " votes",
+            "restored from a backup: this node observes, and signs nothing yet, so that it"
+            " cannot contradict what it signed after the backup",
+            "keep the node running: it signs again once its peers have given it the newer part of"
+            " the log. `econode status` says whom it waits for",
         )

@@ -13,6 +13,7 @@ from node.machine.local_time import tell_clock
 from node.maintenance.doctor import (
     Check,
     Finding,
+    Level,
     check_config,
     check_databases,
     check_disk,
@@ -140,23 +141,42 @@ def check_peers(home: Home) -> Iterator[Finding]:
     if missing:
         message += f"; not: {'; '.join(reasons)}"
     remedy = "see [network] peers for members that moved, and whether firewalls let them through"
-    if reached < status.q - 1:
-        yield Finding("peers", "fail", f"{message}; {status.q - 1} are needed", remedy)
+    needed = status.q - (len(others) < len(members))  # a member counts itself
+    if reached < needed:
+        yield Finding("peers", "fail", f"{message}; {needed} are needed", remedy)
     elif missing:
         yield Finding("peers", "warn", message, remedy)
     else:
         yield Finding("peers", "ok", message)
+    trading = status.trading
     for alarm in status.alarms:
+        if trading is not None and not trading.works and alarm.startswith(trading.reason):
+            continue  # `check_trading` reports it
         yield Finding(
             "peers", "fail", alarm, "follow the alarm's advice; econode evidence list shows proofs"
         )
     for warning in status.warnings:
         yield Finding("selling", "warn", warning, "follow the alarm's advice")
-    if "observing" in status.roles:
+    if "observing" in status.roles and status.n > 1:
         message = "this member only observes: it has lost the record of some of its votes"
         yield Finding(
             "peers", "warn", message, "it signs again once the committee has passed those votes"
         )
+
+
+def check_trading(home: Home) -> Iterator[Finding]:
+    """Whether the running node's payments and tasks are ordered."""
+    if not is_locked(home):
+        return
+    with closing(client.connect(home)) as node:
+        trading = node.status().trading
+    if trading is None:  # an earlier release still runs the node
+        return
+    if trading.works:
+        yield Finding("trading", "ok", "payments and tasks can be ordered")
+    else:
+        level: Level = "warn" if trading.code in ("catching-up", "no-credits") else "fail"
+        yield Finding("trading", level, trading.reason, trading.remedy)
 
 
 def check_market(home: Home) -> Iterator[Finding]:
@@ -187,6 +207,7 @@ CHECKS: tuple[tuple[str, Check], ...] = (
     ("reachable", check_reachable),
     ("clock", check_clock),
     ("peers", check_peers),
+    ("trading", check_trading),
     ("market", check_market),
 )
 

@@ -2,7 +2,8 @@
 
 Whatever a member signed after the backup is not in it. So the vote log is marked, and the member
 observes until a quorum has gone beyond every slot that it may have voted in
-(`protocols/pbft/memory.py`). See docs/adr/0020-backup-and-restore.md.
+(`protocols/pbft/memory.py`). A committee's only member waits for its partners' batches instead
+(`node/features/recovery/`). See docs/adr/0020-backup-and-restore.md.
 """
 
 import contextlib
@@ -11,6 +12,7 @@ import secrets
 import shutil
 import sqlite3
 import time
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -19,7 +21,10 @@ from msgspec.structs import replace
 from identity import keys
 from identity.errors import EconodeError, InvalidBytes, InvalidKey
 from node.client.unanswered import Unanswered
+from node.consensus.vote_log import mark_restored
 from node.features.actors.store import ActorStore
+from node.features.recovery.record import read_record, write_record
+from node.features.seats.book import FILE as SEATS_FILE
 from node.home.folder import HOME_MODE, Home, read_genesis
 from node.ledger import funding_notes
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
@@ -39,7 +44,6 @@ from node.maintenance.backup_file import (
 )
 from node.problem import Problem
 from node.text.files import read_text
-from protocols.genesis import Genesis
 
 
 def restore_backup(
@@ -59,25 +63,35 @@ def restore_backup(
     first two are put back only `with_tokens`, actors only `with_actors`. Raises Problem; then
     nothing is left behind.
     """
-    _check_free(home)
-    _check_room(source, home.path.parent)
-    fresh = home.path.with_name(f".{home.path.name}.econode-{secrets.token_hex(4)}")
-    fresh.mkdir(mode=HOME_MODE)
-    try:
-        manifest = _unpack(source, fresh, progress)
-        made = Home(fresh)
-        genesis = _check_parts(made, manifest, source)
+    with open_new_home(home) as made:
+        _check_room(source, home.path.parent)
+        manifest = _unpack(source, made.path, progress)
+        _check_parts(made, manifest, source)
         _place_key(made, manifest, key)
-        _settle_votes(made, manifest, genesis, votes_are_current)
+        _settle_votes(made, manifest, votes_are_current)
         if not votes_are_current:
-            _stop_graphs(made)
-            _stop_fundings(made)
+            stop_own_work(made)
+            (made.path / SEATS_FILE).unlink(missing_ok=True)  # the owner may have decided anew
             _settle_actors(made, manifest, source, with_actors)
             if not with_tokens:
                 made.grants_path.unlink(missing_ok=True)
                 made.token_path.unlink(missing_ok=True)
                 made.hooks_path.unlink(missing_ok=True)
         _place_notes(made, source)
+    return manifest
+
+
+@contextlib.contextmanager
+def open_new_home(home: Home) -> Iterator[Home]:
+    """A folder to fill in the block, which then becomes `home`. Raises Problem where that exists;
+    after any error nothing is left behind."""
+    _check_free(home)
+    fresh = home.path.with_name(f".{home.path.name}.econode-{secrets.token_hex(4)}")
+    fresh.mkdir(mode=HOME_MODE)
+    try:
+        made = Home(fresh)
+        yield made
+        _note_restored(made)
         made.blobs_path.mkdir(mode=HOME_MODE, exist_ok=True)
         if not made.token_path.exists():
             made.write_token()
@@ -87,7 +101,6 @@ def restore_backup(
         os.rename(fresh, home.path)
     finally:
         shutil.rmtree(fresh, ignore_errors=True)
-    return manifest
 
 
 def _check_free(home: Home) -> None:
@@ -147,7 +160,7 @@ def _unpack(source: Path, folder: Path, progress: Progress) -> Manifest:
         raise _invalid(source, str(error)) from None
 
 
-def _check_parts(home: Home, manifest: Manifest, source: Path) -> Genesis:
+def _check_parts(home: Home, manifest: Manifest, source: Path) -> None:
     """That all parts are there and are of one network and node."""
     for path in (home.config_path, home.genesis_path, home.votes_path, home.ledger_path):
         if not path.exists():
@@ -167,7 +180,6 @@ def _check_parts(home: Home, manifest: Manifest, source: Path) -> Genesis:
         raise _invalid(source, "the votes, ledger and genesis belong to different nodes")
     if network.hex() != manifest.network_id:
         raise _invalid(source, "the backup's genesis file belongs to another network")
-    return genesis
 
 
 def _open_checked(path: Path, schema: Schema) -> sqlite3.Connection:
@@ -188,16 +200,26 @@ def _open_checked(path: Path, schema: Schema) -> sqlite3.Connection:
     return connection
 
 
+def copy_key(key: Path, home: Home) -> None:
+    """Put a key file into a new home. Raises Problem."""
+    try:
+        with key.open("rb") as file:
+            data = file.read(SMALL_PARTS["node.key"])
+    except OSError as error:
+        raise Problem(
+            "unreadable", f"cannot read the key file: {error.strerror}", where=str(key)
+        ) from None
+    write_atomic(home.key_path, data, mode=PRIVATE_MODE)
+    try:
+        keys.load_public_key(read_text(home.key_path, SMALL_PARTS["node.key"]))
+    except InvalidKey as error:
+        raise Problem("invalid-key", str(error), where=str(key)) from None
+
+
 def _place_key(home: Home, manifest: Manifest, key: Path | None) -> None:
     """The node's key, from the backup or from `key`; it must be the one that voted."""
     if key is not None:
-        try:
-            data = key.read_bytes()[: SMALL_PARTS["node.key"]]
-        except OSError as error:
-            raise Problem(
-                "unreadable", f"cannot read the key file: {error.strerror}", where=str(key)
-            ) from None
-        write_atomic(home.key_path, data, mode=PRIVATE_MODE)
+        copy_key(key, home)
     elif not home.key_path.exists():
         raise Problem(
             "no-key",
@@ -217,30 +239,26 @@ def _place_key(home: Home, manifest: Manifest, key: Path | None) -> None:
         )
 
 
-def _settle_votes(
-    home: Home, manifest: Manifest, genesis: Genesis, votes_are_current: bool
-) -> None:
+def _settle_votes(home: Home, manifest: Manifest, votes_are_current: bool) -> None:
     """Bring the vote log to the present schema, and mark it."""
-    if not votes_are_current and [each.peer for each in genesis.members] == [manifest.peer_id]:
-        raise Problem(
-            "nobody-to-ask",
-            "in a committee of one, no other member knows what was signed after the backup, so"
-            " the restored node could contradict its own votes",
-            remedy="if nothing was signed, add --votes-are-current; otherwise you need the latest"
-            " files",
-        )
     copy = migrate(home.votes_path, VOTES_SCHEMA)
     if copy is not None:
         copy.unlink()  # the backup itself is the copy
-    if votes_are_current:
-        return
-    with closing(sqlite3.connect(home.votes_path, isolation_level=None)) as votes:
-        votes.execute("PRAGMA synchronous = FULL")
-        votes.execute("BEGIN IMMEDIATE")
-        votes.execute("DELETE FROM passed")
-        row = (manifest.created_ms, time.time_ns() // 1_000_000)
-        votes.execute("INSERT INTO restored VALUES (?, ?)", row)
-        votes.execute("COMMIT")
+    if not votes_are_current:
+        mark_restored(home.votes_path, manifest.created_ms)
+
+
+def _note_restored(home: Home) -> None:
+    """A damaged record stays as it is: the node reports it."""
+    with contextlib.suppress(Problem):
+        record = replace(read_record(home.path), restored_ms=time.time_ns() // 1_000_000)
+        write_record(home.path, record)
+
+
+def stop_own_work(home: Home) -> None:
+    """Give up the work that this node drives itself, and that its ledger no longer shows whole."""
+    _stop_graphs(home)
+    _stop_fundings(home)
 
 
 def _stop_graphs(home: Home) -> None:

@@ -6,7 +6,8 @@ punished. A peer that gets evidence checks it, keeps it and passes it on. Member
 another, each some seconds later than the one before, so that one operation is paid for and not n.
 
 Two certificates of a committee for one position halt that committee here: see
-docs/adr/0018-forks-and-frozen-committees.md.
+docs/adr/0018-forks-and-frozen-committees.md. A committee of one is not halted for good: see
+docs/adr/0083-founders-and-splits.md.
 """
 
 import logging
@@ -236,9 +237,23 @@ class Docket:
         return None
 
     def find_fork(self, committee: bytes) -> Case | None:
-        """The proof that the committee certified two heads at one position."""
-        cases = self.cases.values()
-        return next((case for case in cases if case.claim.offender == committee), None)
+        """The proof that the committee certified two heads at one position, which halts it."""
+        forks = (case for case in self.cases.values() if case.claim.offender == committee)
+        return next((case for case in forks if not self._is_of_lone_member(case.claim)), None)
+
+    def _is_of_lone_member(self, claim: Claim) -> bool:
+        """A lone member that went on without a partner has signed two histories. That partner must
+        not be able to end the network with them."""
+        signers = self.find_committee(claim.committee, claim.epoch)
+        return claim.kind == "committee" and signers is not None and signers.n == 1
+
+    def list_warnings(self) -> list[str]:
+        return [
+            f"the only member of a committee signed two conflicting logs at position"
+            f" {case.claim.position}: econode evidence show {case.claim.id.hex()[:16]}"
+            for case in self.cases.values()
+            if self._is_of_lone_member(case.claim)
+        ]
 
     def is_punished(self, claim: Claim) -> bool:
         """Whether a committee has burnt the offender's bond and banned it; for a fork of a

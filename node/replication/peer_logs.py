@@ -5,7 +5,8 @@ missed. Only accounts that hold credits have logs here, so strangers cannot fill
 
 A node that lost its ledger must not begin its log anew: that would be a fork, and freeze it. So
 nothing is written before f+1 members have shown how much of this node's log they hold, and the
-entries that this node lacks have been fetched from them.
+entries that this node lacks have been fetched from them. A restored node that has no other members
+to ask is held back by `node/features/recovery/` instead.
 """
 
 import logging
@@ -22,9 +23,17 @@ from crdt.directory import Directory, Touched
 from crdt.exchange import AntiEntropyMessage, HeadLine, LogEntries, LogHeads, LogRanges, Range
 from crdt.exchange import CarriedEntry as Carried
 from crdt.heads import ForkProof, Prover, check_fork, sign_head
-from crdt.items import Item, read_begin
-from crdt.replica import LOG_BYTES_MAX, LOG_ENTRIES_MAX, Change, ProvenEntry, Replica, ReplicaFull
-from crdt.upkeep import plan_begin
+from crdt.items import Begin, Item, encode_item, read_begin
+from crdt.replica import (
+    ITEM_OVERHEAD,
+    LOG_BYTES_MAX,
+    LOG_ENTRIES_MAX,
+    Change,
+    ProvenEntry,
+    Replica,
+    ReplicaFull,
+)
+from crdt.upkeep import AGAIN_BYTES_MAX, plan_begin
 from identity import cbor, schema
 from identity.errors import EconodeError, InvalidBytes
 from identity.keys import PrivateKey
@@ -37,7 +46,7 @@ from node.links.transport import Transport
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.replication.log_backlog import Backlog
-from node.replication.outbox import Outbox, Waiting
+from node.replication.outbox import ENTRY_ITEMS_MAX, Outbox, Waiting
 from protocols.committee import Committee
 from protocols.router import encode_frame
 
@@ -56,6 +65,19 @@ class LogClosed(EconodeError):
 
 
 _FORKED = LogClosed("this node's log was forked, so nobody reads its new entries")
+
+
+def _cut_entries(items: Sequence[bytes]) -> list[list[bytes]]:
+    """The items in order, in as few entries as their bound allows."""
+    entries: list[list[bytes]] = [[]]
+    size = 0
+    for item in items:
+        size += len(item) + ITEM_OVERHEAD
+        if entries[-1] and (size > AGAIN_BYTES_MAX or len(entries[-1]) == ENTRY_ITEMS_MAX):
+            entries.append([])
+            size = len(item) + ITEM_OVERHEAD
+        entries[-1].append(item)
+    return entries
 
 
 class Logs:
@@ -87,6 +109,11 @@ class Logs:
         self._awaited = trio.Event()
         self._listeners: list[Callable[[Touched], None]] = []
         self._heard: set[bytes] = set()
+        self._level_peers: set[bytes] = set()
+        """While `is_held_back`: the peers that hold no more of the own log than this node."""
+        self._unasked: set[bytes] = set()
+        self.is_held_back: Callable[[], bool] = lambda: False
+        """While this is true, nothing is written to the own log."""
         self.partners: frozenset[bytes] = frozenset()
         """With whom this node has to do, beside members: they come first where room is short."""
         self._let_go: dict[bytes, int] = {}
@@ -179,6 +206,31 @@ class Logs:
             raise ticket.failure
         await self._backlog.flush()
         return ticket.position
+
+    def is_level_with(self, peer: bytes) -> bool:
+        """While `is_held_back`: whether the peer has shown that it holds no entry of the own log
+        that this node lacks. If it has not, it is asked soon."""
+        if peer not in self._level_peers:
+            self._unasked.add(peer)
+        return peer in self._level_peers
+
+    def skip_ahead(self, distance: int) -> None:
+        """Begin the own log anew `distance` positions ahead, and repeat all that still holds.
+
+        Absent peers may hold entries that this node has lost. A second entry at one of their
+        positions would freeze the log for good. Raises ReplicaFull.
+        """
+        me = self._key.public
+        if self.replica.get_fork(me) is not None:
+            return
+        position = self.replica.get_count(me) + distance
+        said = [item for _, item in self.directory.list_said(me)]
+        entries = _cut_entries([encode_item(item) for item in (Begin(position), *said)])
+        entry = log.append(me, position, self.replica.get_head(me), read_clock_ms(), entries[0])
+        proof = sign_head(self._key, self._network, entry.header)
+        self._on_change(self.replica.merge_begin(ProvenEntry(entry, proof)))
+        for items in entries[1:]:
+            self._append(items)
 
     def list_alarms(self) -> list[str]:
         """Messages for the owner about peers' logs that are not kept here."""
@@ -299,23 +351,30 @@ class Logs:
 
     def _may_write(self) -> bool:
         committee = self._get_committee()
-        is_known = len(self._heard) >= min(committee.f + 1, committee.n - 1)
-        return is_known and self.replica.is_whole(self._key.public)
+        me = self._key.public
+        needed = min(committee.f + 1, committee.n - 1)
+        if not committee.is_member(me) and not self.replica.get_count(me):
+            needed = max(needed, 1)  # it may have lost its log, so it asks even a lone member
+        is_known = len(self._heard) >= needed
+        return is_known and self.replica.is_whole(me) and not self.is_held_back()
 
     def _ask_members(self) -> None:
         """How much of our log do you hold? Asked while too few have answered."""
         if self._may_write():
             return
-        for member in self._get_committee().members:
-            if member != self._key.public and member not in self._heard:
-                self._send([(member, self._exchange.ask_for(self._key.public))])
+        me = self._key.public
+        unheard = set(self._get_committee().members) - self._heard - {me}
+        asked, self._unasked = sorted(unheard | self._unasked), set()
+        self._send([(peer, self._exchange.ask_for(me)) for peer in asked])
 
     def _note_held(self, peer: bytes, held: int | None) -> None:
         """A member that holds no more of our log than we do was heard."""
-        if held is None or not self._get_committee().is_member(peer):
+        if held is None or held > self.replica.get_count(self._key.public):
             return
-        if held <= self.replica.get_count(self._key.public):
+        if self._get_committee().is_member(peer):
             self._heard.add(peer)
+        if self.is_held_back():
+            self._level_peers.add(peer)
 
     async def _listen(self) -> None:
         async for message in self._transport.gossip:

@@ -68,6 +68,18 @@ class OwnTrade(Answer, frozen=True):
     buying: int
 
 
+class Trading(Answer, frozen=True):
+    """Whether this node's payments and tasks are ordered now."""
+
+    works: bool
+    code: str = ""
+    """If not, the cause for programs: `members-away`, `members-paused`, `committee-stalled`,
+    `catching-up` or `awaits-partners`, which pass without this node's owner; or `no-credits`,
+    `ledger-split`, `committee-halted`, `program-too-old` or `account-closed`."""
+    reason: str = ""
+    remedy: str = ""
+
+
 class Status(Answer, frozen=True):
     """The current status of the node and its committee."""
 
@@ -118,6 +130,7 @@ class Status(Answer, frozen=True):
     warnings: tuple[str, ...] = ()
     """Less urgent messages for the owner, such as the fines of the last day."""
     own: OwnTrade | None = None
+    trading: Trading | None = None
 
 
 class Peer(Answer, frozen=True):
@@ -165,6 +178,13 @@ class CommitteeMember(Answer, frozen=True):
     """Current votes to remove or replace the member; a quorum of matching votes decides."""
 
 
+class Applicant(Answer, frozen=True):
+    """An account that has asked this node for a seat, or on which its owner has decided."""
+
+    peer_id: str
+    state: Literal["waiting", "admitted", "refused"]
+
+
 class Members(Answer, frozen=True):
     """The committee's current members.
 
@@ -178,6 +198,10 @@ class Members(Answer, frozen=True):
     q: int
     members: tuple[CommitteeMember, ...]
     next: str | None = None
+    gatekeeper: str | None = None
+    """The member whose owner must admit a new one; None where seats are open to every account."""
+    applicants: tuple[Applicant, ...] = ()
+    """Only the gatekeeper knows them."""
 
 
 class Join(Answer, frozen=True, forbid_unknown_fields=True):

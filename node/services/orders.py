@@ -4,18 +4,22 @@ executed."""
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+import trio
+
 from crdt.facts import Fact
 from node.consensus.account import Ordered
 from node.grants.purse import ASKER, Keep
-from node.monitoring.versions import explain_outdated
 from node.place import Place
 from node.problem import Problem
 from node.schemas.facts import describe_fact
 from node.schemas.refusals import Rejection, explain_reason, explain_refusal
 from node.schemas.service import Executed
 from node.services import once
+from node.services.trading import AWAITS_PARTNERS, find_refusal
 from protocols.economy.model import Refused
 from protocols.economy.operations.operation import AnyBody, Transfer
+
+RESTORED_WAIT_SECONDS = 25.0
 
 
 @contextmanager
@@ -32,7 +36,7 @@ async def order(
 ) -> Ordered:
     """Have an operation executed. Raises Problem for one that is refused. `is_last`: the request
     does nothing more but respond."""
-    _check_open(place)
+    await _check_open(place)
     ordered = await once.submit(place, body, keep)
     # The response to a request with a key is stored before it is sent, and the batch with it.
     return await finish(place, ordered, must_flush=not is_last or once.ASKED.get() is None)
@@ -43,24 +47,18 @@ async def order_transfer(place: Place, transfer: Transfer) -> Ordered:
     `transfers`, and not for a token: what that spends is counted by operations."""
     if not place.committee.rules.joint_transfers or ASKER.get() is not None:
         return await order(place, transfer)
-    _check_open(place)
+    await _check_open(place)
     return await finish(place, await once.pay(place, transfer))
 
 
-def _check_open(place: Place) -> None:
-    outdated = explain_outdated(place)
-    if outdated is not None:
-        raise outdated
-    if place.chain.state.is_closed(place.node.key.public):
-        raise explain_reason("account_closed")
-    if place.seat.is_halted:
-        raise Problem(
-            "committee-halted",
-            f"committee {place.name} certified two conflicting logs at one position (its members"
-            " signed both), and is halted",
-            remedy="see `econode evidence list`; its members must agree how to continue",
-            status=503,
-        )
+async def _check_open(place: Place) -> None:
+    """A restored founder usually has its ledger back within moments, so a request waits for that.
+    It is not signed meanwhile: the account's next nonce is not known yet."""
+    with trio.move_on_after(RESTORED_WAIT_SECONDS):
+        while (problem := find_refusal(place)) is not None and problem.type == AWAITS_PARTNERS:
+            await trio.sleep(once.PAUSE_SECONDS)
+    if problem is not None:
+        raise problem
 
 
 async def order_fact(place: Place, body: AnyBody, is_told: Callable[[Fact], bool]) -> Executed:

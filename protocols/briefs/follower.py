@@ -224,7 +224,7 @@ class Follower:
         self._renew_ms = now_ms + (RETRY_MS if is_seeking else RENEW_MS)
         if self.committee.semantics <= SUPPORTED:
             chosen = self._peers if is_seeking else self.list_members()[: 2 * self.committee.f + 1]
-            want = WantBriefs(is_seeking, committee=self.committee.id)
+            want = WantBriefs(is_seeking, self.position, committee=self.committee.id)
             self.sends += [Send(peer, want) for peer in chosen]
 
     def _find_whole(self, told: _Told, now_ms: int) -> None:

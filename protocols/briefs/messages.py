@@ -22,9 +22,11 @@ Kind = Literal["brief", "whole", "answer"]
 
 class WantBriefs(Hop, frozen=True, tag="want_briefs"):
     """A light node begins or renews its subscription. With `whole` it also asks for everything that
-    concerns it in the present state."""
+    concerns it in the present state. `position` is that of its newest brief, which a restored
+    member must reach before it orders anything; earlier releases send none."""
 
     whole: bool
+    position: U63 | None = None
 
 
 class Subscribed(Hop, frozen=True, tag="subscribed"):

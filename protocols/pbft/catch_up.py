@@ -6,12 +6,14 @@ already committed is fetched from a peer's ledger, each batch with q COMMITs ove
 nothing that a peer merely claims, its height included, is believed. A peer that does not answer a
 fetch is left alone for a while and another one is asked; its answer still counts when it comes. A
 member that is very far behind, or finds nobody who still holds the batches, fetches a state instead
-(`state_transfer.py`).
+(`state_transfer.py`). The only member of a committee, restored from a backup, gets both from its
+followers.
 """
 
 from collections.abc import Collection
 
 from identity.errors import InvalidBytes
+from protocols.bounded import put_newest
 from protocols.messages import (
     VOTES_MAX,
     Batches,
@@ -23,7 +25,7 @@ from protocols.messages import (
     compute_batch_digest,
 )
 from protocols.pbft.core import Core, Load
-from protocols.pbft.followers import Followers
+from protocols.pbft.followers import FOLLOWERS_MAX, HEARD_MS, Followers
 from protocols.pbft.proof import check_commit_proof
 from protocols.pbft.repeats import Turns, stretch
 from protocols.pbft.state_server import StateServer
@@ -66,6 +68,10 @@ class CatchUp:
         self._claims_until_ms: int | None = None
         self._lacking: set[bytes] = set()
         """Members that did not give the batch that comes next."""
+        self._paused_until_ms: dict[bytes, int] = {}
+        """Members that said that they are paused, and until when that is believed."""
+        self.is_paused = False
+        """See `Seat.pause`."""
         self.transfer_batches_min = TRANSFER_WINDOWS_MIN * core.checkpoints.window
         """Who is further behind than this fetches a state."""
         self.transfer = StateTransfer(core)
@@ -73,8 +79,44 @@ class CatchUp:
 
     def is_behind(self) -> bool:
         """True while f+1 members say that they executed more than this one: one of them is
-        honest."""
-        return self._get_lead(self._claims) > 0
+        honest. A restored member without others must assume so until its wait ends."""
+        return self._core.memory.is_waiting_alone() or self._get_lead(self._claims) > 0
+
+    def list_paused(self, now_ms: int) -> list[bytes]:
+        """The other members that say that they order nothing for now."""
+        return [peer for peer, until_ms in self._paused_until_ms.items() if now_ms < until_ms]
+
+    def count_lacking(self) -> int:
+        """The batches that this node lacks, by the claims of f+1 members."""
+        return max(0, self._get_lead(self._claims))
+
+    def count_reached(self) -> int:
+        """The other members of this epoch that claim no more batches than this node has."""
+        return sum(self._claims[peer] <= self._core.executed for peer in self._same_epoch)
+
+    def end_wait(self, now_ms: int) -> Step:
+        """See `Memory.end_wait`. From now on, only members' claims count."""
+        core, step = self._core, Step()
+        if core.memory.is_waiting_alone():
+            self._claims.clear()
+            self._same_epoch.clear()
+            self.transfer = StateTransfer(core)
+        core.memory.end_wait(now_ms, step)
+        step.wake(now_ms)
+        return step
+
+    def tell_paused(self, now_ms: int, peer: bytes | None = None) -> Step:
+        """While paused: keep saying where this node stands, to `peer` or to all members, so that
+        others can compare their history with it."""
+        step = Step()
+        if peer is None:
+            step.wake(now_ms + STATUS_IDLE_MS)
+            if now_ms >= self._next_status_ms:
+                self._next_status_ms = now_ms + STATUS_IDLE_MS
+                step.sends.append(Send(None, self._get_status(False, now_ms)))
+        elif not self._core.committee.is_member(peer):
+            step.sends.append(Send(peer, self._get_status(False, now_ms)))
+        return step
 
     def has_heard(self) -> bool:
         """True once enough others to make a quorum have said how far they are."""
@@ -126,9 +168,11 @@ class CatchUp:
         core = self._core
         if core.committee.is_member(peer):
             self._claims[peer] = status.executed
+            self._paused_until_ms[peer] = now_ms + HEARD_MS if status.paused else 0
             core.clock.compare(peer, status.clock_ms, now_ms)
         else:
             self._followers.note(peer, now_ms)
+            self._note_follower_ahead(peer, status)
         epoch = core.committee.epoch
         core.suspicion.on_status(peer, status, now_ms, step)
         if peer in self._claims and status.epoch == epoch:
@@ -145,16 +189,33 @@ class CatchUp:
         if now_ms < self._resend_after_ms.get(peer, 0):
             return step
         self._resend_after_ms[peer] = now_ms + RESEND_MS
-        if (status.epoch, status.executed) < (epoch, core.executed) or (
-            # Votes go to members only: so a follower is told that there is a certificate to fetch.
-            not core.committee.is_member(peer)
-            and status.certified < status.executed <= core.heads.certified
-        ):
-            # So it learns at once that it is behind.
+        if self._must_answer(peer, status):
             step.sends.append(Send(peer, self._get_status(False, now_ms)))
         if core.committee.is_member(peer) and status.epoch == epoch and status.waiting:
             self._resend(peer, status, step)
         return step
+
+    def _must_answer(self, peer: bytes, status: Status) -> bool:
+        """Whether the peer should learn at once where this node stands."""
+        core = self._core
+        if (status.epoch, status.executed) < (core.committee.epoch, core.executed):
+            return True
+        if core.committee.is_member(peer) or not core.is_member:
+            return False  # members hear of each other anyway
+        return (
+            # Votes go to members only: so a follower is told that there is a certificate to fetch.
+            status.certified < status.executed <= core.heads.certified
+            or status.executed > core.executed
+            or status.head not in (b"", core.application.get_head())
+            or status.paused
+            or core.memory.is_waiting_alone()
+        )
+
+    def _note_follower_ahead(self, peer: bytes, status: Status) -> None:
+        """A restored member without others has only its followers to fetch from."""
+        if self._core.memory.is_waiting_alone() and status.executed > self._core.executed:
+            put_newest(self._claims, peer, status.executed, FOLLOWERS_MAX)
+            self._same_epoch.intersection_update(self._claims)
 
     def tell_followers(self, now_ms: int, step: Step) -> None:
         """This member has executed a batch."""
@@ -209,6 +270,9 @@ class CatchUp:
             self._late.remove(peer)
         else:
             return step
+        if self._is_other_history(answer):
+            self._shunned_until_ms[peer] = now_ms + SHUN_MS
+            return step
         before = core.executed, core.heads.certified
         try:
             for batch in answer.batches:
@@ -238,6 +302,13 @@ class CatchUp:
             self._seek_state(now_ms, step)
         return step
 
+    def _is_other_history(self, answer: Batches) -> bool:
+        """Whether the batches continue a log that is not this node's. Executing them would confirm
+        operations on a state that nobody else has."""
+        core = self._core
+        is_next = bool(answer.batches) and answer.batches[0].seq == core.executed + 1
+        return is_next and answer.previous not in (b"", core.application.get_head())
+
     def on_chunk(self, peer: bytes, given: GiveState, now_ms: int) -> Step:
         """A chunk of the state that is fetched. After the last one batches follow."""
         before = self._core.executed
@@ -264,7 +335,7 @@ class CatchUp:
     def _give_up(self, peer: bytes, now_ms: int) -> None:
         """Stop asking a peer that did not send the next batch."""
         self._shunned_until_ms[peer] = now_ms + SHUN_MS
-        if self._core.committee.is_member(peer):
+        if self._core.committee.is_member(peer) or peer in self._claims:
             self._lacking.add(peer)
 
     def _seek_state(self, now_ms: int, step: Step) -> None:
@@ -273,7 +344,8 @@ class CatchUp:
         core, lead = self._core, self._get_lead(self._claims)
         if self.transfer.skipped is not None:
             return
-        if core.end is None and lead > self.transfer_batches_min:
+        is_alone = core.memory.is_waiting_alone()  # it prefers batches: they are its archive
+        if core.end is None and lead > self.transfer_batches_min and not is_alone:
             gain_min = min(core.checkpoints.window, self.transfer_batches_min)
             self.transfer.seek(gain_min, now_ms, step)
             return
@@ -281,6 +353,7 @@ class CatchUp:
         # Few members of an epoch that ended long ago may be left, and their answers are proven
         # anyway.
         if (lead > 0 or ahead - self._same_epoch) and ahead <= self._lacking:
+            self.transfer.followers = frozenset(ahead if is_alone else ())
             self.transfer.seek(1, now_ms, step)
 
     def _waits_for_claims(self, now_ms: int) -> bool:
@@ -340,6 +413,8 @@ class CatchUp:
             waiting=is_stuck,
             complains=core.suspicion.has_reason(now_ms),
             clock_ms=core.clock.own.read_wall(now_ms),
+            head=core.application.get_head(),
+            paused=self.is_paused or core.memory.is_waiting_alone(),
         )
 
     def _resend(self, peer: bytes, status: Status, step: Step) -> None:

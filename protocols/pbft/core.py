@@ -66,6 +66,9 @@ PIPELINE_EARLY_OPERATIONS = 128
 Load = Callable[[Sequence[bytes]], tuple[Request, ...]]
 """Verifies operations; raises InvalidBytes for the first that is not valid."""
 
+Screen = Callable[[Request, bytes], bool]
+"""Whether this member's owner lets it order a request, which the given peer delivered."""
+
 
 class Core:
     """One member's part in one committee at one epoch."""
@@ -95,6 +98,7 @@ class Core:
         self.checkpoints = Checkpoints(self, checkpoint_batches, snapshot_checkpoints)
         self.heads = Heads(self)
         self.check = check
+        self.screen: Screen = lambda _request, _peer: True
         self.slots: dict[int, Slot] = {}
         self.durable = application.get_position()
         self.next_position = self.durable + 1
@@ -123,11 +127,14 @@ class Core:
 
     # --- inputs -------------------------------------------------------------------------------
 
-    def on_requests(self, requests: Iterable[Request], now_ms: int) -> Step:
-        """Verified operations to be ordered."""
+    def on_requests(
+        self, requests: Iterable[Request], now_ms: int, peer: bytes | None = None
+    ) -> Step:
+        """Verified operations to be ordered, from `peer` or from this node itself."""
         step = Step()
         for request in requests:
-            if self.application.admit(request.signer, request.operation) is None:
+            is_valid = self.application.admit(request.signer, request.operation) is None
+            if is_valid and self.screen(request, peer or self.me):
                 self.pool.add(request, now_ms)
         self.propose(now_ms, step)
         self.suspicion.on_waiting(now_ms, step)
@@ -154,6 +161,9 @@ class Core:
         if message.digest != compute_batch_digest(hop.time_ms, [r.digest for r in requests]):
             raise InvalidSchema("the proposal's digest is not its batch's")
         if expected is None:
+            unseen = (request for request in requests if self.pool.get(request.digest) is None)
+            if not all(self.screen(request, statement.signer) for request in unseen):
+                return step  # no blame: the primary may not know what this owner decided
             try:
                 self.clock.check(hop, message.seq, self.checkpoints.window, self.check)
             except InvalidBytes:

@@ -7,6 +7,12 @@ and keeps silent until q-1 of them have answered. If one of these, signed with i
 than what it remembers, it only observes until a quorum has signed a head of the log beyond every
 slot it may have voted in. After a restore from a backup, which the vote log records, it observes
 whatever they answer: they may have forgotten, too.
+
+In a committee of one or two, no quorum can move on without the member:
+- One of two leaves for a view in which it has signed nothing. Every committed batch needed the
+  other's vote, so the other's VIEW-CHANGE carries all that must be kept.
+- The only member stays silent until `end_wait`. Its node calls that once it has fetched what the
+  committee's followers hold (`node/features/recovery/`).
 """
 
 from typing import TYPE_CHECKING
@@ -57,6 +63,8 @@ class Memory:
         self._observe_until = 0
         self._asked_ms: int | None = None
         self._is_restored = False
+        self._signed_view = 0
+        """The highest view in which others have shown a statement of this member's."""
         self.is_settled = not core.is_member or core.committee.n == 1
 
     def may_sign(self) -> bool:
@@ -72,11 +80,32 @@ class Memory:
         has_forgotten = self._is_restored or self._forgotten is not None
         return self._core.is_member and has_forgotten and not self.may_sign()
 
+    @property
+    def is_restored(self) -> bool:
+        """True from a restore until the vote log's mark is taken away."""
+        return self._is_restored
+
+    def is_waiting_alone(self) -> bool:
+        """True while the only member, restored from a backup, must not order anything."""
+        return self._is_restored and self._core.is_member and self._core.committee.n == 1
+
     def mark_restored(self) -> None:
-        """The vote log was put back from a backup. A member without others never signs again: it
-        has nobody to ask."""
+        """The vote log was put back from a backup."""
         self._is_restored = True
         self.is_settled = not self._core.is_member
+
+    def end_wait(self, now_ms: int, step: Step) -> None:
+        """Take the mark of a restore away from the only member, or from a node that is no member.
+        The caller knows that this node has signed nothing beyond its log, or accepts the risk."""
+        if self.is_waiting_alone() or (self._is_restored and not self._core.is_member):
+            self.is_settled = True
+            self._unmark(step)
+            self._core.speak(now_ms, step)
+
+    def _unmark(self, step: Step) -> None:
+        self._is_restored = False
+        committee = self._core.committee
+        step.persist.append(Persist(committee.id, "passed", 0, 0, b"", committee.epoch))
 
     def follow(self, former: "Memory") -> None:
         """Continue in another epoch: forgotten statements may belong to that one."""
@@ -85,9 +114,7 @@ class Memory:
 
     def on_timer(self, now_ms: int, step: Step) -> None:
         if self._is_restored and self._core.is_member and self._has_passed():
-            self._is_restored = False
-            committee = self._core.committee
-            step.persist.append(Persist(committee.id, "passed", 0, 0, b"", committee.epoch))
+            self._unmark(step)
             self._core.speak(now_ms, step)
         pause_ms = stretch(ASK_MS, self._core.committee)
         if self.is_settled or (self._asked_ms is not None and now_ms < self._asked_ms + pause_ms):
@@ -102,6 +129,8 @@ class Memory:
         core, step = self._core, Step()
         if not core.committee.is_member(peer):
             return step
+        if self._is_restored and core.committee.n == 2:
+            return step  # the other would rely on this answer alone
         newest: list[bytes] = []
         for _, slot in sorted(core.slots.items(), reverse=True):
             newest += [s.data for s in slot.get_statements() if s.signer == peer]
@@ -130,7 +159,13 @@ class Memory:
         self._answers[peer] = answer
         if len(self._answers) >= core.committee.q - 1:
             self.is_settled = True
-            if self._is_restored or self._forgotten is not None:
+            has_forgotten = self._is_restored or self._forgotten is not None
+            if has_forgotten and core.committee.n == 2:
+                if self._is_restored:
+                    self._unmark(step)
+                core.views.leave_for(max(core.view, self._signed_view) + 1, now_ms, step)
+                return step
+            if has_forgotten:
                 claims = sorted((a.highest for a in self._answers.values()), reverse=True)
                 credible = claims[min(core.committee.f, len(claims) - 1)]
                 self._observe_until = max(credible, self._forgotten_position) + BEYOND_MAX
@@ -153,6 +188,7 @@ class Memory:
             return
         core.check(statement)
         self._forgotten = statement
+        self._signed_view = max(self._signed_view, message.view)
         if not isinstance(message, ViewChange):
             self._forgotten_position = max(self._forgotten_position, message.seq)
 

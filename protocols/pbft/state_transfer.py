@@ -97,7 +97,9 @@ class StateTransfer:
     def __init__(self, core: "Core") -> None:
         self._core = core
         self._sources: dict[bytes, _Source] = {}
-        """By member, so there are no more than members."""
+        """By member or one of `followers`, so there are no more than those."""
+        self.followers: frozenset[bytes] = frozenset()
+        """Peers that are asked although they are no members."""
         self._target: Target | None = None
         self._chunks: dict[int, bytes] = {}
         self._asking_until_ms: int | None = None
@@ -176,13 +178,13 @@ class StateTransfer:
         ask = AskState(
             committee=self._core.committee.id, after=self._core.executed, epoch=self._asked_epoch
         )
-        step.sends.append(Send(None, ask))
+        step.sends += [Send(peer, ask) for peer in (None, *sorted(self.followers))]
         step.wake(self._asking_until_ms)
 
     def on_offer(self, peer: bytes, offer: OfferState, now_ms: int) -> Step:
         """Raises InvalidBytes for an offer that is not proven."""
         step, core = Step(), self._core
-        if not core.committee.is_member(peer) or peer == core.me:
+        if not (core.committee.is_member(peer) or peer in self.followers) or peer == core.me:
             return step
         if not self.is_active:
             self._take_certificate(offer, step)
@@ -271,7 +273,7 @@ class StateTransfer:
             else:
                 self._rest(now_ms + SEEK_PAUSE_MS)
                 heard = {peer for peer, source in self._sources.items() if source.has_answered}
-                self._late = set(self._core.committee.members) - heard
+                self._late = {*self._core.committee.members, *self.followers} - heard
             return
         known = None if self._target is None else self._target.place
         if not self._chunks or known not in [target.place for target in offered]:

@@ -171,6 +171,11 @@ class ViewChanger:
 
     # --- leaving a view -----------------------------------------------------------------------
 
+    def leave_for(self, view: int, now_ms: int, step: Step) -> None:
+        """Ask for `view` without blaming a primary: this member needs a view in which it has signed
+        nothing."""
+        self._leave(view, now_ms, step)
+
     def _leave(self, view: int, now_ms: int, step: Step) -> None:
         """Send a VIEW-CHANGE for `view`; what was voted before is in it."""
         core = self._core

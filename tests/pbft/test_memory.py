@@ -1,6 +1,8 @@
 """A member that forgot what it signed: put back from a backup, or a copy of a running one."""
 
-from protocols.step import Persist
+import pytest
+
+from protocols.step import Persist, Step
 from tests.pbft.world import World
 
 
@@ -98,3 +100,66 @@ def test_a_member_marked_as_restored_observes_even_where_nobody_remembers_more()
     assert not member.seat.core.memory.is_observing()
     assert sum(key[0] == member.key.public for key in world.signed) > voted
     assert not world.evidence
+
+
+def put_back(world: World, member, rows, ledger) -> None:
+    member.crash()
+    member.rows = rows | {(0, "restored", 0): Persist(world.committee.id, "restored", 0, 0, b"", 0)}
+    member.ledger = ledger
+    member.start()
+
+
+@pytest.mark.parametrize("index", [0, 1])
+@pytest.mark.parametrize("views", [0, 1, 2])
+@pytest.mark.parametrize("is_mid_round", [False, True])
+def test_one_of_two_members_comes_back_in_a_fresh_view(index, views, is_mid_round) -> None:
+    world = World(2)
+    member, other = world.nodes[index], world.nodes[1 - index]
+    world.tick(1_000)
+    run(world, 5)
+    rows, ledger = dict(member.rows), list(member.ledger)
+    for _ in range(views):
+        step = Step()
+        other.core.views.leave_for(other.core.view + 1, world.now_ms, step)
+        other.drive(step)
+        world.tick(1_000)
+    run(world, 25)
+    if is_mid_round:
+        world.cut.add((other.key.public, member.key.public))
+    run(world, 1)
+    put_back(world, member, rows, ledger)
+    world.cut.clear()
+    world.tick(10_000)
+    run(world, 3)
+    world.tick(10_000)
+    assert member.core.view == other.core.view > views
+    assert member.application.order == other.application.order
+    assert len(member.application.order) == 34
+    assert not world.evidence
+
+
+def test_two_restored_members_do_not_vouch_for_each_other() -> None:
+    world = World(2)
+    world.tick(1_000)
+    run(world, 5)
+    for member in world.nodes:
+        put_back(world, member, dict(member.rows), list(member.ledger))
+    world.tick(5_000)
+    assert not any(member.core.memory.may_sign() for member in world.nodes)
+
+
+def test_the_only_member_fetches_from_a_follower_and_orders_nothing_until_told() -> None:
+    world = World(1, spare=1)
+    member, follower = world.nodes
+    run(world, 5)
+    rows, ledger = dict(member.rows), list(member.ledger)
+    run(world, 40)
+    world.tick(10_000)
+    put_back(world, member, rows, ledger)
+    world.submit(to=[0])
+    world.tick(5_000)
+    assert member.application.head == follower.application.head
+    assert len(member.application.order) == 45
+    member.drive(member.seat.end_wait(world.now_ms))
+    world.tick(3_000)
+    assert len(member.application.order) == len(follower.application.order) == 46

@@ -347,6 +347,8 @@ def govern(w: Walk) -> None:
     w.ask("POST /v1/members/votes", {"member": insider, "successor": None}, "member_voted")
     votes = make_votes(w.network, key=INSIDER)
     w.ask("POST /v1/evidence", evidence.encode_file(votes, w.network.id), "slashed")
+    w.ask("POST /v1/recovery/resume")
+    w.ask("POST /v1/members/admissions", {"applicant": w.network.outside[0].peer_id})
     w.ask("POST /v1/members/join", {}, "member_joined", node=w.network.outside[0])
     w.ask("POST /v1/members/leave", b"", "member_left", node=w.network.outside[0])
 

@@ -127,3 +127,17 @@ def test_a_copied_home_that_writes_two_logs_is_frozen_where_they_part(copied):
     assert not one.client.status().alarms
     for node in (one, other, copy):
         assert node.verify()["valid"]
+
+
+def test_a_partner_cannot_halt_a_committee_of_one_with_its_two_histories(tmp_path):
+    network = Network(tmp_path, 1)
+    (node,) = network.nodes
+    try:
+        node.start_alone()
+        path = write(tmp_path, network, make_certificates(network, [node.key], 7))
+        code, item = run(node, "submit", path)
+        assert (code, item["halted"]) == (0, False)
+        assert "two conflicting logs at position 7" in " ".join(node.client.status().warnings)
+        node.client.transfer(node.peer_id, 1)
+    finally:
+        network.end()

@@ -7,7 +7,7 @@ import typer
 
 from node.commands.common import JsonOption, hint, show
 
-NAMES = ("batch", "takeover", "crowd", "data", "search", "media", "chat", "pair")
+NAMES = ("batch", "takeover", "crowd", "data", "search", "media", "chat", "pair", "club")
 
 
 def jobs(
@@ -35,7 +35,7 @@ def jobs(
     Example:
       econode bench jobs batch --full
     """
-    from devnet.bench.jobs import batch, chat, crowd, functions, media, pair
+    from devnet.bench.jobs import batch, chat, club, crowd, functions, media, pair
     from devnet.bench.jobs.result import JobsReport, render
     from devnet.bench.report import Recorder
 
@@ -43,7 +43,7 @@ def jobs(
         raise typer.BadParameter(f"expected one of {', '.join(NAMES)}, got {name!r}")
     runs = {"batch": batch.run_batch, "takeover": batch.run_takeover, "crowd": crowd.run_crowd}
     runs |= {"data": functions.run_data, "search": functions.run_search, "media": media.run_media}
-    runs |= {"chat": chat.run_chat, "pair": pair.run_pair}
+    runs |= {"chat": chat.run_chat, "pair": pair.run_pair, "club": club.run_club}
     recorder = Recorder("jobs", {})
     chosen, skipped = [name] if name else list(NAMES), []
     if name is None and not media.has_ffmpeg():

@@ -136,6 +136,24 @@ class Lab:
 
         self._wait(self.names[0], has_offers, f"see {count} offers")
 
+    def wait_offer(self, name: str, capability: str, seller: str) -> None:
+        """Wait until a node sees that the account `seller` offers a capability."""
+
+        def sees_it(node: Node) -> bool:
+            offered = node.ask("GET", "/v1/capabilities")["capabilities"]
+            return any(each["name"] == capability and seller in each["agents"] for each in offered)
+
+        self._wait(name, sees_it, f"see the offer of {capability}")
+
+    def wait_trading(self, name: str) -> None:
+        self._wait(name, lambda node: node.ask("GET", "/v1/status")["trading"]["works"], "trade")
+
+    def wait_position(self, name: str, position: int) -> None:
+        def has_reached(node: Node) -> bool:
+            return bool(node.ask("GET", "/v1/status")["position"] >= position)
+
+        self._wait(name, has_reached, f"reach position {position}")
+
     def wait_linked(self, name: str) -> None:
         def is_linked(node: Node) -> bool:
             peers = node.ask("GET", "/v1/peers")["peers"]
@@ -154,6 +172,11 @@ class Lab:
         """The machine is gone: kill -9 of its node and of what it sells."""
         self.nodes[name].kill()
         self.sellers[name].kill()
+
+    def stop(self, name: str) -> None:
+        """The owner switches the machine off: what it sells ends in order, and then its node."""
+        stop_all([self.sellers.pop(name)])
+        stop_all([self.nodes.pop(name)])
 
     def close(self) -> None:
         stop_all(list(self.sellers.values()))

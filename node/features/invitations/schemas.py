@@ -17,6 +17,8 @@ class InvitationOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
     credits: Positive
     duration_ms: Annotated[int, msgspec.Meta(ge=1, le=DURATION_MS_MAX)]
+    member: bool = False
+    """Whether the newcomer is admitted to a seat in the committee."""
 
 
 class Invitation(Answer, frozen=True):

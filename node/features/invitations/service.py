@@ -7,6 +7,7 @@ import secrets
 
 from node.features.invitations.book import ID_DIGITS, InvitationBook, derive_key
 from node.features.invitations.schemas import Invitation, InvitationLine, InvitationOrder
+from node.features.seats.gate import Gate
 from node.home.addresses import is_websocket, is_wildcard
 from node.links.circuit import is_circuit
 from node.place import NodeContext
@@ -34,7 +35,7 @@ class InvitationService:
 
     async def make(self, wanted: InvitationOrder, key: str | None) -> Invitation:
         """The same request, known by its idempotency key, leads to the same account. Problems:
-        insufficient-credits, too-many-invitations."""
+        insufficient-credits, too-many-invitations, not-the-founder."""
         node = self._node
         fee = node.main.chain.state.parameters.operation_fee
         if wanted.credits <= fee:
@@ -46,11 +47,15 @@ class InvitationService:
                 remedy="give more credits",
             )
         _list_contacts(node)  # nothing is paid for a line that cannot be written
+        if wanted.member:
+            node.services[Gate].check_may_admit()
         asked = secrets.token_bytes() if key is None else key.encode()
         id_ = hashlib.sha256(asked).hexdigest()[:ID_DIGITS]
         kept = await self._book.add(id_, wanted.credits, wanted.duration_ms)
         account = derive_key(node.key, id_).public
         try:
+            if wanted.member:
+                node.services[Gate].admit_user_of(account)
             if not node.main.chain.state.stake.has(account):
                 await order(node.main, Transfer(to=account, amount=kept.credits))
         except Problem:

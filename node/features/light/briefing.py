@@ -61,6 +61,8 @@ class Briefing:
         place = self._node.main
         if self._briefer is None or message.committee != place.id or place.seat.is_halted:
             return
+        if place.seat.core.memory.is_waiting_alone() or self._node.transport.is_stranger(peer):
+            return
         if isinstance(message, WantBriefs):
             times = (read_timer_ms(), read_clock_ms())
             self._post(self._briefer.subscribe(peer, message, place.chain.get_head(), *times))

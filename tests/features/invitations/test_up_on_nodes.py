@@ -111,9 +111,16 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
     light.run("up")
     wait_offers(light, "native", "native-accepted")
     lines = light.econode("status").out.splitlines()
-    assert [each.split()[0] for each in lines[:4]] == ["credits", "offers", "work", "disk"]
-    assert "000 bonded" in lines[0]
+    assert [each.split()[0] for each in lines[:5]] == [
+        "trading",
+        "credits",
+        "offers",
+        "work",
+        "disk",
+    ]
+    assert "000 bonded" in lines[1]
 
+    do(founder, "member", "admit", partner.peer_id)
     do(partner, "member", "join", "--bond", "10000")
     wait_until(lambda: "a committee of 2 " in founder.econode("doctor").out, "today's members")
 

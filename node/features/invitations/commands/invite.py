@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from node.commands.asking import YesOption
 from node.commands.common import (
     HomeOption,
     JsonOption,
@@ -16,6 +17,7 @@ from node.commands.common import (
     render_table,
     show,
 )
+from node.commands.member import confirm_growth
 from node.home.credits import INVITED_MAX, INVITED_PART
 from node.machine.local_time import tell_day
 
@@ -70,20 +72,28 @@ def invite(
     home: HomeOption = None,
     json: JsonOption = False,
     light: LightOption = False,
+    member: Annotated[
+        bool, typer.Option("--member", help="Also admit the newcomer to a seat in the committee.")
+    ] = False,
+    yes: YesOption = False,
 ) -> None:
     """The group's own help says what it does."""
     if context.invoked_subcommand is not None:
         return
+    if light and member:
+        raise typer.BadParameter("a member needs the whole log: omit --light or --member")
     duration_ms = parse_duration(expires)
     if credits is None:
         credits = choose_credits(open_home(home).load_genesis())
     with open_client(home) as client:
-        made = client.invitations.make(credits, duration_ms)
+        if member and (now := client.members()).gatekeeper in (None, client.info.peer_id):
+            confirm_growth(now, None, yes)
+        made = client.invitations.make(credits, duration_ms, member)
     made = _make_light(made) if light else made
     show(made, json, lambda: [made.line])
     hint(
         "whoever has this line can take the credits: send it to one person, who runs "
-        "`econode join LINE` on the other machine",
+        f"`econode join LINE{' --member' * member}` on the other machine",
         json,
     )
 

@@ -64,7 +64,10 @@ OfferOption = Annotated[
 ]
 MemberOption = Annotated[
     bool,
-    typer.Option("--member", help="Become a member of the committee, if the credits suffice."),
+    typer.Option(
+        "--member",
+        help="Become a member of the committee, if the credits suffice and the founder agrees.",
+    ),
 ]
 LightOption = Annotated[
     bool,

@@ -77,6 +77,8 @@ def _ask(home: "Home", bond: int, member: bool, offers: Sequence[str], as_json: 
             except Problem as problem:
                 if problem.type != "epoch-full":
                     hint(f"not done: {problem.detail}; {problem.remedy}", as_json)
+                    if offers and problem.type in ("seat-awaited", "seat-refused"):
+                        keep_bond(home, client, as_json)  # selling needs no seat
                     return
                 time.sleep(LOOK_SECONDS)  # another one joined at the same moment
         if member:
@@ -91,6 +93,7 @@ def keep_bond(home: "Home", client: "NodeClient", as_json: bool) -> None:
     from node.problem import Problem
 
     me = home.load_peer_id()
+    _wait(lambda: not awaits_partners(client))
     # A node that has not read the log yet knows nothing of its account.
     (own,) = _wait(lambda: [x for x in client.stake(me).accounts if x.free or x.bonded])
     if (missing := _choose_bond(home, own.free + own.bonded) - own.bonded) > 0:
@@ -99,6 +102,12 @@ def keep_bond(home: "Home", client: "NodeClient", as_json: bool) -> None:
             hint(f"bonded {missing} credits, which a seller needs", as_json)
         except Problem as problem:
             hint(f"no bond, so nothing is sold: {problem.detail}; {problem.remedy}", False)
+
+
+def awaits_partners(client: "NodeClient") -> bool:
+    """Whether the node was restored, and does not know the present balances yet."""
+    trading = client.status().trading
+    return trading is not None and trading.code == "awaits-partners"
 
 
 def wait_for_node(home: "Home") -> "NodeClient":

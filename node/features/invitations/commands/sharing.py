@@ -1,11 +1,10 @@
 """The owner's consent to run others' functions, which `up` and `join` ask for once."""
 
-import os
-import sys
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from node.commands.asking import ask_yes, is_attended
 from node.commands.common import hint, make_printable
 
 if TYPE_CHECKING:
@@ -42,7 +41,7 @@ def settle_sharing(home: "Home", share: bool | None, buyers: str | None, *, may_
     from node.native.promise import TARGET
 
     if not _list_shared(home):
-        asks = share is None and may_ask and not home.asked_path.exists() and _is_attended()
+        asks = share is None and may_ask and not home.asked_path.exists() and is_attended()
         if (share or asks) and (obstacle := _find_obstacle(home)):
             hint(f"this machine can buy, but cannot be shared: {obstacle}", False)
             hint("once that is corrected: econode up --share", False)
@@ -103,20 +102,7 @@ def _find_obstacle(home: "Home") -> str | None:
     return None
 
 
-def _is_attended() -> bool:
-    """Whether a person can answer. A job in the background would be stopped by reading."""
-    try:
-        return os.isatty(2) and os.tcgetpgrp(0) == os.getpgrp()
-    except OSError:
-        return False
-
-
 def _ask(home: "Home") -> bool | None:
     """None if the input ends without an answer."""
     typer.echo(_QUESTION.format(network=make_printable(home.load_genesis().name)), err=True)
-    while True:
-        typer.echo("Share this machine? [y/N] ", nl=False, err=True)
-        if not (line := sys.stdin.buffer.readline()):
-            return None
-        if (answer := line.strip().lower()) in (b"y", b"yes", b"n", b"no", b""):
-            return answer.startswith(b"y")
+    return ask_yes("Share this machine?")

@@ -18,6 +18,7 @@ from node.commands.home import (
     run_home,
 )
 from node.features.invitations.commands.roles import (
+    awaits_partners,
     keep_bond,
     name_after_machine,
     tell_dashboard,
@@ -138,8 +139,12 @@ def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
     me = home.load_peer_id()
     if [each.peer for each in home.load_genesis().members] != [me] or client.status().n > 1:
         return None
+    if awaits_partners(client):
+        return None
     issued = client.invitations.list().invitations
-    if any(each.state == "used" for each in issued):
+    known = 1 + len(issued) + len(home.load_genesis().accounts)
+    # A restored founder may have partners whose invitations it no longer knows.
+    if any(each.state == "used" for each in issued) or len(client.stake().accounts) > known:
         return None
     path = home.path / "up.invitation"
     if waiting := [each.id for each in issued if each.state == "open"]:

@@ -1,0 +1,123 @@
+"""econode ledger resume, rejoin: the owner's decisions after a restore and after a split."""
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from node.commands.asking import YesOption, confirm
+from node.commands.backup import app
+from node.commands.common import (
+    MAIN,
+    CommitteeOption,
+    HomeOption,
+    JsonOption,
+    hint,
+    open_client,
+    open_home,
+    render_pairs,
+    render_table,
+    show,
+)
+from node.machine.local_time import tell_day
+
+if TYPE_CHECKING:
+    from node.features.recovery.schemas import Recovery
+    from node.maintenance.rejoin import Loss
+
+_SHOWN_MAX = 50
+
+
+@app.command("resume")
+def resume(
+    yes: YesOption = False,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Go on with this member's ledger, without what other nodes hold.
+
+    A restored founder waits for its partners' newer batches, and a member stops when it finds a
+    split of the ledger. This command ends both. It first says what may be lost.
+
+    \b
+    Example:
+      econode ledger resume
+    """
+    from node.features.recovery import routes
+
+    with open_client(home, committee) as client:
+        now = client.call(routes.SHOW)
+        if now.waiting or any(split.stops for split in now.splits):
+            confirm(_describe_risk(now), "Go on without it?", is_confirmed=yes)
+            now = client.call(routes.RESUME)
+        else:
+            hint("this node waits for nobody, so nothing was changed", json)
+    show(now, json, lambda: render_pairs([("goes on after position", now.position)]))
+
+
+def _describe_risk(now: "Recovery") -> str:
+    from node.features.recovery.schemas import describe_awaited
+
+    holders = [describe_awaited(each) for each in now.awaited]
+    holders += [
+        f"{each.peer_id} (another history from position {each.position} on)"
+        for each in now.splits
+        if each.stops
+    ]
+    return (
+        f"this node's ledger ends at position {now.position}, of {tell_day(now.time_ms)}. Every"
+        " payment, task and new account that only these nodes hold is lost: "
+        + (", ".join(holders) or "any partner that joined after the backup")
+        + ". Such a node stops when it returns, until its owner runs `econode ledger rejoin`. It"
+        " can also prove that this key signed two histories, which burns this node's bond."
+    )
+
+
+@app.command("rejoin")
+def rejoin(yes: YesOption = False, home: HomeOption = None, json: JsonOption = False) -> None:
+    """After a split of the ledger, take the other node's history.
+
+    Lists the payments and other operations that only this node's history holds, and gives them up.
+    The list and a copy of the ledger stay in the home. The node must be stopped; at its next start
+    it fetches the other history.
+
+    \b
+    Example:
+      econode ledger rejoin
+    """
+    import msgspec
+
+    from node.maintenance import rejoin as rejoining
+
+    node_home = open_home(home)
+    node_home.check_initialised()
+    with node_home.lock():
+        split = rejoining.find_split(node_home)
+        loss = rejoining.read_loss(node_home, split)
+        if not json:
+            show(loss, False, lambda: _render_loss(loss))
+        risk = (
+            f"{split.describe()}. Taking that history undoes the {len(loss.operations)} operations"
+            f" of this one from position {split.position} on"
+        )
+        if not split.is_first:
+            risk += ", and earlier ones that can no longer be compared"
+        confirm(risk, "Give them up?", is_confirmed=yes)
+        folder = rejoining.rejoin(node_home, split, loss)
+    show(msgspec.to_builtins(loss) | {"folder": str(folder)}, json, list)
+    hint(f"the whole list and the former ledger are in {folder}", json)
+    hint("next: econode up; then have the payments that you still want made again", json)
+
+
+def _render_loss(loss: "Loss") -> list[str]:
+    rows = [
+        (each.position, tell_day(each.time_ms), each.payer, each.payee, each.amount)
+        for each in loss.payments[:_SHOWN_MAX]
+    ]
+    lines = render_table(("position", "time", "payer", "payee", "amount"), rows) if rows else []
+    kinds = Counter(each.kind for each in loss.operations).most_common()
+    pairs = [
+        ("lost payments", f"{len(loss.payments)}, of which {len(rows)} are shown"),
+        ("lost operations", ", ".join(f"{count} {kind}" for kind, count in kinds) or "none"),
+        ("your credits", f"{-loss.credits:+} by undoing them"),
+    ]
+    return [*lines, *render_pairs(pairs)]

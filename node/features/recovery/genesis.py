@@ -1,0 +1,82 @@
+"""Gives the network's genesis to an account that has nothing left but its key.
+
+All other protocol ids name the network, which such an account no longer knows. On this stream the
+node writes the encoded genesis, and closes its side.
+"""
+
+from contextlib import suppress
+from typing import Any
+
+import trio
+from libp2p.network.stream.exceptions import StreamEOF, StreamError
+
+from identity import schema
+from identity.keys import PrivateKey, compute_peer_id
+from node.links.host import DialError, Host
+from node.links.wire import READ_BYTES
+from node.place import NodeContext
+from node.problem import Problem
+from protocols.genesis import GENESIS_BYTES_MAX, Genesis, InvalidGenesis, decode_genesis
+
+PROTOCOL = "/econode/1/genesis"
+TRANSFER_SECONDS_MAX = 30.0
+SERVED_MAX = 4
+"""Accounts that get the genesis at one time."""
+
+
+def serve_genesis(node: NodeContext) -> None:
+    turns = trio.CapacityLimiter(SERVED_MAX)
+
+    async def answer(_: bytes, stream: Any) -> None:
+        with trio.move_on_after(TRANSFER_SECONDS_MAX), suppress(StreamError):
+            async with turns:
+                await stream.write(schema.encode(node.genesis))
+                await stream.close_write()
+                await stream.read(1)  # a reset before the peer has read all would lose the rest
+
+    node.transport.serve_protocol(PROTOCOL, answer)
+
+
+async def fetch_genesis(key: PrivateKey, peer: bytes | None, address: str) -> tuple[bytes, Genesis]:
+    """The key of the node at `address`, which must be `peer` if that is given, and the genesis of
+    the network in which that node knows the account of `key`. Raises Problem."""
+    host = Host(key.seed, is_reserved=lambda _: True, on_inbound=lambda _: None)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(host.run)
+        try:
+            await host.has_started.wait()
+            found = await _ask(host, key, peer, address)
+        finally:
+            await host.close()
+    if isinstance(found, Problem):
+        raise found
+    return found
+
+
+async def _ask(
+    host: Host, key: PrivateKey, peer: bytes | None, address: str
+) -> tuple[bytes, Genesis] | Problem:
+    by_file = "or copy genesis.json from any partner's home, and give it with --genesis FILE"
+    try:
+        peer = peer or await host.find_peer(address)
+        connection = await host.dial(peer, address)
+    except DialError as error:
+        return Problem(
+            "unreachable",
+            f"the partner does not respond: {error}",
+            remedy=f"have it start its node, and see its address by `econode id`; {by_file}",
+        )
+    data = bytearray()
+    with trio.move_on_after(TRANSFER_SECONDS_MAX), suppress(DialError, StreamEOF, StreamError):
+        stream = await host.open_stream(connection, PROTOCOL)
+        while len(data) <= GENESIS_BYTES_MAX and (chunk := await stream.read(READ_BYTES)):
+            data += chunk
+    try:
+        return peer, decode_genesis(bytes(data))
+    except InvalidGenesis:
+        return Problem(
+            "no-genesis",
+            f"the partner sends no genesis: {compute_peer_id(key.public)} is no account in its"
+            " network, or it runs a light node or an earlier release",
+            remedy=f"check the key, or name another partner; {by_file}",
+        )

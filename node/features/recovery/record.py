@@ -1,0 +1,77 @@
+"""Reads and writes `recovery.json`, which holds what a node knows of restores and splits."""
+
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+
+from identity.schema import U63
+from node.machine.json_files import read_json, write_json
+
+FILE = "recovery.json"
+FILE_BYTES_MAX = 1 << 20
+SPLITS_MAX = 256
+"""Peers whose contradicting history is remembered, and as many decisions of the owner."""
+
+CommitteeHex = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{32}\Z")]
+PeerId = Annotated[str, msgspec.Meta(pattern=r"^12D3KooW[1-9A-HJ-NP-Za-km-z]{44}\Z")]
+
+
+class Split(msgspec.Struct, frozen=True, kw_only=True):
+    """`peer` has shown a validly signed batch at `position` that is not this node's."""
+
+    committee: CommitteeHex
+    peer: PeerId
+    position: U63
+    is_first: bool
+    """False if the histories may have split earlier, in a part that one side has pruned."""
+    stops: bool
+    """Whether this node takes no part in the committee because of it."""
+
+    def describe(self) -> str:
+        where = "at" if self.is_first else "at or before"
+        return (
+            f"the ledger has split {where} position {self.position}: {self.peer} holds a validly"
+            " signed history that contradicts this node's"
+        )
+
+
+class Point(msgspec.Struct, frozen=True):
+    """A position in a committee's log."""
+
+    committee: CommitteeHex
+    position: U63
+
+
+class Source(Point, frozen=True):
+    """Until this node has executed `position`, it takes batches only from `peer`."""
+
+    peer: PeerId
+
+
+class Record(msgspec.Struct, frozen=True, kw_only=True):
+    """The content of the file."""
+
+    format: Annotated[int, msgspec.Meta(le=1)] = 1
+    restored_ms: U63 = 0
+    """When the home was last made from a backup."""
+    splits: tuple[Split, ...] = ()
+    settled: tuple[Point, ...] = ()
+    """The owner chose this node's history over any other that leaves it after one of these."""
+    source: Source | None = None
+
+    def settle(self, committee: str, position: int) -> "Record":
+        """This record with one more decision of the owner."""
+        settled = (*self.settled, Point(committee, position))[-SPLITS_MAX:]
+        return msgspec.structs.replace(self, settled=settled)
+
+
+def read_record(home: Path) -> Record:
+    """An empty record where there is no file. Raises Problem."""
+    loss = "splits are then found again when the peers connect"
+    return read_json(home / FILE, Record, FILE_BYTES_MAX, loss) or Record()
+
+
+def write_record(home: Path, record: Record) -> None:
+    """Raises Problem; then the file is as it was."""
+    write_json(home / FILE, record)

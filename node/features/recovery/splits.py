@@ -1,0 +1,337 @@
+"""Notices when a peer's history of a committee contradicts this node's, and stops the node's seat.
+
+Two histories come about when a member orders batches although it has lost some: it went on without
+a partner after a restore, or an old copy of its home was started. A split ends when either side
+takes the other's history, or when a member's owner decides to keep this one.
+See docs/adr/0083-founders-and-splits.md.
+"""
+
+import logging
+from dataclasses import dataclass
+from functools import partial
+from math import inf
+from typing import cast
+
+import trio
+from msgspec.structs import replace
+
+from identity import envelope
+from identity.errors import InvalidBytes, InvalidCertificate
+from identity.keys import compute_peer_id, parse_peer_id
+from node.features.recovery.record import SPLITS_MAX, Record, Split, read_record, write_record
+from node.ledger.served import read_digests
+from node.logger.lines import about
+from node.place import NodeContext, Place
+from node.problem import Problem
+from protocols.bounded import put_newest
+from protocols.committee import Committee
+from protocols.messages import (
+    VOTE_BYTES_MAX,
+    Batches,
+    CommittedBatch,
+    CommitteeMessage,
+    FetchBatches,
+    Status,
+    compute_batch_digest,
+)
+from protocols.pbft.proof import check_commit_proof
+from protocols.splits import OwnBatch, Search, compute_digest
+from protocols.step import Step
+
+logger = logging.getLogger("econode.recovery")
+
+STUCK_SECONDS = 1.5
+"""Histories are compared when the shorter one has not grown for so long."""
+AGAIN_SECONDS, AGREED_SECONDS = 3.0, 30.0
+"""The pause after a comparison; the longer one where it found no difference."""
+ANSWER_SECONDS_MAX = 10.0
+SEEN_SECONDS = 60.0
+"""A split that stops nothing is an alarm while its peer was heard within this time."""
+COMPARISONS_MAX = 4
+"""Comparisons under way with peers that are no members."""
+PEERS_MAX = 4_096
+EMPTY_BATCHES_MAX = 16
+EMPTY_DIGEST = compute_batch_digest(0, ())
+"""The batch by which a primary refreshes the members' clock readings after a pause."""
+
+
+@dataclass(slots=True)
+class _Peer:
+    """What is known of one peer's log of one committee. Times are trio's."""
+
+    shared: int = -1
+    """The length of the shorter of the two logs."""
+    shared_s: float = 0.0
+    seen_s: float = 0.0
+    due_s: float = 0.0
+    """The earliest time of the next comparison; infinite while one is under way."""
+
+
+class Splits:
+    """Compares histories where a peer's `Status` gives a reason, and keeps the splits found."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self.record = Record()
+        self._trouble = ""
+        self._peers: dict[tuple[bytes, bytes], _Peer] = {}
+        self._asked: dict[tuple[bytes, bytes], tuple[int, trio.MemorySendChannel[Batches]]] = {}
+        self._nursery: trio.Nursery | None = None
+        self._comparing = 0
+
+    async def load(self) -> None:
+        """Runs before the node takes any message, so a restart confirms nothing either."""
+        try:
+            self.record = read_record(self._node.home.path)
+        except Problem as problem:
+            self._trouble = f"{problem.detail}; {problem.remedy}"
+        self._node.driver.add_tap(Status, self._on_status)
+        self._node.driver.add_tap(Batches, self._on_batches)
+        self._node.obstacles.append(self._explain)
+        await self._apply()
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as self._nursery:
+            await trio.sleep_forever()
+
+    def list_splits(self, place: Place) -> list[Split]:
+        return [each for each in self.record.splits if each.committee == place.id.hex()]
+
+    def list_alarms(self) -> list[str]:
+        alarms = [self._trouble] if self._trouble else []
+        for place in self._node.places.values():
+            if (problem := self._explain(place)) is not None:
+                alarms.append(f"{problem.detail}; {problem.remedy}")
+            alarms += [
+                f"{split.describe()}. This node's history goes on; the other node's owner must"
+                " run `econode ledger rejoin`"
+                for split in self.list_splits(place)
+                if not split.stops and self._was_seen(place, split)
+            ]
+        return alarms
+
+    async def settle(self, place: Place, *, is_waiting: bool) -> None:
+        """The owner keeps this node's history: neither the known splits stop it, nor, where it
+        `is_waiting` after a restore, one from its present position. Raises Problem."""
+        committee, record = place.id.hex(), replace(self.record, source=None)
+        if is_waiting:
+            record = record.settle(committee, place.chain.get_position())
+        for split in self.list_splits(place):
+            if split.stops:
+                record = record.settle(committee, split.position - 1)
+        splits = (replace(x, stops=False) if x.committee == committee else x for x in record.splits)
+        record = replace(record, splits=tuple(splits))
+        write_record(self._node.home.path, record)
+        self.record = record
+        await self._apply()
+
+    def _explain(self, place: Place) -> Problem | None:
+        split = next((each for each in self.list_splits(place) if each.stops), None)
+        if split is None:
+            return None
+        remedy = (
+            "to take the other history, stop this node and run `econode ledger rejoin`, which lists"
+            " the operations that are lost; or have the other node's owner do that"
+        )
+        if place.seat.core.is_member:
+            remedy += ". To keep this history without that node: `econode ledger resume`"
+        detail = f"{split.describe()}, so this node confirms no payments"
+        return Problem("ledger-split", detail, remedy=remedy, status=503)
+
+    def _was_seen(self, place: Place, split: Split) -> bool:
+        known = self._peers.get((place.id, parse_peer_id(split.peer)))
+        return known is not None and trio.current_time() < known.seen_s + SEEN_SECONDS
+
+    def _find(self, place: Place, peer: bytes) -> Split | None:
+        splits = self.list_splits(place)
+        name = compute_peer_id(peer) if splits else ""
+        return next((split for split in splits if split.peer == name), None)
+
+    # --- peers' messages ----------------------------------------------------------------------
+
+    def _on_status(self, peer: bytes, message: CommitteeMessage) -> bool:
+        place, status = self._node.places.get(message.committee), cast(Status, message)
+        if place is None or self._nursery is None:
+            return False
+        if (source := self._find_source(place)) is not None:
+            return compute_peer_id(peer) != source
+        known = self._peers.get((place.id, peer)) or _Peer()
+        put_newest(self._peers, (place.id, peer), known, PEERS_MAX)
+        known.seen_s = now_s = trio.current_time()
+        if (shared := min(status.executed, place.chain.get_position())) != known.shared:
+            known.shared, known.shared_s = shared, now_s
+        has_room = self._comparing < COMPARISONS_MAX or place.committee.is_member(peer)
+        if now_s >= known.due_s and has_room and self._is_doubtful(place, peer, status, known):
+            known.due_s = inf
+            self._comparing += 1
+            self._nursery.start_soon(self._compare, place, peer, status, known, shared)
+        return False
+
+    def _find_source(self, place: Place) -> str | None:
+        """After `ledger rejoin` on the only member: the peer whose history its owner chose. Other
+        followers may still hold the one that it has given up."""
+        source = self.record.source
+        if source is None or source.committee != place.id.hex():
+            return None
+        is_before = place.chain.get_position() < source.position
+        return source.peer if is_before and place.seat.core.memory.is_waiting_alone() else None
+
+    def _is_doubtful(self, place: Place, peer: bytes, status: Status, known: _Peer) -> bool:
+        """Equal histories give no reason as long as the shorter one keeps up."""
+        if self._find(place, peer) is not None:
+            return True  # the split may have ended
+        if not known.shared:
+            return False
+        if not status.head:  # an earlier release
+            return place.committee.f == 0
+        lead = status.executed - place.chain.get_position()
+        if lead == 0:
+            return status.head != place.chain.get_head()
+        is_stuck = known.seen_s - known.shared_s >= STUCK_SECONDS
+        # Far behind, this node will skip to the peer's state, whatever its own history was.
+        return is_stuck or lead > place.seat.catch_up.transfer_batches_min
+
+    def _on_batches(self, peer: bytes, message: CommitteeMessage) -> bool:
+        asked, answer = self._asked.get((message.committee, peer)), cast(Batches, message)
+        if asked is None or (answer.batches and answer.batches[0].seq != asked[0]):
+            return False
+        del self._asked[message.committee, peer]
+        asked[1].send_nowait(answer)
+        return bool(answer.batches)  # an empty one may also answer the seat's own question
+
+    # --- comparing ----------------------------------------------------------------------------
+
+    async def _compare(
+        self, place: Place, peer: bytes, status: Status, known: _Peer, shared: int
+    ) -> None:
+        pause_s = AGAIN_SECONDS
+        try:
+            await place.flush()
+            split = self._find(place, peer)
+            last = min(shared, split.position) if split is not None and split.stops else shared
+            search = Search(0 if await self._has_head(place, status, last) else last)
+            while (position := search.position) is not None:
+                answer = await self._fetch(place, peer, position)
+                search.take(answer, await self._read_own(place, position, len(answer.batches)))
+            if search.is_equal() and split is not None:
+                await self._end(place, split)
+            elif search.found is not None and split is None:
+                await self._begin(place, peer, search.found, search.is_first())
+            elif split is None and not status.head:
+                pause_s = AGREED_SECONDS
+        except trio.TooSlowError:
+            logger.debug("a peer did not send its batches", extra=about("comparison_ended"))
+        except InvalidBytes as error:
+            self._node.transport.faults.note(peer, f"another history: {error}")
+        finally:
+            self._comparing -= 1
+            self._asked.pop((place.id, peer), None)
+            known.due_s = trio.current_time() + pause_s
+
+    async def _has_head(self, place: Place, status: Status, last: int) -> bool:
+        """Whether the peer's log ends at `last`, with this node's entry."""
+        if status.executed != last or not status.head:
+            return False
+        return status.head == await self._node.ledger.get_entry_hash(place.id, last)
+
+    async def _fetch(self, place: Place, peer: bytes, position: int) -> Batches:
+        """Raises TooSlowError."""
+        send, receive = trio.open_memory_channel[Batches](1)
+        self._asked[place.id, peer] = position, send
+        self._node.send_to(peer, FetchBatches(committee=place.id, start=position))
+        with trio.fail_after(ANSWER_SECONDS_MAX):
+            return await receive.receive()
+
+    async def _read_own(self, place: Place, start: int, count: int) -> dict[int, OwnBatch]:
+        rows = await read_digests(self._node.ledger, place.id, start, count)
+        return {position: OwnBatch(digest, previous) for position, digest, previous in rows}
+
+    async def _begin(
+        self, place: Place, peer: bytes, batch: CommittedBatch, is_first: bool
+    ) -> None:
+        """Keep a split, if the batch's proof holds. Raises InvalidBytes."""
+        signers = self._check_proof(place, batch)
+        if signers is None:
+            return
+        split = Split(
+            committee=place.id.hex(),
+            peer=compute_peer_id(peer),
+            position=batch.seq,
+            is_first=is_first,
+            stops=not await self._is_settled(place, batch.seq)
+            and self._binds(place, peer, signers),
+        )
+        logger.error(
+            "ALARM: %s; see `econode status`",
+            split.describe(),
+            extra=about("ledger_split", committee=place.name, position=split.position),
+        )
+        kept = sorted((*self.record.splits, split), key=lambda each: each.stops)[-SPLITS_MAX:]
+        await self._keep(tuple(kept))
+
+    def _check_proof(self, place: Place, batch: CommittedBatch) -> Committee | None:
+        """The committee that committed the batch; None if this node no longer knows its members.
+        Raises InvalidBytes."""
+        if not batch.proof:
+            raise InvalidCertificate("a batch without COMMITs")
+        epoch = envelope.parse(batch.proof[0], size_max=VOTE_BYTES_MAX).epoch
+        signers = place.chain.find_committee(epoch)
+        if signers is not None:
+            digest, check = compute_digest(batch), place.seat.core.check
+            check_commit_proof(signers, batch.seq, digest, batch.proof, check)
+        return signers
+
+    def _binds(self, place: Place, peer: bytes, signers: Committee) -> bool:
+        """Whether today's members stand behind the other history. Former members could sign one
+        without any risk, and must not be able to stop their successors."""
+        today = place.committee
+        holders = {peer, *(parse_peer_id(each.peer) for each in self.list_splits(place))}
+        return signers.members == today.members or sum(map(today.is_member, holders)) > today.f
+
+    async def _is_settled(self, place: Place, position: int) -> bool:
+        """Whether the owner has decided against a history that differs first at `position`. Both
+        histories may go on with the same empty batches before they differ."""
+        for point in self.record.settled if place.seat.core.is_member else ():
+            between = position - 1 - point.position
+            if point.committee == place.id.hex() and 0 <= between <= EMPTY_BATCHES_MAX:
+                own = await self._read_own(place, point.position + 1, between)
+                if all(each.digest == EMPTY_DIGEST for each in own.values()):
+                    return True
+        return False
+
+    async def _end(self, place: Place, split: Split) -> None:
+        logger.warning(
+            "the split of the ledger has ended: %s has this node's history again",
+            split.peer,
+            extra=about("split_ended", committee=place.name, position=split.position),
+        )
+        ended = (split.committee, split.peer)
+        await self._keep(tuple(x for x in self.record.splits if (x.committee, x.peer) != ended))
+
+    async def _keep(self, splits: tuple[Split, ...]) -> None:
+        """The splits count even if the disk takes no more."""
+        self.record = replace(self.record, splits=splits)
+        try:
+            write_record(self._node.home.path, self.record)
+            self._trouble = ""
+        except Problem as problem:
+            self._trouble = f"{problem.detail}; {problem.remedy}"
+        await self._apply()
+
+    async def _apply(self) -> None:
+        """Pause the seats that a split stops, and let the others go on."""
+        self._node.transport.witnesses = {parse_peer_id(each.peer) for each in self.record.splits}
+        for place in list(self._node.places.values()):
+            if place.seat.is_paused:
+                await place.flush()
+            problem = self._explain(place)
+            if problem is not None and not place.seat.is_paused:
+                place.seat.pause()
+                place.account.stop_waiting(f"it is not confirmed: {problem.detail}")
+            elif problem is None and place.seat.is_paused:
+                self._node.driver.insist(partial(self._proceed, place))
+
+    def _proceed(self, place: Place, now_ms: int) -> Step:
+        if self._explain(place) is not None:  # another split was found meanwhile
+            return Step()
+        return place.seat.proceed(place.chain.get_position(), now_ms)

@@ -1,0 +1,237 @@
+"""Ends the silence of a restored node that no other member can vouch for.
+
+A committee's only member has nobody to ask what it signed after its backup, except the partners
+that follow it. It fetches their batches, and orders nothing until every account that may hold more
+has shown that it does not. Only its owner can end the wait earlier.
+See docs/adr/0083-founders-and-splits.md.
+"""
+
+import logging
+from contextlib import suppress
+
+import trio
+
+from crdt.facts import Bucket
+from crdt.replica import LOG_ENTRIES_MAX, ReplicaFull
+from identity.keys import compute_peer_id, parse_peer_id
+from node.features.recovery.schemas import AwaitedPartner, LedgerSplit, Recovery, describe_awaited
+from node.features.recovery.splits import Splits
+from node.logger.lines import about
+from node.machine.clock import read_clock_ms, read_timer_ms
+from node.place import NodeContext, Place
+from node.problem import Problem
+from node.services.trading import AWAITS_PARTNERS
+from protocols.bounded import put_newest
+from protocols.briefs.messages import WantBriefs
+from protocols.messages import CommitteeMessage, Status
+from protocols.step import Step
+
+logger = logging.getLogger("econode.recovery")
+
+LISTEN_MS = 20_000
+"""The least wait after the start. Every running node dials again within that time, also one that
+joined after all that the known partners hold."""
+STRANGERS_MS = 30 * 86_400_000
+"""For so long after a restore, peers that are no accounts may show a history in which they are."""
+CLAIMS_MAX = 4_096
+LOOK_SECONDS, IDLE_SECONDS = 0.25, 10.0
+_NAMED_MAX = 4
+_BUCKETS: tuple[Bucket, ...] = ("free", "bonded", "locked", "escrow")
+
+
+class RestoreWait:
+    """Collects how far the partners are, and takes the vote log's mark of a restore away."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._splits = node, node.services[Splits]
+        self._claims: dict[tuple[bytes, bytes], tuple[int, bool]] = {}
+        """By committee and peer: the position that it claims, and whether it is a light node."""
+        self._told: list[str] | None = None
+        """The absent partners that the log has named last."""
+
+    async def load(self) -> None:
+        node = self._node
+        node.driver.add_tap(Status, self._on_status)
+        node.obstacles.append(self._explain)
+        node.logs.is_held_back = self._holds_log_back
+
+    async def run(self) -> None:
+        node = self._node
+        while True:
+            places = [x for x in node.places.values() if x.seat.core.memory.is_restored]
+            node.transport.admit_strangers(self._may_have_lost_accounts())
+            for place in places:
+                if not place.seat.is_halted and self._is_level(place):
+                    await self._end_wait(place)
+            self._dial_and_tell()
+            await trio.sleep(LOOK_SECONDS if places else IDLE_SECONDS)
+
+    def handle(self, peer: bytes, message: WantBriefs) -> None:
+        """A light node holds no batches, but it knows up to where there were some."""
+        if message.position is not None:
+            self._note(peer, message.committee, message.position, is_light=True)
+
+    def list_alarms(self) -> list[str]:
+        problems = map(self._explain, self._node.places.values())
+        return [f"{each.detail}; {each.remedy}" for each in problems if each is not None]
+
+    def describe(self, committee: bytes) -> Recovery:
+        place = self._node.places[committee]
+        is_waiting = place.seat.core.memory.is_waiting_alone()
+        return Recovery(
+            position=place.chain.get_position(),
+            time_ms=place.chain.get_time_ms(),
+            waiting=is_waiting,
+            awaited=tuple(self._list_awaited(place)) if is_waiting else (),
+            splits=tuple(
+                LedgerSplit(each.peer, each.position, each.stops)
+                for each in self._splits.list_splits(place)
+            ),
+        )
+
+    async def resume(self, committee: bytes) -> Recovery:
+        """Go on without what other nodes hold, on the owner's command. Raises Problem."""
+        place = self._node.places[committee]
+        if not place.seat.core.is_member:
+            raise Problem(
+                "not-a-member",
+                "only a member can go on with its own history, because nobody else orders batches",
+                remedy="to take the members' history, stop this node: econode ledger rejoin",
+                status=409,
+            )
+        is_waiting = place.seat.core.memory.is_waiting_alone()
+        with trio.CancelScope(shield=True):
+            await self._splits.settle(place, is_waiting=is_waiting)
+            if is_waiting and place is self._node.main:
+                self._skip_own_log()
+            await (self._end_wait(place) if is_waiting else self._wait_for_driver())
+        return self.describe(committee)
+
+    def _skip_own_log(self) -> None:
+        """The distance grows with time, so two restores of one backup choose other positions."""
+        age_s = max(0, read_clock_ms() - self._node.genesis.created_ms) // 1000
+        with suppress(ReplicaFull):  # then nothing more is written to it either
+            self._node.logs.skip_ahead(LOG_ENTRIES_MAX + age_s)
+
+    # --- who may hold more --------------------------------------------------------------------
+
+    def _on_status(self, peer: bytes, message: CommitteeMessage) -> bool:
+        assert isinstance(message, Status)
+        self._note(peer, message.committee, message.executed, is_light=False)
+        return False
+
+    def _note(self, peer: bytes, committee: bytes, position: int, *, is_light: bool) -> None:
+        place = self._node.places.get(committee)
+        if place is not None and place.seat.core.memory.is_waiting_alone():
+            put_newest(self._claims, (committee, peer), (position, is_light), CLAIMS_MAX)
+
+    def _list_partners(self, place: Place) -> list[bytes]:
+        """The accounts that have credits or a node. Each batch that is fetched may add some."""
+        state, logs = place.chain.state, self._node.logs.replica
+        return [
+            key
+            for key in state.stake.accounts()
+            if key != self._node.key.public
+            and not state.is_closed(key)
+            and (logs.get_count(key) or any(state.stake.get(key, each) for each in _BUCKETS))
+        ]
+
+    def _list_awaited(self, place: Place) -> list[AwaitedPartner]:
+        """A peer that is known to hold another history has nothing for this one."""
+        logs, position = self._node.logs, place.chain.get_position()
+        claims = {peer: claim for (id_, peer), claim in self._claims.items() if id_ == place.id}
+        other = {parse_peer_id(each.peer) for each in self._splits.list_splits(place)}
+        awaited = []
+        for peer in sorted({*self._list_partners(place), *claims} - other):
+            name = compute_peer_id(peer)
+            if peer not in claims:
+                has_node = logs.replica.get_count(peer) > 0
+                awaited.append(AwaitedPartner(name, "away" if has_node else "unseen"))
+            elif claims[peer][0] > position:
+                awaited.append(AwaitedPartner(name, "ahead", claims[peer][0]))
+            elif not claims[peer][1] and place.is_account(peer) and not self._has_own_log(peer):
+                awaited.append(AwaitedPartner(name, "comparing"))
+        return awaited
+
+    def _has_own_log(self, peer: bytes) -> bool:
+        """Whether this node has all entries of its own log that the peer has."""
+        return not self._holds_log_back() or self._node.logs.is_level_with(peer)
+
+    def _is_level(self, place: Place) -> bool:
+        """Whether nobody can hold anything that this node has signed and lost."""
+        core, committee = place.seat.core, place.committee
+        if not core.is_member:
+            # Of q members one would know of a later epoch, in which this node might have voted.
+            level = sum(map(self._has_own_log, committee.members))
+            return place.seat.catch_up.count_reached() >= committee.q and level > committee.f
+        if not core.memory.is_waiting_alone() or self._list_awaited(place):
+            return False
+        # Partners may have joined after the backup, so silence alone proves nothing.
+        was_answered = any(id_ == place.id and place.is_account(key) for id_, key in self._claims)
+        has_listened = read_timer_ms() - self._node.started_ms >= LISTEN_MS
+        return was_answered and has_listened and core.executed > 0
+
+    def _holds_log_back(self) -> bool:
+        core = self._node.main.seat.core
+        return core.memory.is_waiting_alone() or (core.memory.is_restored and not core.is_member)
+
+    def _may_have_lost_accounts(self) -> bool:
+        core = self._node.main.seat.core
+        is_recent = read_clock_ms() < self._splits.record.restored_ms + STRANGERS_MS
+        is_alone = core.is_member and core.committee.n == 1
+        return core.memory.is_waiting_alone() or (is_alone and is_recent)
+
+    # --- what follows -------------------------------------------------------------------------
+
+    async def _end_wait(self, place: Place) -> None:
+        was_alone = place.seat.core.memory.is_waiting_alone()
+        self._node.driver.insist(place.seat.end_wait)
+        await self._wait_for_driver()
+        if was_alone and not place.seat.core.memory.is_restored:
+            logger.warning(
+                "this restored node orders operations again, from position %d on",
+                place.chain.get_position(),
+                extra=about("restore_ended", committee=place.name),
+            )
+
+    async def _wait_for_driver(self) -> None:
+        """Until the driver has handled all that was posted before."""
+        is_done = trio.Event()
+
+        def note(_: int) -> Step:
+            is_done.set()
+            return Step()
+
+        self._node.driver.insist(note)
+        await is_done.wait()
+
+    def _dial_and_tell(self) -> None:
+        """Partners dial the founder's old address, so a founder that has moved must dial them."""
+        place = self._node.main
+        is_waiting = place.seat.core.memory.is_waiting_alone()
+        self._node.dial("recovery", self._list_partners(place) if is_waiting else ())
+        awaited = self._list_awaited(place) if is_waiting else []
+        absent = [each.peer_id for each in awaited if each.state in ("away", "unseen")]
+        if (problem := self._explain(place)) is not None and absent != self._told:
+            self._told = absent
+            logger.warning("%s; %s", problem.detail, problem.remedy, extra=about("restore_waits"))
+
+    def _explain(self, place: Place) -> Problem | None:
+        if not place.seat.core.memory.is_waiting_alone():
+            return None
+        awaited = self._list_awaited(place)
+        whom = ", ".join(map(describe_awaited, awaited[:_NAMED_MAX]))
+        if len(awaited) > _NAMED_MAX:
+            whom += f" and {len(awaited) - _NAMED_MAX} more"
+        if not awaited:
+            whom = "any partner that joined after the backup"
+            if self._claims:
+                whom += f", until {LISTEN_MS // 1000} s after its start"
+        return Problem(
+            AWAITS_PARTNERS,
+            "this node was restored, and orders nothing until it has all batches that its partners"
+            f" hold. It has reached position {place.chain.get_position()}, and waits for {whom}",
+            remedy="have the partners start their nodes; to go on without them:"
+            " econode ledger resume",
+            status=503,
+        )

@@ -1,0 +1,1 @@
+"""Seats: the founder of a small committee decides who becomes a member."""

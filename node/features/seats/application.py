@@ -1,0 +1,164 @@
+"""Asks the founder for a seat in a small committee, and takes the seat once it is admitted."""
+
+import logging
+
+import trio
+
+from crdt.facts import MemberJoined
+from identity.errors import EconodeError
+from identity.keys import compute_peer_id
+from node.features.seats.book import Request, SeatBook
+from node.grants.purse import ASKER
+from node.logger.lines import about
+from node.place import NodeContext, Place
+from node.problem import Problem
+from node.schemas.refusals import explain_reason
+from node.schemas.service import Executed
+from node.services.orders import order_fact
+from protocols.economy.operations.operation import JoinCommittee
+from protocols.economy.semantics import SUPPORTED
+from protocols.seats import FEATURE, AskSeat, Decision, TellSeat
+
+logger = logging.getLogger("econode.seats")
+
+ANSWER_SECONDS_MAX = 10.0
+AGAIN_SECONDS = 2.0
+"""The time between two questions while the request waits."""
+_RESEND_SECONDS = 0.5
+
+
+class Application:
+    """The applicant's side. Its request is kept, so it outlasts a restart."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._book = node, node.services[SeatBook]
+        self._decision: Decision | None = None
+        self._answered = trio.Event()
+        self._turn = trio.Lock()
+        self._failure = ""
+
+    async def run(self) -> None:
+        while True:
+            await trio.sleep(AGAIN_SECONDS)
+            request = self._book.seats.request
+            if request is not None and not self._node.main.seat.catch_up.is_behind():
+                await self._go_on(request)
+
+    def handle(self, peer: bytes, message: TellSeat) -> None:
+        if message.committee == self._node.main_id and peer == self._book.find_gatekeeper():
+            self._decision = message.answer
+            self._answered.set()
+
+    def list_warnings(self) -> list[str]:
+        if self._book.seats.request is not None:
+            problem = self._explain_wait()
+            return [f"{problem.detail}; {problem.remedy}"]
+        return [self._failure] if self._failure else []
+
+    async def join(self, place: Place, bond: int | None) -> Executed:
+        """Take a seat, if nobody has to agree or the founder has.
+
+        Problems: `seat-awaited`, after which the node keeps asking; `seat-refused`; and the
+        committee's refusals.
+        """
+        self._failure = ""
+        gatekeeper = self._book.find_gatekeeper() if place is self._node.main else None
+        if gatekeeper is None or place.committee.is_member(self._node.key.public):
+            return await _order_seat(place, bond)
+        _check_bond(place, bond)
+        decision = await self._ask(gatekeeper)
+        if decision != "waiting":
+            self._book.change(request=None)
+        elif ASKER.get() is None:  # the node itself would spend outside a token's limit
+            self._book.change(request=Request(bond))
+        if decision == "admitted":
+            return await _order_seat(place, bond)
+        raise _explain_refusal(gatekeeper) if decision == "refused" else self._explain_wait()
+
+    def withdraw(self, place: Place) -> bool:
+        """Take back the request that waits; False if there is none. Raises Problem."""
+        if place is not self._node.main or self._book.seats.request is None:
+            return False
+        self._book.change(request=None)
+        if (gatekeeper := self._book.find_gatekeeper()) is not None:
+            self._node.send_to(gatekeeper, AskSeat(True, committee=place.id))
+        return not place.committee.is_member(self._node.key.public)
+
+    async def _go_on(self, request: Request) -> None:
+        place, gatekeeper = self._node.main, self._book.find_gatekeeper()
+        if place.committee.is_member(self._node.key.public):
+            self._book.change(request=None)
+            return
+        decision = "admitted" if gatekeeper is None else await self._ask(gatekeeper)
+        if decision == "waiting" or self._book.seats.request is not request:
+            return
+        try:
+            if gatekeeper is not None and decision == "refused":
+                raise _explain_refusal(gatekeeper)
+            await _order_seat(place, request.bond)
+            logger.warning("this node is a member now", extra=about("seat_taken"))
+        except EconodeError as error:
+            if isinstance(error, Problem) and error.type == "epoch-full":
+                return  # another applicant was seated at the same moment
+            self._failure = f"this node got no seat: {error}; to ask again: econode member join"
+            logger.warning("%s", self._failure, extra=about("seat_not_taken"))
+        self._book.change(request=None)
+
+    async def _ask(self, gatekeeper: bytes) -> Decision:
+        """`waiting`, too, where the gatekeeper does not answer."""
+        node = self._node
+        async with self._turn:
+            self._decision, self._answered = None, trio.Event()
+            with trio.move_on_after(ANSWER_SECONDS_MAX):
+                while self._decision is None:
+                    takes_it = await node.transport.features.ask(gatekeeper, FEATURE)
+                    if takes_it is False:
+                        return "admitted"  # an earlier release orders every seat
+                    if takes_it:
+                        node.send_to(gatekeeper, AskSeat(committee=node.main_id))
+                    with trio.move_on_after(_RESEND_SECONDS):
+                        await self._answered.wait()
+            return self._decision or "waiting"
+
+    def _explain_wait(self) -> Problem:
+        me, gatekeeper = compute_peer_id(self._node.key.public), self._book.find_gatekeeper()
+        founder = "the founder" if gatekeeper is None else compute_peer_id(gatekeeper)
+        then = "run this again then"
+        if self._book.seats.request is not None:
+            then = "this node then takes the seat by itself. To withdraw: `econode member leave`"
+        return Problem(
+            "seat-awaited",
+            f"this node waits for a seat: the owner of {founder} must admit it",
+            remedy=f"have that owner run `econode member admit {me}`; {then}",
+            status=409,
+        )
+
+
+async def _order_seat(place: Place, bond: int | None) -> Executed:
+    me = place.node.key.public
+    body = JoinCommittee(bond=_choose_bond(place, bond), semantics=SUPPORTED)
+    return await order_fact(place, body, lambda x: isinstance(x, MemberJoined) and x.account == me)
+
+
+def _choose_bond(place: Place, bond: int | None) -> int:
+    state = place.chain.state
+    lacking = state.parameters.member_bond_min - state.get_standing_bond(place.node.key.public)
+    return max(0, lacking) if bond is None else bond
+
+
+def _check_bond(place: Place, bond: int | None) -> None:
+    """Raise now what the committee would refuse after the founder's decision."""
+    state, chosen = place.chain.state, _choose_bond(place, bond)
+    if chosen < _choose_bond(place, None):
+        raise explain_reason("bond_too_small")
+    if state.stake.get(place.node.key.public, "free") < chosen + state.parameters.operation_fee:
+        raise explain_reason("insufficient_credits")
+
+
+def _explain_refusal(gatekeeper: bytes) -> Problem:
+    return Problem(
+        "seat-refused",
+        f"the owner of {compute_peer_id(gatekeeper)} has refused this node a seat",
+        remedy="buying and selling need no seat",
+        status=409,
+    )

@@ -1,0 +1,208 @@
+"""Keeps seats that the founder has not admitted out of a small committee's batches, and answers the
+applicants. See `protocols/seats.py`."""
+
+import logging
+
+import trio
+
+from crdt.facts import Paid, decode_fact
+from identity.keys import compute_peer_id
+from node.features.seats.book import SeatBook
+from node.logger.lines import about
+from node.place import NodeContext
+from node.problem import Problem
+from node.schemas.service import Applicant
+from protocols.economy.operations.operation import JoinCommittee
+from protocols.messages import Submit
+from protocols.pbft.pool import Request
+from protocols.seats import FEATURE, AskSeat, Decision, TellSeat
+from protocols.step import Send
+
+logger = logging.getLogger("econode.seats")
+
+WAITING_MAX = 64
+"""Applicants that are shown to the owner; further ones wait unseen."""
+DECIDED_MAX = 1_024
+"""Decisions of the owner, and as many invitations with a seat, that nobody has used yet."""
+LOOK_SECONDS = 2.0
+_FACTS_READ_MAX = 64
+
+
+class Gate:
+    """The gatekeeper's side. On other members it follows the gatekeeper."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._book = node, node.services[SeatBook]
+        self._asked: dict[bytes, bool] = {}
+        """Applicants that are still to be answered, and whether each has withdrawn."""
+        self._unanswered: set[bytes] = set()
+        """Applicants of earlier releases, which take no answer: they sent the operation itself."""
+        self._news = trio.Event()
+
+    async def load(self) -> None:
+        self._node.main.seat.core.screen = self._screen
+        self._node.transport.features.announce(FEATURE)
+
+    async def run(self) -> None:
+        while True:
+            with trio.move_on_after(LOOK_SECONDS):
+                await self._news.wait()
+            asked, self._asked, self._news = self._asked, {}, trio.Event()
+            unanswered, self._unanswered = self._unanswered, set()
+            await self._admit_invited()
+            self._forget_seated()
+            for applicant in unanswered:
+                self._note(applicant)
+            for applicant, has_withdrawn in asked.items():
+                self._answer(applicant, has_withdrawn)
+
+    def handle(self, peer: bytes, message: AskSeat) -> None:
+        if message.committee == self._node.main_id and len(self._asked) < WAITING_MAX:
+            self._asked[peer] = message.withdrawn
+            self._news.set()
+
+    def list_warnings(self) -> list[str]:
+        return [
+            f"{each.peer_id} asks for a seat in the committee: econode member admit {each.peer_id}"
+            for each in self.list_applicants()
+            if each.state == "waiting"
+        ]
+
+    def list_applicants(self) -> tuple[Applicant, ...]:
+        applicants = self._book.seats.applicants.items() if self._is_gatekeeper() else ()
+        return tuple(Applicant(compute_peer_id(bytes.fromhex(key)), x) for key, x in applicants)
+
+    def decide(self, applicant: bytes, is_admitted: bool) -> None:
+        """Record the owner's decision, also before the applicant has asked. Raises Problem."""
+        name = compute_peer_id(applicant)
+        if self._node.main.committee.is_member(applicant):
+            remedy = "`econode member list` shows the members"
+            raise Problem("already-member", f"{name} is a member", remedy=remedy, status=409)
+        if self._book.find_gatekeeper() is None:
+            if is_admitted:
+                return  # as everybody is
+            raise Problem(
+                "seats-open",
+                "nobody can refuse a seat in this committee: any account with the bond gets one",
+                remedy="the members can vote one out: econode member remove PEERID",
+                status=409,
+            )
+        self.check_may_admit()
+        _check_room(sum(each != "waiting" for each in self._book.seats.applicants.values()))
+        self._set(applicant, "admitted" if is_admitted else "refused")
+
+    def check_may_admit(self) -> None:
+        """Raises Problem where another member decides on seats."""
+        gatekeeper = self._book.find_gatekeeper()
+        if gatekeeper is not None and not self._is_gatekeeper():
+            raise Problem(
+                "not-the-founder",
+                f"only {compute_peer_id(gatekeeper)} decides on seats in this committee",
+                remedy="have its owner run `econode member admit PEERID`",
+                status=409,
+            )
+
+    def admit_user_of(self, invitation: bytes) -> None:
+        """Admit the account that will take this invitation's credits. Raises Problem."""
+        known = self._book.seats.invitations
+        if self._is_gatekeeper() and invitation.hex() not in known:
+            _check_room(len(known))
+            self._book.change(invitations=(*known, invitation.hex()))
+
+    def _is_gatekeeper(self) -> bool:
+        return self._book.find_gatekeeper() == self._node.key.public
+
+    def _screen(self, request: Request, peer: bytes) -> bool:
+        """See `protocols.pbft.core.Screen`."""
+        if type(request.operation.body) is not JoinCommittee:
+            return True
+        node, gatekeeper = self._node, self._book.find_gatekeeper()
+        committee, applicant = node.main.committee, request.signer
+        if gatekeeper is None or committee.is_member(applicant):  # the rules refuse a second seat
+            return True
+        if gatekeeper != node.key.public:
+            return peer == gatekeeper or not committee.is_member(node.key.public)
+        if self._book.seats.applicants.get(applicant.hex()) != "admitted":
+            if len(self._unanswered) < WAITING_MAX:
+                self._unanswered.add(applicant)
+            return False
+        # The other members take the operation only from the gatekeeper.
+        node.driver.send(Send(None, Submit(committee=committee.id, operations=(request.data,))))
+        return True
+
+    def _answer(self, applicant: bytes, has_withdrawn: bool) -> None:
+        decision: Decision | None = self._book.seats.applicants.get(applicant.hex())
+        if has_withdrawn:
+            if decision == "waiting":
+                self._set(applicant, None)
+            return
+        gatekeeper = self._book.find_gatekeeper()
+        if gatekeeper is None or self._node.main.committee.is_member(applicant):
+            decision = "admitted"
+        elif not self._is_gatekeeper():
+            return  # the applicant is behind, and asks the right member once it has caught up
+        elif decision == "refused":
+            self._set(applicant, None)  # it may ask again
+        else:
+            self._note(applicant)
+        answer = TellSeat(decision or "waiting", committee=self._node.main_id)
+        self._node.send_to(applicant, answer)
+
+    def _note(self, applicant: bytes) -> None:
+        """Show the owner a new request."""
+        known = self._book.seats.applicants
+        if applicant.hex() in known or not self._is_gatekeeper():
+            return
+        waiting = [key for key, decision in known.items() if decision == "waiting"]
+        if len(waiting) >= WAITING_MAX:
+            return
+        self._set(applicant, "waiting")
+        name = compute_peer_id(applicant)
+        logger.warning(
+            "%s asks for a seat in the committee; to let it in: econode member admit %s",
+            *(name, name),
+            extra=about("seat_requested", peer=name),
+        )
+
+    def _set(self, applicant: bytes, decision: Decision | None) -> None:
+        applicants = dict(self._book.seats.applicants)
+        applicants.pop(applicant.hex(), None)
+        if decision is not None:
+            applicants[applicant.hex()] = decision
+        self._book.change(applicants=applicants)
+
+    def _forget_seated(self) -> None:
+        """An admission is good for one seat: a member that was removed needs another."""
+        is_member, known = self._node.main.committee.is_member, self._book.seats.applicants
+        kept = {key: x for key, x in known.items() if not is_member(bytes.fromhex(key))}
+        self._book.change(applicants=kept)
+
+    async def _admit_invited(self) -> None:
+        """The first account that an invitation has paid is its user."""
+        place = self._node.main
+        for invitation in self._book.seats.invitations:
+            account = bytes.fromhex(invitation)
+            if place.chain.get_next_nonce(account) == 1:
+                continue
+            await place.flush()
+            rows = await self._node.ledger.read_facts(
+                place.id, count_max=_FACTS_READ_MAX, kind="paid", account=account
+            )
+            facts = (decode_fact(row.data) for row in rows)
+            payees = [x.to for x in facts if isinstance(x, Paid) and x.account == account]
+            seats = self._book.seats
+            applicants = dict(seats.applicants)
+            if payees and payees[0] != self._node.key.public:
+                applicants[payees[0].hex()] = "admitted"
+            left = tuple(each for each in seats.invitations if each != invitation)
+            self._book.change(applicants=applicants, invitations=left)
+
+
+def _check_room(count: int) -> None:
+    if count >= DECIDED_MAX:
+        raise Problem(
+            "too-many-admissions",
+            f"{DECIDED_MAX} decisions on seats are unused, which is the limit",
+            remedy="stop the node, and delete seats.json in its home to forget them",
+            status=409,
+        )

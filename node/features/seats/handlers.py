@@ -1,0 +1,26 @@
+"""The handler of the route that admits an applicant."""
+
+from fastapi import Request, Response
+
+from identity.keys import parse_peer_id
+from node.api.bodies import answer, parse
+from node.api.checks import check_peer
+from node.api.handlers.base import Handlers, handles
+from node.features.seats import routes
+from node.features.seats.gate import Gate
+from node.features.seats.schemas import Admission
+
+
+class SeatHandlers(Handlers):
+    """Answers the route that admits an applicant."""
+
+    @handles(routes.ADMIT)
+    async def _admit(self, request: Request) -> Response:
+        """Let an account take a seat in the founding committee, or refuse it.
+
+        Only the founder decides, and only while the committee has fewer than four members.
+        """
+        admission = parse(await request.body(), Admission)
+        check_peer("applicant", admission.applicant)
+        self._node.services[Gate].decide(parse_peer_id(admission.applicant), admission.admitted)
+        return answer(admission)

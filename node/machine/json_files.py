@@ -1,0 +1,40 @@
+"""Reads and writes a small JSON file of the home as a struct, with errors that name a remedy."""
+
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from node.machine.disk_words import explain
+from node.machine.files import PRIVATE_MODE, read_bounded, write_atomic
+from node.problem import Problem
+
+S = TypeVar("S", bound=msgspec.Struct)
+
+
+def read_json(path: Path, kind: type[S], size_max: int, loss: str) -> S | None:
+    """None where there is no file. `loss` says what follows if the owner deletes a damaged one.
+    Raises Problem."""
+    try:
+        return msgspec.json.decode(read_bounded(path, size_max), type=kind)
+    except FileNotFoundError:
+        return None
+    except (OSError, ValueError, RecursionError) as error:  # ValueError: also what is no UTF-8
+        reason = explain(error, path)[0] if isinstance(error, OSError) else str(error)
+        raise Problem(
+            "damaged-file",
+            f"{path.name} cannot be read: {reason}",
+            where=str(path),
+            remedy=f"if a newer release wrote it, install that one; else move it away: {loss}",
+            status=409,
+        ) from None
+
+
+def write_json(path: Path, content: msgspec.Struct) -> None:
+    """Raises Problem; then the file is as it was."""
+    try:
+        write_atomic(path, msgspec.json.format(msgspec.json.encode(content)), mode=PRIVATE_MODE)
+    except OSError as error:
+        reason, remedy = explain(error, path)
+        detail = f"{path.name} cannot be written: {reason}"
+        raise Problem("unwritable", detail, where=str(path), remedy=remedy, status=503) from None

@@ -1,0 +1,166 @@
+"""Implements `econode ledger rejoin`, which gives up a stopped node's side of a split ledger.
+
+The log is cut back to the last position that both histories share. At its next start the node
+fetches the other history from there.
+"""
+
+import sqlite3
+import time
+from contextlib import closing
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from crdt.facts import Fact, Paid, PaidAll, decode_fact
+from identity import envelope
+from identity.keys import compute_peer_id
+from node.consensus.vote_log import mark_restored
+from node.features.recovery.record import Source, Split, read_record, write_record
+from node.home.folder import Home
+from node.ledger.migrations import connect_readonly, copy_database
+from node.ledger.opening import STALE_TABLE
+from node.ledger.rows import decode_list
+from node.machine.json_files import write_json
+from node.maintenance.restore import stop_own_work
+from node.problem import Problem
+from protocols.economy.operations.operation import decode_operation
+from protocols.requests import STATEMENT_BYTES_MAX
+
+
+class LostOperation(msgspec.Struct, frozen=True):
+    """An operation that was ordered only in the history which is given up."""
+
+    position: int
+    time_ms: int
+    signer: str
+    kind: str
+
+
+class LostPayment(msgspec.Struct, frozen=True):
+    """A transfer that was made only in the history which is given up."""
+
+    position: int
+    time_ms: int
+    payer: str
+    payee: str
+    amount: int
+
+
+class Loss(msgspec.Struct, frozen=True):
+    """All that this node's history holds from `position` on. `credits` is what its own account has
+    gained there by all operations, or spent if it is negative."""
+
+    committee: str
+    position: int
+    peer: str
+    credits: int
+    payments: tuple[LostPayment, ...]
+    operations: tuple[LostOperation, ...]
+
+
+def find_split(home: Home) -> Split:
+    """The earliest split that stops the node, or else any. Raises Problem without one."""
+    splits = read_record(home.path).splits
+    if not splits:
+        raise Problem(
+            "no-split",
+            "this node has seen no history that contradicts its own, so there is none to rejoin",
+            remedy="start the node, and see `econode status`",
+            status=409,
+        )
+    return min(splits, key=lambda each: (not each.stops, each.position))
+
+
+def read_loss(home: Home, split: Split) -> Loss:
+    """What the node would give up for the history of the split's peer."""
+    me, where = home.load_public_key(), (bytes.fromhex(split.committee), split.position)
+    credits, payments = 0, list[LostPayment]()
+    with closing(connect_readonly(home.ledger_path)) as ledger:
+        batches = ledger.execute(
+            "SELECT position, time_ms, operations FROM batches "
+            "WHERE committee = ? AND position >= ? ORDER BY position",
+            where,
+        )
+        operations = tuple(
+            _describe_operation(position, time_ms, data)
+            for position, time_ms, packed in batches
+            for data in decode_list(packed)
+        )
+        records = ledger.execute(
+            "SELECT position, time_ms, data FROM records JOIN entries USING (committee, position) "
+            "WHERE committee = ? AND position >= ? ORDER BY position, item",
+            where,
+        )
+        for position, time_ms, data in records:
+            fact = decode_fact(data)
+            credits += sum(x.amount * ((x.target == me) - (x.source == me)) for x in fact.moves)
+            payments += _list_payments(position, time_ms, fact)
+    return Loss(split.committee, split.position, split.peer, credits, tuple(payments), operations)
+
+
+def _describe_operation(position: int, time_ms: int, data: bytes) -> LostOperation:
+    statement = envelope.parse(data, size_max=STATEMENT_BYTES_MAX)
+    kind = str(decode_operation(statement.payload).body.__struct_config__.tag)
+    return LostOperation(position, time_ms, compute_peer_id(statement.signer), kind)
+
+
+def _list_payments(position: int, time_ms: int, fact: Fact) -> list[LostPayment]:
+    if not isinstance(fact, Paid | PaidAll):
+        return []
+    return [
+        LostPayment(
+            position, time_ms, compute_peer_id(x.source), compute_peer_id(x.target), x.amount
+        )
+        for x in fact.moves
+        if x.source_bucket == x.target_bucket == "free"
+    ]
+
+
+def rejoin(home: Home, split: Split, loss: Loss) -> Path:
+    """Cut the log back, in a home whose lock the caller holds. Returns the folder that keeps the
+    list of the loss and a copy of the ledger. An interrupted call can be repeated."""
+    folder = home.path / f"split-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
+    folder.mkdir(mode=0o700, exist_ok=True)
+    write_json(folder / "lost.json", loss)
+    with closing(connect_readonly(home.ledger_path)) as ledger:
+        copy_database(ledger, folder / home.ledger_path.name)
+    committee = bytes.fromhex(split.committee)
+    position = split.position if split.is_first else 1
+    mark_restored(home.votes_path, 0)
+    with closing(sqlite3.connect(home.votes_path, isolation_level=None)) as votes:
+        votes.execute("PRAGMA synchronous = FULL")
+        votes.execute("DELETE FROM rows WHERE committee = ?", (committee,))
+    stop_own_work(home)
+    _cut_log(home.ledger_path, committee, position)
+    record = read_record(home.path).settle(split.committee, split.position - 1)
+    others = tuple(each for each in record.splits if each.committee != split.committee)
+    source = Source(split.committee, split.position, split.peer)
+    write_record(home.path, replace(record, splits=others, source=source))
+    return folder
+
+
+def _cut_log(path: Path, committee: bytes, position: int) -> None:
+    """Delete the committee's rows from `position` on, in one transaction. The triggers that keep
+    the log append-only are set aside for it, and the next start rebuilds the projections."""
+    with closing(sqlite3.connect(path, isolation_level=None)) as ledger:
+        ledger.execute("PRAGMA synchronous = FULL")
+        ledger.execute("BEGIN IMMEDIATE")
+        found = "SELECT name, sql FROM sqlite_schema WHERE type = 'trigger'"
+        triggers = ledger.execute(found).fetchall()
+        for name, _ in triggers:
+            ledger.execute(f'DROP TRIGGER "{name}"')
+        tables = ledger.execute(
+            "SELECT t.name FROM sqlite_schema t, pragma_table_info(t.name) c "
+            "WHERE t.type = 'table' AND c.name IN ('committee', 'position') "
+            "GROUP BY t.name HAVING count(*) = 2"
+        ).fetchall()
+        for (table,) in tables:
+            delete = f'DELETE FROM "{table}" WHERE committee = ? AND position >= ?'
+            ledger.execute(delete, (committee, position))
+        for _, sql in triggers:
+            ledger.execute(sql)
+        ledger.execute(STALE_TABLE)
+        mark = (committee, position - 1, "the log was cut back after a split")
+        ledger.execute("INSERT OR REPLACE INTO stale VALUES (?, ?, ?)", mark)
+        ledger.execute("COMMIT")

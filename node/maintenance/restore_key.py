@@ -1,0 +1,61 @@
+"""Implements `econode ledger restore` without a backup: makes a home of a key and a genesis.
+
+The home is marked like any restored one, so its node fetches the ledger before it signs anything.
+"""
+
+import re
+from pathlib import Path
+
+import trio
+
+from identity.keys import compute_peer_id, parse_peer_id
+from node.consensus.vote_log import VoteLog, mark_restored
+from node.features.recovery.genesis import fetch_genesis
+from node.home.addresses import check_dialable, parse_identity
+from node.home.config_file import render_config
+from node.home.folder import Home, read_genesis
+from node.machine.files import write_atomic
+from node.maintenance.restore import copy_key, open_new_home
+from protocols.genesis import Genesis
+
+_PORT = re.compile(r"/tcp/(\d+)")
+
+
+def restore_key(home: Home, key: Path, source: str | Path) -> Genesis:
+    """Make `home`, which is not there yet. `source` is a partner's address, with or without its
+    PeerId, or a genesis file. Raises Problem; then nothing is left behind."""
+    with open_new_home(home) as made:
+        copy_key(key, made)
+        values: dict[tuple[str, str], object] = {}
+        if isinstance(source, Path):
+            genesis = read_genesis(source)
+        else:
+            named, address = _read_partner(source)
+            partner, genesis = trio.run(fetch_genesis, made.load_key(), named, address)
+            values["network", "peers"] = {compute_peer_id(partner): address}
+        values |= _choose_settings(genesis, made.load_peer_id())
+        write_atomic(made.config_path, render_config(values).encode())
+        made.write_genesis(genesis)
+        VoteLog(made.votes_path, genesis.compute_network_id(), made.load_public_key()).close()
+        mark_restored(made.votes_path, 0)
+    return genesis
+
+
+def _read_partner(text: str) -> tuple[bytes | None, str]:
+    if "@" not in text and "/p2p/" not in text:
+        return None, check_dialable(text, "--from")
+    peer, address = parse_identity(text, None)
+    return parse_peer_id(peer), address
+
+
+def _choose_settings(genesis: Genesis, me: str) -> dict[tuple[str, str], object]:
+    """A founder listens on the port that its partners dial."""
+    values: dict[tuple[str, str], object] = {}
+    address = next((each.address for each in genesis.members if each.peer == me), "")
+    if port := _PORT.search(address):
+        is_local = address.startswith(("/ip4/127.", "/ip6/::1/"))
+        anywhere = "/ip6/::" if address.startswith("/ip6/") else "/ip4/0.0.0.0"
+        values["network", "listen"] = [address if is_local else f"{anywhere}{port[0]}"]
+    if [each.peer for each in genesis.members] == [me]:
+        values["consensus", "allow_single"] = True
+    return values

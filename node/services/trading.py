@@ -1,0 +1,123 @@
+"""Finds out whether this node can trade now, and if not, why and what its owner can do."""
+
+from identity.keys import compute_peer_id
+from node.machine.clock import read_timer_ms
+from node.monitoring.versions import explain_outdated
+from node.place import Place
+from node.problem import Problem
+from node.schemas.refusals import explain_reason
+from node.schemas.service import Trading
+
+AWAITS_PARTNERS = "awaits-partners"
+"""The problem of a restored member that has no other members."""
+STALLED_MS = 30_000
+"""A committee that has left an operation waiting for so long orders nothing."""
+STARTING_MS = 15_000
+"""For so long after a start, missing connections are no alarm."""
+_NAMED_MAX = 4
+
+
+def describe_trading(place: Place) -> Trading:
+    """The first thing that keeps this node from trading in the committee, if anything does."""
+    problem = find_refusal(place) or _find_delay(place)
+    if problem is None:
+        return Trading(works=True)
+    return Trading(works=False, code=problem.type, reason=problem.detail, remedy=problem.remedy)
+
+
+def list_trading_alarms(place: Place) -> list[str]:
+    """The delays that will not pass by themselves. Refusals have their own alarms."""
+    if read_timer_ms() - place.node.started_ms < STARTING_MS or find_refusal(place) is not None:
+        return []
+    problem = _find_delay(place)
+    if problem is None or problem.type in ("catching-up", "no-credits"):
+        return []
+    return [f"{problem.detail}; {problem.remedy}"]
+
+
+def find_refusal(place: Place) -> Problem | None:
+    """Why this node signs no operation at all for the committee; None if it does."""
+    problem = explain_outdated(place)
+    for find in place.node.obstacles:
+        problem = problem or find(place)
+    if problem is not None:
+        return problem
+    if place.chain.state.is_closed(place.node.key.public):
+        return explain_reason("account_closed")
+    if place.seat.is_halted:
+        return Problem(
+            "committee-halted",
+            f"committee {place.name} certified two conflicting logs at one position (its members"
+            " signed both), and is halted",
+            remedy="see `econode evidence list`; its members must agree how to continue",
+            status=503,
+        )
+    return None
+
+
+def _find_delay(place: Place) -> Problem | None:
+    """Why an operation that this node signs now would wait."""
+    seat, now_ms = place.seat, read_timer_ms()
+    if (problem := _find_missing_members(place, now_ms)) is not None:
+        return problem
+    if seat.catch_up.is_behind() and (place.light is not None or _is_far_behind(place)):
+        return Problem(
+            "catching-up",
+            f"this node is fetching the ledger, from position {place.chain.get_position()} on",
+            remedy="wait a moment",
+        )
+    oldest_ms = seat.core.pool.get_oldest_ms()
+    if oldest_ms is not None and now_ms - oldest_ms >= STALLED_MS:
+        return Problem(
+            "committee-stalled",
+            f"committee {place.name} has left an operation waiting for"
+            f" {(now_ms - oldest_ms) // 1000} s, although enough of its members are connected",
+            remedy="have the members' owners run `econode doctor`",
+        )
+    if not place.accuser.can_pay():
+        return Problem(
+            "no-credits",
+            "this node's account has no free credits for the fee of an operation",
+            remedy="have another owner run `econode stake transfer PEERID AMOUNT`",
+        )
+    return None
+
+
+def _is_far_behind(place: Place) -> bool:
+    """A node that follows a busy committee is a batch or two behind all the time."""
+    return place.seat.catch_up.count_lacking() > place.seat.core.checkpoints.interval
+
+
+def _find_missing_members(place: Place, now_ms: int) -> Problem | None:
+    node, committee = place.node, place.committee
+    linked = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
+    absent = [member for member in committee.members if member not in linked]
+    paused = [member for member in place.seat.catch_up.list_paused(now_ms) if member in linked]
+    if committee.n - len(absent) - len(paused) >= committee.q:
+        return None
+    if committee.n - len(absent) >= committee.q:
+        return Problem(
+            "members-paused",
+            f"{_name(paused)} of committee {place.name} orders nothing for now: it was restored"
+            " from a backup and waits for its partners, or it has found a split of the ledger",
+            remedy="keep this node running, and have that member's owner run `econode status`",
+        )
+    if committee.n == 1:
+        detail = f"{_name(absent)}, the only node that keeps the ledger, is not connected"
+    else:
+        detail = (
+            f"committee {place.name} needs {committee.q} of its {committee.n} members, and these"
+            f" are not connected: {_name(absent)}"
+        )
+    return Problem(
+        "members-away",
+        detail,
+        remedy="payments and tasks wait meanwhile, and nothing is lost. Have the owner run"
+        " `econode up`; if its node runs, `econode peers` here shows why it is not reached",
+    )
+
+
+def _name(members: list[bytes]) -> str:
+    named = ", ".join(map(compute_peer_id, members[:_NAMED_MAX]))
+    more = len(members) - _NAMED_MAX
+    return f"{named} and {more} more" if more > 0 else named

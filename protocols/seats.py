@@ -1,0 +1,43 @@
+"""Decides who must agree before an account gets a seat in a small committee.
+
+The rules give a seat to any account with the bond. In a committee of fewer than four, one more
+member can stop the network, and two can outvote its founder. So one member, the gatekeeper, orders
+only the seats that its owner admitted. No rule of the committee enforces that: it holds as long as
+every quorum needs the gatekeeper, or the other members follow it.
+"""
+
+from typing import Literal
+
+from protocols.committee import Committee
+from protocols.messages import Hop
+
+FEATURE = "seats"
+"""The last part of the protocol id by which a peer shows that it takes these messages."""
+
+Decision = Literal["waiting", "admitted", "refused"]
+
+
+class AskSeat(Hop, frozen=True, tag="ask_seat"):
+    """An applicant asks the gatekeeper for a seat, or withdraws its request. It signs its
+    `join_committee` only once it is admitted: an operation that is never ordered would block all
+    later ones of its account."""
+
+    withdrawn: bool = False
+
+
+class TellSeat(Hop, frozen=True, tag="tell_seat"):
+    """The answer to AskSeat: what the gatekeeper's owner has decided so far."""
+
+    answer: Decision
+
+
+def find_gatekeeper(committee: Committee, founders: tuple[bytes, ...]) -> bytes | None:
+    """The member whose owner decides on new seats; None where seats are open to everybody.
+
+    That is the only member. In a committee of two or three it is the network's only founder.
+    """
+    if committee.n == 1:
+        return committee.members[0]
+    if committee.f == 0 and len(founders) == 1 and committee.is_member(founders[0]):
+        return founders[0]
+    return None

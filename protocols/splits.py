@@ -1,0 +1,85 @@
+"""Finds the first batch in which a peer's history of a committee differs from this node's.
+
+Two histories that differ have a first batch that differs, and the same members ordered both
+versions of it. Its commit proof is therefore all the evidence that is needed. The search needs only
+`FetchBatches`, which every release answers.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from hashlib import sha256
+from itertools import takewhile
+
+from protocols.messages import Batches, CommittedBatch, compute_batch_digest
+
+
+def compute_digest(batch: CommittedBatch) -> bytes:
+    """The digest that the batch's proof must hold."""
+    return compute_batch_digest(batch.time_ms, [sha256(data).digest() for data in batch.operations])
+
+
+@dataclass(frozen=True, slots=True)
+class OwnBatch:
+    """This node's batch at one position: its digest, and the hash of the log before it."""
+
+    digest: bytes
+    previous: bytes
+
+
+class Search:
+    """A binary search between position 1 and `last`, which both sides have executed.
+
+    Ask the peer for the batches from `position` on, and pass its answer to `take`, until `position`
+    is None. `found` is then the peer's earliest differing batch among those that both sides hold.
+    Its proof is not checked yet.
+    """
+
+    def __init__(self, last: int) -> None:
+        self._low, self._high = 0, last + 1
+        """Only positions between these two, both excluded, are still to be looked at."""
+        self._last = last
+        self._agreed = 0
+        """The highest position up to which the histories are known to be equal."""
+        self.position: int | None = last or None
+        self.found: CommittedBatch | None = None
+
+    def is_equal(self) -> bool:
+        """Whether the histories are equal up to `last`."""
+        return self._agreed >= self._last
+
+    def is_first(self) -> bool:
+        """Whether the histories are equal before `found`. Where one side has pruned its log, they
+        may have split earlier."""
+        return self.found is not None and self._agreed == self.found.seq - 1
+
+    def take(self, answer: Batches, own: Mapping[int, OwnBatch]) -> None:
+        """`own` holds this node's batches from `position` on, as far as it has them."""
+        start = self.position
+        assert start is not None
+        numbered = enumerate(answer.batches, start)
+        pairs = takewhile(lambda pair: pair[1].seq == pair[0] and pair[0] in own, numbered)
+        if shared := [batch for _, batch in pairs]:
+            self._narrow(shared, answer.previous, own)
+        else:
+            self._low = start  # one side has pruned it, and all before it
+        is_done = self._high - self._low <= 1
+        self.position = None if is_done else (self._low + self._high) // 2
+
+    def _narrow(
+        self, shared: list[CommittedBatch], previous: bytes, own: Mapping[int, OwnBatch]
+    ) -> None:
+        start = shared[0].seq
+        equal = list(takewhile(lambda x: compute_digest(x) == own[x.seq].digest, shared))
+        if len(equal) < len(shared):
+            self.found = shared[len(equal)]
+        # An earlier release sends no hash. Equal batches then show a common past, except the empty
+        # batch without a time, which any history may have anywhere.
+        has_common_past = (
+            previous == own[start].previous if previous else any(x.time_ms for x in equal)
+        )
+        if not has_common_past and start > self._agreed + 1:
+            self._high = start
+            return
+        self._low = self._agreed = start - 1 + len(equal)
+        if len(equal) < len(shared):
+            self._high = self._low + 1
