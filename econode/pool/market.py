@@ -2,10 +2,11 @@
 other, and the results of a lone one are checked by the buyer."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 from econode.client.caller import Caller
-from econode.errors import Error, Refused
+from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.jobs.feeder import is_away
 from econode.machine import environments
 from econode.pool.progress import warn
@@ -20,6 +21,11 @@ ACCEPT_MS = 30_000
 NEEDS_SECOND = "the only seller's results cannot all be checked by another"
 NO_SELLER = "no-seller"
 """The type of the error for sellers that have an offer, but whose machines are off."""
+COMMITTEE_AWAY = "committee-away"
+"""The type of the error for a committee that orders nothing now, but will again."""
+_PASSING = (
+    *("members-away", "members-paused", "committee-stalled", "awaits-partners", "catching-up"),
+)
 _NOBODY = ("unknown-capability", "not-offered")
 _START = "a partner starts its node by `econode up`; `econode peers` shows the connections"
 _AVOIDED_MAX, _NAMED = 16, 3
@@ -47,7 +53,9 @@ class Market:
 
     async def open(self) -> Way:
         """`choose`, with a word on the workers that another release makes useless."""
-        passed_over = await _explain_releases(self._caller)
+        passed_over = ""
+        with suppress(Refused):  # a light node without its committee; `choose` says so
+            passed_over = await _explain_releases(self._caller)
         try:
             way = await self.choose()
         except Error as error:
@@ -60,6 +68,23 @@ class Market:
 
     async def choose(self, shunned: Sequence[str] = ()) -> Way:
         """The way to buy now. If it takes `shunned` sellers, all is checked. Raises Error."""
+        try:
+            return await self._choose_without(shunned)
+        except (NoAnswer, NotRunning):
+            raise
+        except Error as error:
+            # Without its committee the node finds no seller either, but no seller is to blame.
+            raise await self._find_stop() or error from None
+
+    async def _find_stop(self) -> Error | None:
+        """Why the node cannot trade at all. Missing credits are reported where tasks are opened."""
+        trading = (await self._caller.ask_json("GET", "/v1/status")).get("trading")
+        if not trading or trading["works"] or trading["code"] == "no-credits":
+            return None  # an earlier release does not say
+        kind = COMMITTEE_AWAY if trading["code"] in _PASSING else "cannot-run"
+        return Error(kind, trading["reason"], remedy=trading["remedy"])
+
+    async def _choose_without(self, shunned: Sequence[str]) -> Way:
         terms = self._terms.copy()
         terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *shunned]))
         absence = None

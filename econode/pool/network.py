@@ -18,7 +18,7 @@ from econode.outcomes import OpenTask
 from econode.pool.calls import Call, Program
 from econode.pool.downloads import AWAY_SECONDS_MAX
 from econode.pool.endings import Endings
-from econode.pool.market import LONE, Market, Way
+from econode.pool.market import COMMITTEE_AWAY, LONE, Market, Way
 from econode.pool.open_tasks import OpenTasks
 from econode.pool.progress import Warner
 from econode.pool.purse import Purse
@@ -294,7 +294,8 @@ class Network:
         if program.runs_here:
             self.tell_alone(error)
         else:
-            self._waits = f"calls wait for a seller: {error}"
+            awaited = "the committee" if error.type == COMMITTEE_AWAY else "a seller"
+            self._waits = f"calls wait for {awaited}: {error}"
             self._warn(self._waits, "waiting")
 
     def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]], done: Any) -> None:

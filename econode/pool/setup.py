@@ -8,7 +8,7 @@ from typing import Any, Literal
 from econode.errors import Error
 from econode.machine import environments
 from econode.machine.machine_size import count_cores, read_memory_bytes
-from econode.pool.market import NO_SELLER, Market
+from econode.pool.market import COMMITTEE_AWAY, NO_SELLER, Market
 from econode.work import Terms
 
 _UNITS = {"k": 1, "m": 2, "g": 3, "t": 4}
@@ -38,20 +38,18 @@ async def count_workers(
     market: Market, needs: Mapping[str, Any] | None, local: int | None
 ) -> tuple[int, int, Error | None]:
     """The numbers of sellers and of own processes, and why there is no seller. Raises that Error
-    if this machine cannot do the work either, unless the sellers are only off."""
+    if this machine cannot do the work either, unless sellers or committee are only off."""
     sellers, absence = 0, None
     try:
         sellers = (await market.open()).sellers
     except Error as error:
-        is_of_market = error.type in ("cannot-run", NO_SELLER) or getattr(error, "status", 0) in (
-            404,
-            409,
-        )
+        is_refused = getattr(error, "status", 0) in (404, 409)
+        is_of_market = is_refused or error.type in ("cannot-run", NO_SELLER, COMMITTEE_AWAY)
         if not is_of_market or (needs or {}).get("gpus"):
             raise
         absence = error
     own = count_own_workers(needs) if local is None else local
-    if absence is not None and not own and absence.type != NO_SELLER:
+    if absence is not None and not own and absence.type not in (NO_SELLER, COMMITTEE_AWAY):
         raise absence
     return sellers, own, absence if own else None
 

@@ -41,6 +41,14 @@ GenesisOption = Annotated[
         help="Without a backup, where no partner can be dialled: a partner's genesis.json.",
     ),
 ]
+TokensOption = Annotated[
+    bool,
+    typer.Option(
+        "--with-tokens",
+        help="Restore tokens and hooks, even those revoked or removed since the backup."
+        " Implied by --votes-are-current.",
+    ),
+]
 CurrentOption = Annotated[
     bool,
     typer.Option(
@@ -125,14 +133,7 @@ def restore(
         typer.Option("--key", metavar="FILE", help="The key file, if not in the backup."),
     ] = None,
     votes_are_current: CurrentOption = False,
-    with_tokens: Annotated[
-        bool,
-        typer.Option(
-            "--with-tokens",
-            help="Restore tokens and hooks, even those revoked or removed since the backup."
-            " Implied by --votes-are-current.",
-        ),
-    ] = False,
+    with_tokens: TokensOption = False,
     with_actors: Annotated[
         bool,
         typer.Option(

@@ -101,6 +101,10 @@ class Transport:
         is_bonded: which accounts displace others when this node has no room for all.
     """
 
+    _admits_strangers = False
+    witnesses: Container[bytes] = ()
+    """Strangers that have shown a history of this network, and may send any frame."""
+
     def __init__(
         self,
         seed: bytes,
@@ -158,9 +162,6 @@ class Transport:
         self._has_taken = False
         self.guests: frozenset[bytes] = frozenset()
         """Those named by `set_peers` that are only dialled, and else treated as any account."""
-        self._admits_strangers = False
-        self.witnesses: Container[bytes] = ()
-        """Strangers that have shown a history of this network, and may send any frame."""
         self.unknown_drops = 0  # frames for peers we have no link to
         self.violations = 0  # streams ended for breaking the framing
         self.faults.on_fault = self._on_fault

@@ -21,6 +21,7 @@ from identity.errors import EconodeError
 from node.client.unanswered import FOLDER as UNANSWERED_FOLDER
 from node.client.unanswered import Unanswered
 from node.home.folder import Home
+from node.home.names import HEARD_FILE
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
 from node.ledger.migrations import VOTES as VOTES_SCHEMA
 from node.ledger.migrations import connect_readonly, copy_database, read_version
@@ -52,7 +53,7 @@ WITH_KEY = ("node.key", "api.token")
 """Whoever has one of these can act as the node: they are in a backup only on request."""
 DISPOSABLE = (
     *("lock", "node.json", "node.log*", "files", "scratch", "native", "solver", "__pycache__"),
-    *("*.sqlite3-wal", "*.sqlite3-shm", "*.sqlite3.schema-*"),
+    *("*.sqlite3-wal", "*.sqlite3-shm", "*.sqlite3.schema-*", HEARD_FILE),
 )
 """Patterns of the files in a home that a node makes anew, or does not need. A test holds every
 other file that a node writes against the parts of a backup."""
@@ -127,6 +128,7 @@ def _write_parts(
         else:
             data = path.read_bytes()
         if data is not None:
+            _check_size(path, len(data))
             writer.add(name, io.BytesIO(data), len(data))
     for path in _list_databases(home):
         if path == home.actors_path and _is_held(path):
@@ -135,6 +137,18 @@ def _write_parts(
         copy_at_one_moment(path, copy, progress)
         with copy.open("rb") as source:
             writer.add(path.name, source, copy.stat().st_size)
+
+
+def _check_size(path: Path, size: int) -> None:
+    """A restore refuses a larger part, and that must not be found out only then."""
+    if size > SMALL_PARTS[path.name]:
+        raise Problem(
+            "backup-failed",
+            f"no backup was written: {path.name} has {size} bytes, but a backup holds at most"
+            f" {SMALL_PARTS[path.name]} of it",
+            where=str(path),
+            remedy="shorten the file, or move it out of the home",
+        )
 
 
 def _is_held(path: Path) -> bool:

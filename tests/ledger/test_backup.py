@@ -22,6 +22,7 @@ from node.audit.verify import verify_ledger
 from node.client.unanswered import Unanswered
 from node.commands import backup as commands
 from node.consensus.vote_log import VoteLog
+from node.feature import load_features
 from node.features.actors.store import ActorStore
 from node.features.hooks.store import HookStore
 from node.grants.store import GrantStore
@@ -395,6 +396,31 @@ def test_every_file_of_a_home_is_backed_up_or_disposable() -> None:
     names = {path.name for field, path in paths.items() if field != "path"}
     known = {*backup_file.SMALL_PARTS, *backup_file.DATABASES, "blobs"}
     assert not [x for x in names - known if not any(fnmatch(x, each) for each in DISPOSABLE)]
+
+
+def test_a_home_with_the_files_of_all_features_at_their_largest_comes_back(home: Home, tmp_path):
+    used = Home(Path(shutil.copytree(home.path, tmp_path / "used")))
+    files = {name: size for each in load_features() for name, size in each.files.items()}
+    databases = [name for each in load_features() for name in each.databases]
+    for name, size in files.items():
+        (used.path / name).write_bytes(name.encode().ljust(size))
+    for name in (*databases, "grants.sqlite3", "a2a.sqlite3"):
+        with closing(sqlite3.connect(used.path / name)) as database:
+            database.execute(f'CREATE TABLE "{name}" (x)')
+    backup, manifest = write_backup(used, tmp_path, with_key=True, with_blobs=True, progress=ignore)
+    assert list_left_out(used, manifest) == []
+    new = Home(tmp_path / "new")
+    restore_backup(backup, new, key=None, votes_are_current=True, progress=ignore)
+    for name in files:
+        assert (new.path / name).read_bytes() == (used.path / name).read_bytes()
+    for name in databases:
+        with closing(sqlite3.connect(new.path / name)) as database:
+            assert database.execute("SELECT name FROM sqlite_schema").fetchall() == [(name,)]
+
+    (used.path / "names.json").write_bytes(bytes(files["names.json"] + 1))
+    with pytest.raises(Problem, match="a backup holds at most"):
+        write_backup(used, tmp_path / "large", with_key=True, with_blobs=False, progress=ignore)
+    assert not (tmp_path / "large").exists()
 
 
 @pytest.mark.parametrize("data", [b"[", b'{"../lock": 1}', b'{"%064d.%032d": 1e300}' % (0, 0)])

@@ -17,6 +17,7 @@ from devnet.scripted_model import Script, serving
 from econode.client.blobs import SEVERAL_BYTES_MAX
 from identity.keys import PrivateKey, compute_peer_id
 from node.api.server import describe_api
+from node.feature import load_features
 from node.home.config import Capability
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.files import write_atomic
@@ -31,7 +32,8 @@ from tests.features.evidence.test_on_nodes import make_votes
 from tests.system.conftest import ACCOUNT, INSIDER
 from tests.system.holder import OTHER
 from tests.system.lossy import Asker, Proxy, ask_as_person, ask_as_program, read, read_facts
-from tests.system.network import ROOT, wait_until
+from tests.system.network import ROOT, RealNode, wait_until
+from tests.system.page_steps import do
 from tests.system.town import Town
 
 pytestmark = pytest.mark.timeout(600)  # some seventy requests, and auctions between them
@@ -399,6 +401,23 @@ def test_each_changing_route_has_a_scene():
     assert set(re.findall(r'"([A-Z]+ /[^"]*)"', source)) == list_changing_routes()
 
 
+def check_backup(node: RealNode, folder: Path) -> None:
+    """The stopped node has used every changing route of every feature, so a new feature's files
+    are in its home, too. It must come back with all of them."""
+    declared = {name for each in load_features() for name in (*each.files, *each.databases)}
+    used = {name for name in declared if (node.home.path / name).exists()}
+    assert {name for each in load_features() for name in each.databases} <= used
+    backup = folder / "used.backup"
+    assert do(node, "ledger", "backup", backup, "--with-key", "--blobs")["left_out"] == []
+    node.home.path.rename(folder / "lost")
+    do(node, "ledger", "restore", backup, "--votes-are-current")
+    assert all((node.home.path / name).exists() for name in used)
+    node.start()
+    wait_until(lambda: node.client.transfer(node.peer_id, 1), "a payment of the restored node")
+    for path, items in (("/v1/jobs", "jobs"), ("/v1/spaces", "spaces")):
+        assert read(node, path)[items]
+
+
 def walk(folder: Path, client, *, is_largest: bool) -> None:
     network = Town(
         folder,
@@ -425,6 +444,7 @@ def walk(folder: Path, client, *, is_largest: bool) -> None:
             w = Walk(network, Asker(proxy, client, network.nodes[0]), clock, is_largest)
             for scene in SCENES:
                 scene(w)
+        check_backup(w.me, folder)
     finally:
         network.end()
     assert w.ask.asked == list_changing_routes()

@@ -16,6 +16,7 @@ import econode
 from devnet.bench.jobs.lab import Lab
 from econode.client.caller import Caller
 from tests.features.native.seller import needs_landlock
+from tests.system.network import RealNode
 from tests.system.page_steps import make_address
 from tests.waiting import wait_until
 
@@ -317,6 +318,30 @@ def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
             lab.start("buyer")
             assert (future.result(90), other.result(90)) == (None, 1)
     assert [str(each.message)[:23] for each in recwarn] == ["calls wait for a seller"] * 3
+
+
+def test_with_the_founder_off_all_say_so_and_calls_wait(lab, node, recwarn):
+    founder = lab.type("seller", "id")["peer_id"]
+    lab.wait_trading("buyer")
+    assert lab.nodes["seller"].is_running()
+    lab.nodes["seller"].kill()
+    wait_until(lambda: node.ask("GET", "/v1/status")["alarms"], "the alarm", 60)
+    trading = node.ask("GET", "/v1/status")["trading"]
+    assert (trading["code"], founder in trading["reason"]) == ("members-away", True)
+    partner = RealNode(lab.folder / "buyer")
+    assert partner.econode("status").out.split()[:2] == ["trading", "STOPPED:"]
+    assert partner.econode("doctor").code == 1
+
+    with econode.Executor(node=lab.connect("buyer")) as pool:
+        assert pool.submit(abs, -2).result(90) == 2
+    with econode.Executor(node=lab.connect("buyer"), local=0, checks="none") as pool:
+        future = pool.submit(abs, -1)
+        wait_until(lambda: len(recwarn) == 2, "the warnings", 30)
+        lab.start("seller", "up")
+        assert future.result(120) == 1
+    alone, waiting = (str(each.message) for each in recwarn)
+    assert alone.startswith(f"this machine works alone for now: {trading['reason']}")
+    assert waiting.startswith(f"calls wait for the committee: {trading['reason']}")
 
 
 def test_a_job_goes_on_while_the_second_seller_is_dead(lab, node, recwarn):
