@@ -414,8 +414,8 @@ def check_backup(node: RealNode, folder: Path) -> None:
     assert all((node.home.path / name).exists() for name in used)
     node.start()
     wait_until(lambda: node.client.transfer(node.peer_id, 1), "a payment of the restored node")
-    for path, items in (("/v1/jobs", "jobs"), ("/v1/spaces", "spaces")):
-        assert read(node, path)[items]
+    for path, field in (("/v1/jobs", "jobs"), ("/v1/spaces", "spaces")):
+        assert read(node, path)[field]
 
 
 def walk(folder: Path, client, *, is_largest: bool) -> None:
