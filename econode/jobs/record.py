@@ -68,14 +68,19 @@ class Record:
             self.run = None
             return
         params = {"resumable": True, "limit": 1_000, "cursor": "0" if shown["tasks"] else None}
+        outdated: set[bytes] = set()
         while params["cursor"]:
             page = await self._caller.ask_json("GET", f"{_PATH}/{shown['id']}/tasks", params)
             for task in page["tasks"]:
-                marks = b64decode(task["marks"])
-                for at in range(task["items"]):
-                    mark = marks[at * MARK_BYTES : (at + 1) * MARK_BYTES]
+                for at, mark in enumerate(_split_marks(task)):
                     self.earlier[mark] = Placed(task["id"], at, task["items"])
+            outdated.update(x for task in page.get("outdated", ()) for x in _split_marks(task))
             params["cursor"] = page["next"]
+        if count := len(outdated - self.earlier.keys()):
+            self.tell(
+                f"{count} inputs of this job ran with another version of the capability, so they"
+                " run and are paid again; their earlier results are not used"
+            )
         self.shown = shown
 
     async def report(self, *, closed: bool = False, **counts: int | str | None) -> None:
@@ -85,6 +90,11 @@ class Record:
             self._reported_s, body = time.monotonic(), {"run": self.run, "closed": closed, **told}
             with suppress(Refused):  # the next request for tasks is told why
                 self.shown = await self._caller.ask_json("PUT", _PATH, body=body)
+
+
+def _split_marks(task: dict[str, Any]) -> list[bytes]:
+    marks = b64decode(task["marks"])
+    return [marks[at * MARK_BYTES : (at + 1) * MARK_BYTES] for at in range(task["items"])]
 
 
 def _fit(reason: str) -> str:

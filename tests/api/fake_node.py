@@ -256,7 +256,7 @@ class FakeNode(FakeViews):
     async def put_blobs(self, blobs, sealed=False):
         return service.BlobsStored(blobs=tuple([await self.put_blob(data) for data in blobs]))
 
-    async def submit_tasks(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
+    async def submit_tasks(self, wanted: service.TaskBatch, names=()) -> service.TasksSubmitted:
         for request in wanted.tasks:
             if request.capability != "upper":
                 raise Problem(

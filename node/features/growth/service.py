@@ -11,6 +11,7 @@ from node.features.growth.grown import GrownCommittees, read_report
 from node.features.tasks.capability_names import Chosen
 from node.features.tasks.items import split_id
 from node.features.tasks.service import TaskService
+from node.features.tasks.versions import list_named
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.committees import Committee
@@ -40,8 +41,8 @@ class SpreadService:
         """Open the first of the tasks where they wait least. Problems: as of `submit_tasks`."""
         main, begun = self._node.main, once.get_begun_committee()
         if begun is not None and begun != main.id:  # another committee would open them again
-            pinned = _pin(wanted, self._chooser.choose_capability(wanted))
-            return await self._open(self._node.places[begun], pinned)
+            chosen = self._chooser.choose_capability(wanted)
+            return await self._open(self._node.places[begun], wanted, chosen)
         if begun or not self._chooser.may_spread(wanted):
             return await self._at(MAIN_COMMITTEE).submit_tasks(wanted)
         chosen, most = await self._chooser.quote(wanted)
@@ -49,7 +50,7 @@ class SpreadService:
         wanted = replace(wanted, tasks=wanted.tasks[:count])
         if place is not main:
             try:
-                return await self._open(place, _pin(wanted, chosen))
+                return await self._open(place, wanted, chosen)
             except Problem as problem:  # each says that nothing was opened
                 self._chooser.note_refusal(place, problem)
                 if once.is_repeated():  # the request's key belongs to the refused operation
@@ -57,7 +58,7 @@ class SpreadService:
                         f"committee {place.name} refused the tasks, and opened none"
                     ) from None
         try:
-            return await self._open(main, wanted)
+            return await self._open(main, wanted, None)
         except Problem as problem:
             if problem.type == "insufficient-credits" and self._is_coming_back(most):
                 raise _wait(
@@ -84,9 +85,12 @@ class SpreadService:
             raise Problem("ambiguous", detail, remedy="give more digits")
         return found[0] if found else committee
 
-    async def _open(self, place: Place, wanted: TaskBatch) -> TasksSubmitted:
+    async def _open(self, place: Place, wanted: TaskBatch, chosen: Chosen | None) -> TasksSubmitted:
+        """A grown committee gets the id that was `chosen` in the founding one."""
         self._grown.used_at[place.id] = trio.current_time()
-        return replace(await self._at(place.name).submit_tasks(wanted), committee=place.name)
+        names = list_named(self._node.main.id, wanted)
+        wanted = wanted if chosen is None else _pin(wanted, chosen)
+        return replace(await self._at(place.name).submit_tasks(wanted, names), committee=place.name)
 
     def _is_coming_back(self, most: int) -> bool:
         """Whether credits that will return from grown committees may pay for a task."""

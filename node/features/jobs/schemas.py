@@ -19,7 +19,7 @@ class JobOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
     `run` is a random id of this attempt; requests for tasks name it, and those of earlier attempts
     are refused from now on. `total` is the number of inputs. `budget` limits the credits of all
-    attempts together.
+    attempts together; without one, a resumed job keeps the budget that it has.
     """
 
     run: RunId
@@ -100,7 +100,12 @@ class JobTask(Answer, frozen=True):
 
 
 class JobTasks(Answer, frozen=True):
-    """A page of a job's tasks, the oldest first."""
+    """A page of a job's tasks, the oldest first.
+
+    In a list of resumable tasks, `outdated` are those that ran another version of the capability
+    than the present attempt does. Their results must not be used.
+    """
 
     tasks: tuple[JobTask, ...]
     next: str | None = None
+    outdated: tuple[JobTask, ...] = ()

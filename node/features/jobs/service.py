@@ -1,7 +1,7 @@
 """Begins, lists and cancels jobs, and admits their requests for tasks."""
 
 import hashlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from itertools import islice
 
@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from crdt.tasks import NOT_REPRODUCIBLE, REJECTED
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
+from node.features.jobs.meanings import CapabilityLookup, Meaning, Named, explain_change
 from node.features.jobs.schemas import JobOrder, JobPage, JobReport, JobShown, JobTask, JobTasks
 from node.features.jobs.settling import Settling
 from node.features.jobs.store import FILE, Entry, Job, JobStore, Record
@@ -29,6 +30,7 @@ KEPT_MS = 30 * 24 * 3_600_000
 TAKEN_BACK_UNTIL = ("queued", "bid_commit", "bid_reveal", "lease")
 """Stages in which the committee lets a buyer cancel its task."""
 _LOOK_SECONDS, _DECIDE_SECONDS = 1.0, 20.0
+_PAGE_TASKS = 1_000
 
 
 class Jobs:
@@ -82,10 +84,40 @@ class Jobs:
                 while (shown := await self._describe(job)) and job.record.undecided:
                     await trio.sleep(_LOOK_SECONDS / 10)
                 job.record.began = read_clock_ms(), shown.done
+                await self._renew_meanings(job.record)
                 return shown
         detail = "the committee has not yet decided on the last request of the interrupted job"
         remedy = "try again; `econode status` shows whether the committee makes progress"
         raise Problem("job-undecided", detail, remedy=remedy, status=503)
+
+    async def _renew_meanings(self, record: Record) -> None:
+        """A new attempt runs what its names stand for now. A name that nobody offers keeps its
+        meaning, so that a finished job gives its results without a seller."""
+        for key, known in list(record.meanings.items()):
+            present = await self._node.services[CapabilityLookup].find(known.named)
+            record.meanings[key] = Meaning(known.named, present or known.id)
+        after, has_more = 0, bool(record.tasks and not record.meanings)
+        while has_more:
+            page, has_more = await self._store.read_tasks(record.id, after, _PAGE_TASKS)
+            for entry in reversed(page):
+                if await self._is_of_use(entry) and (found := await self._read_capability(entry)):
+                    record.unnamed = found
+                    break
+            after = page[-1].number if page else after
+        self._store.put(record.id, record)
+
+    def check_meanings(self, job: Job, asked: Iterable[tuple[Named, bytes]]) -> None:
+        """Raise Problem if a name stands for another capability than in the job's earlier tasks.
+        The next attempt then looks the name up where the change was seen."""
+        record = job.record
+        for named, present in asked:
+            known = record.meanings.get(named.key)
+            is_unnamed = record.unnamed and not record.meanings
+            earlier = known.id if known else record.unnamed if is_unnamed else present
+            if earlier != present:
+                record.meanings[named.key] = Meaning(named, earlier)
+                self._store.put(record.id, record)
+                raise explain_change(named.name, earlier, present)
 
     def begin(self, id_: bytes, grant: int | None, order: JobOrder) -> Job:
         """Make the order's attempt the present one of a new or known job. Raises Problem."""
@@ -101,6 +133,8 @@ class Jobs:
             job = self._jobs[id_] = Job(record, {}, trio.Lock())
         elif (record := job.record).order.run != order.run:
             del self._runs[record.order.run]
+            if order.budget is None:
+                order = replace(order, budget=record.order.budget)
             record.order, record.report, record.changed_ms = order, report, now_ms
             record.is_cancelled, record.failed = False, 0
         self._runs[order.run] = job
@@ -165,11 +199,30 @@ class Jobs:
     ) -> JobTasks:
         await self.settling.settle(job := self._find(prefix))
         page, has_more = await self._store.read_tasks(job.record.id, int(cursor or 0), limit)
-        if is_resumed:
-            tasks = [each.shown for each in page if await self._is_of_use(each)]
-        else:
-            tasks = [self._describe_task(each) for each in page]
-        return JobTasks(tuple(tasks), str(page[-1].number) if has_more else None)
+        following = str(page[-1].number) if has_more else None
+        if not is_resumed:
+            return JobTasks(tuple(map(self._describe_task, page)), following)
+        tasks, outdated = list[JobTask](), list[JobTask]()
+        for each in page:
+            if await self._is_of_use(each):
+                (tasks if await self._is_current(job.record, each) else outdated).append(each.shown)
+        return JobTasks(tuple(tasks), following, tuple(outdated))
+
+    async def _is_current(self, record: Record, entry: Entry) -> bool:
+        """Whether a task ran the version of its capability that the present attempt runs. A task
+        without a name must be of the job's last such capability, and that must still be meant."""
+        if entry.named:
+            return entry.capability == record.meanings[entry.named].id
+        meant = {each.id for each in record.meanings.values()} or {record.unnamed}
+        return await self._read_capability(entry) in meant & {record.unnamed}
+
+    async def _read_capability(self, entry: Entry) -> bytes | None:
+        if entry.capability:
+            return entry.capability
+        if place := self._node.places.get(entry.committee):
+            await place.flush()
+        row = await self._node.ledger.get_task(entry.committee, bytes.fromhex(entry.shown.id))
+        return row.capability if row else None
 
     def _describe_task(self, entry: Entry) -> JobTask:
         shown, place = replace(entry.shown, marks=b""), self._node.places.get(entry.committee)

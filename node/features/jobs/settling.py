@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.consensus.account import Ordered
+from node.features.jobs.meanings import Meaning, Named
 from node.features.jobs.schemas import JobTask
 from node.features.jobs.store import Entry, Job, JobStore
 from node.grants.costs import compute_task_most
@@ -42,8 +43,10 @@ class Settling:
         marks: Sequence[bytes],
         ordered: Ordered,
         is_copy: bool = False,
+        names: Sequence[Named] = (),
     ) -> None:
-        """Note a signed operation that opens tasks. With marks it is on disk before it is sent."""
+        """Note a signed operation that opens tasks, whose capabilities were asked for by `names`.
+        With marks it is on disk before it is sent."""
         record, request, node = job.record, ordered.request, self._node
         body, nonce = request.operation.body, request.operation.nonce
         assert isinstance(body, OpenTasks)
@@ -61,6 +64,10 @@ class Settling:
             record.numbered, record.tasks = record.numbered + 1, record.tasks + 1
             most = compute_task_most(place, spec)
             entry = Entry(record.numbered, shown, place.id, request.digest, most, is_copy)
+            entry.capability = spec.capability
+            for named in names[at : at + 1]:
+                entry.named = named.key
+                record.meanings.setdefault(named.key, Meaning(named, spec.capability))
             self.follow(job, entry)
             self._store.put_task(record, entry.number, entry)
         if any(marks) or record.order.budget is not None:
@@ -68,12 +75,17 @@ class Settling:
                 await self._store.flush()
 
     async def record_once(
-        self, job: Job, place: Place, marks: Sequence[bytes], ordered: Ordered
+        self,
+        job: Job,
+        place: Place,
+        marks: Sequence[bytes],
+        ordered: Ordered,
+        names: Sequence[Named] = (),
     ) -> None:
         """`record` for a repeated request: the node may have stopped before or after its note."""
         with suppress(Problem):  # its tasks are open, so the request must succeed
             if not await self._store.has_request(job.record.id, ordered.request.digest):
-                await self.record(job, place, marks, ordered)
+                await self.record(job, place, marks, ordered, names=names)
 
     async def settle(self, job: Job) -> None:
         """Bring the job up to the ledger. It waits for no committee."""

@@ -10,6 +10,7 @@ import msgspec
 import trio
 from msgspec.msgpack import decode, encode
 
+from node.features.jobs.meanings import Meaning
 from node.features.jobs.schemas import JobOrder, JobReport, JobShown, JobTask, State
 from node.machine.database import open_private
 from node.machine.disk_words import explain
@@ -34,7 +35,8 @@ T = TypeVar("T")
 
 class Entry(msgspec.Struct, eq=False):
     """A task of a job, which can cost `most`. `request` is the digest of the operation that opens
-    it. A second copy does not count as progress unless it wins."""
+    it. A second copy does not count as progress unless it wins. `named` is the key of the name by
+    which its capability was asked for; it is empty in graphs and in files of earlier releases."""
 
     number: int
     shown: JobTask
@@ -42,6 +44,8 @@ class Entry(msgspec.Struct, eq=False):
     request: bytes
     most: int
     is_copy: bool
+    named: str = ""
+    capability: bytes = b""
 
 
 class Record(msgspec.Struct):
@@ -64,6 +68,10 @@ class Record(msgspec.Struct):
     paid: int = 0
     reason: str = ""
     undecided: dict[bytes, Begun] = {}
+    meanings: dict[str, Meaning] = {}
+    """By the keys of the names that its requests gave."""
+    unnamed: bytes = b""
+    """The capability of its last usable task from a release that recorded no names."""
 
 
 @dataclass(slots=True, eq=False)

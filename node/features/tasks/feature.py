@@ -9,13 +9,14 @@ from node.features.tasks.hurrier import Hurrier
 from node.features.tasks.key_giver import KeyGiver
 from node.features.tasks.run_reports import RunReports
 from node.features.tasks.run_times import RunTimes
+from node.features.tasks.versions import make_lookup
 from node.features.tasks.vote_counter import Teller
 from node.replication.task_logs import TaskLogs
 from protocols.task_logs import GiveTaskLog, WantTaskLog
 
 FEATURE = Feature(
     handlers=TaskHandlers,
-    per_node=(RunReports, lambda node: node.services[RunReports].links),
+    per_node=(RunReports, lambda node: node.services[RunReports].links, make_lookup),
     per_committee=(
         KeyGiver,
         Teller,

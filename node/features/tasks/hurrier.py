@@ -143,7 +143,9 @@ class Hurrier(Woken):
             most = sum(part.most for part in list_parts(place, body))
             if job.left is not None and most > job.left - job.held:
                 raise EconodeError("the job's budget does not cover one")
-            keep = partial(jobs.settling.record, job, place, [entry.shown.marks], is_copy=True)
+            names = [x.named for key, x in job.record.meanings.items() if key == entry.named]
+            marks = [entry.shown.marks]
+            keep = partial(jobs.settling.record, job, place, marks, is_copy=True, names=names)
             return await order(place, body, keep=keep)
 
     async def _cancel_loser(self, first: bytes, copy: bytes) -> None:

@@ -11,6 +11,7 @@ from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.audit.proven import ProvenItem
 from node.features.files.service import spread_files
+from node.features.jobs.meanings import Named
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import Job
 from node.features.tasks.descriptions import describe_task, explain_no_result
@@ -29,6 +30,7 @@ from node.features.tasks.pacing import (
 from node.features.tasks.run_times import RunTimes
 from node.features.tasks.schemas import Dispute, PackSize, Rejections, TaskLog
 from node.features.tasks.specs import choose_for, list_cuts, list_notes, make_specs
+from node.features.tasks.versions import keep_versions, list_named
 from node.features.tasks.waits import Waits
 from node.ledger.file import explain_absence
 from node.ledger.history import read_cost
@@ -75,19 +77,31 @@ class TaskService:
         """Whether the capability is a command with files. Problem: unknown-capability."""
         return choose_for(self._place, capability, None).takes_files
 
-    async def submit_tasks(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
-        """Open tasks. Problems: unknown-capability, not-found (a blob), too-few-verifiers,
-        too-dear, insufficient-credits, must-wait; then none of them was opened."""
+    async def submit_tasks(
+        self, wanted: service.TaskBatch, names: Sequence[Named] = ()
+    ) -> service.TasksSubmitted:
+        """Open tasks. `names` are those of the request, if the caller has replaced them by ids.
+
+        Problems: unknown-capability, capability-changed, not-found (a blob), too-few-verifiers,
+        too-dear, insufficient-credits, must-wait; then none of them was opened.
+        """
         await once.forget_lost(self._place)
         async with self._jobs.admit(wanted.run or None) as job:
-            return await self._submit(wanted, job)
+            return await self._submit(wanted, job, names or list_named(self._place.id, wanted))
 
-    async def _submit(self, wanted: service.TaskBatch, job: Job | None) -> service.TasksSubmitted:
+    async def _submit(
+        self, wanted: service.TaskBatch, job: Job | None, names: Sequence[Named]
+    ) -> service.TasksSubmitted:
+        if job is not None:
+            wanted = keep_versions(self._place, job, wanted, names)
         notes = list_notes(self._place, wanted)
         specs = await make_specs(self._place, wanted)
         if wanted.reserve_max is not None:
             specs = take_reservable(self._place, specs, wanted, wanted.reserve_max)
         if not once.is_repeated():
+            if job is not None:
+                ids = (spec.capability for spec in specs)
+                self._jobs.check_meanings(job, zip(names, ids, strict=False))
             if job is not None and job.left is not None:
                 specs = take_reservable(self._place, specs, wanted, job.left, job.held)
             if wanted.paced and not wanted.options.pool:
@@ -95,7 +109,8 @@ class TaskService:
             else:
                 check_key_fees(self._place, specs, wanted.options.pool, self._promises)
         with promising(self._place, specs, self._promises):
-            return await self._open_tasks(specs, wanted, notes + list_cuts(wanted, specs), job)
+            notes += list_cuts(wanted, specs)
+            return await self._open_tasks(specs, wanted, notes, job, names)
 
     async def _open_tasks(
         self,
@@ -103,6 +118,7 @@ class TaskService:
         wanted: service.TaskBatch,
         notes: tuple[str, ...],
         job: Job | None,
+        names: Sequence[Named] = (),
     ) -> service.TasksSubmitted:
         node, place = self._node, self._place
         others = [key for key in place.committee.members if key != node.key.public]
@@ -120,11 +136,11 @@ class TaskService:
             ) from None
         body = OpenTasks(tuple(specs), tuple(receipts), wanted.options.pool)
         marks = [task.marks or b"" for task in wanted.tasks]
-        keep = partial(self._jobs.settling.record, job, place, marks) if job else None
+        keep = partial(self._jobs.settling.record, job, place, marks, names=names) if job else None
         is_repeated = once.is_repeated()
         ordered = await order(place, body, is_last=True, keep=keep)
         if job and is_repeated:
-            await self._jobs.settling.record_once(job, place, marks, ordered)
+            await self._jobs.settling.record_once(job, place, marks, ordered, names)
         nonce = ordered.request.operation.nonce
         ids = [
             compute_task_id(node.network, place.id, node.key.public, nonce, i).hex()
@@ -143,6 +159,7 @@ class TaskService:
             ),
             position=ordered.position,
             notes=notes,
+            capabilities=tuple(dict.fromkeys(each.capability.hex() for each in opened)),
         )
 
     async def tasks(

@@ -75,7 +75,7 @@ class Place:
     def set_members(self, members):
         self.committee = replace(self.committee, members=tuple(sorted(members)))
 
-    async def submit_tasks(self, wanted):
+    async def submit_tasks(self, wanted, names=()):
         self.opened += wanted.tasks
         return TasksSubmitted(tasks=("id",) * len(wanted.tasks), position=1)
 

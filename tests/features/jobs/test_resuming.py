@@ -152,3 +152,12 @@ def test_a_default_that_is_written_out_keeps_the_marks():
     defaults = msgspec.to_builtins(TaskOptions()) | {"sealed": False}
     marks = [_make_marker("w", x)(b"a") for x in ({}, defaults, {"tolerance": 0})]
     assert marks[0] == marks[1] != marks[2]
+
+
+def test_a_resumed_job_keeps_its_budget_unless_it_gets_another():
+    jobs = Jobs(SimpleNamespace(home=SimpleNamespace(path=Path())))
+    budgets = [
+        jobs.begin(b"job", None, JobOrder(str(run) * 32, "job", budget=given)).left
+        for run, given in enumerate([None, 200, None, 900, 0, None])
+    ]
+    assert budgets == [None, 200, 200, 900, 0, 0]

@@ -1,0 +1,44 @@
+"""Keeps a job to one version of each capability that it asks for by name."""
+
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+import msgspec
+
+from crdt.facts import Verification
+from node.problem import Problem
+
+
+class Named(msgspec.Struct, frozen=True, array_like=True):
+    """A capability as a request named it, and the committee in which that name is looked up."""
+
+    name: str
+    verification: Verification | None
+    committee: bytes
+
+    @property
+    def key(self) -> str:
+        return f"{self.name} {self.verification or ''}"
+
+
+class Meaning(msgspec.Struct, frozen=True, array_like=True):
+    """The id of the capability that a name stands for in a job's present attempt."""
+
+    named: Named
+    id: bytes
+
+
+class CapabilityLookup(NamedTuple):
+    """A service that gives the id which a name stands for now, or None if nobody offers it."""
+
+    find: Callable[[Named], Awaitable[bytes | None]]
+
+
+def explain_change(name: str, earlier: bytes, present: bytes) -> Problem:
+    return Problem(
+        "capability-changed",
+        f"this job ran {name!r} as the capability {earlier.hex()[:16]}, but the name now stands"
+        f" for {present.hex()[:16]}, whose results may differ",
+        remedy="run the job again: all its inputs then get the present version, and are paid again",
+        status=409,
+    )

@@ -1,0 +1,49 @@
+"""Gives all tasks of a job that name one capability the same version of it."""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from node.features.jobs.meanings import CapabilityLookup, Named
+from node.features.jobs.store import Job
+from node.features.tasks.specs import choose_for
+from node.place import NodeContext, Place
+from node.problem import Problem
+from node.schemas.service import TaskBatch
+
+
+def list_named(committee: bytes, wanted: TaskBatch) -> list[Named]:
+    """The capability of each task of a request to this committee."""
+    verification = wanted.options.get_verification()
+    return [Named(task.capability, verification, committee) for task in wanted.tasks]
+
+
+def keep_versions(place: Place, job: Job, wanted: TaskBatch, names: Sequence[Named]) -> TaskBatch:
+    """The request with ids for those names that have come to stand for another capability, as long
+    as the job's own one is still offered."""
+    kept: dict[Named, str] = {}
+    for named, asked in {x: y.capability for x, y in zip(names, wanted.tasks, strict=True)}.items():
+        known = job.record.meanings.get(named.key)
+        has_changed = known is not None and _find(place, replace(named, name=asked)) != known.id
+        if known and has_changed and _find(place, replace(named, name=known.id.hex())):
+            kept[named] = known.id.hex()
+    pairs = zip(names, wanted.tasks, strict=True)
+    tasks = (replace(task, capability=kept.get(named, task.capability)) for named, task in pairs)
+    return replace(wanted, tasks=tuple(tasks)) if kept else wanted
+
+
+def make_lookup(node: NodeContext) -> CapabilityLookup:
+    async def find(named: Named) -> bytes | None:
+        if (place := node.places.get(named.committee)) is None:
+            return None
+        await place.look_at_market()
+        return _find(place, named)
+
+    return CapabilityLookup(find)
+
+
+def _find(place: Place, named: Named) -> bytes | None:
+    try:
+        return choose_for(place, named.name, named.verification).id
+    except Problem:  # nobody offers it
+        return None
