@@ -157,15 +157,17 @@ class OpenTask:
             self.sure_ppm = 10_000 * found["score"]
 
     async def answer(self, caller: Caller, accept: Accept | None) -> None:
-        """Pay for an unverified result, except for what the `accept` callback refuses."""
+        """Pay for an unverified result, except for what the `accept` callback refuses. Without a
+        callback, another token's task is left to that token, or to the end of its time."""
         try:
             count = await self._judge(caller, accept) if accept else 0
             await self._pay(caller, _PPM - _PPM * len(self.refused) // max(1, count))
         except (InvalidPack, Refused) as error:
-            if isinstance(error, Refused) and error.type != "invalid-pack":
+            if not isinstance(error, Refused) or error.type == "invalid-pack":
+                self.is_invalid = True
+                await self._pay(caller, 0)
+            elif accept or error.type != "not-own-work":
                 raise
-            self.is_invalid = True
-            await self._pay(caller, 0)
         self.is_answered = True
 
     async def end(self, caller: Caller) -> Result:

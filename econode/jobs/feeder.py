@@ -109,7 +109,6 @@ class Feeder(Generic[T]):
         self._is_read = False
         self._adopted: dict[str, list[Item[Any]]] = {}
         self._adopted_bytes, self._is_planned = 0, False
-        self._versions: list[str] = []
         self.join(None, Scheduler(Pace(may_pack=False)))
         self.count = 0
         """The number of inputs that were read so far."""
@@ -192,7 +191,6 @@ class Feeder(Generic[T]):
             done = self.opened = await self._open(part, room.run_us)
         except Refused as refused:
             return self._note_refusal(refused, part)
-        self._note_versions(done.get("capabilities", []), part[0].inputs[0].number)
         if self.position is None:
             self.position = done["position"]
         chosen = done.get("committee")  # older nodes name none
@@ -209,17 +207,6 @@ class Feeder(Generic[T]):
                 self.hear(note)
         await self._ask_to_hurry(done["tasks"])
         return [self._stored.popleft() for _ in done["tasks"]]
-
-    def _note_versions(self, ids: list[str], number: int) -> None:
-        """The node keeps a job to one version, but not a batch without a job, whose first
-        requests may even be those of an earlier program with the same key."""
-        if ids and self._versions and ids != self._versions:
-            (self.hear or warn)(
-                f"from input {number} on, {self._capability!r} stands for the capability"
-                f" {ids[0][:16]} and not {self._versions[0][:16]}, so the results may differ: name"
-                " one version as NAME@VERSION, or use `map`, which keeps to one"
-            )
-        self._versions = ids or self._versions
 
     async def _take_adopted(self) -> list[Parcel[T]]:
         adopted, self._adopted, self._adopted_bytes = self._adopted, {}, 0

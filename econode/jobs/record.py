@@ -78,8 +78,8 @@ class Record:
             params["cursor"] = page["next"]
         if count := len(outdated - self.earlier.keys()):
             self.tell(
-                f"{count} inputs of this job ran with another version of the capability, so they"
-                " run and are paid again; their earlier results are not used"
+                f"{count} of this job's inputs ran with another version of the capability: they"
+                " run and are paid again, and their earlier results are not used"
             )
         self.shown = shown
 

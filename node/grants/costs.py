@@ -74,11 +74,12 @@ class CellShare(NamedTuple):
 
 
 def list_parts(place: Place, body: AnyBody) -> list[Part]:
-    """The fee, and what else `body` may cost by the committee's present state."""
+    """The fee, and what else `body` may cost by the committee's present state. An auction has a
+    part even if it costs nothing, because its hold tells which token began it."""
     state = place.chain.state
     is_answer = place.committee.rules.free_answers and isinstance(body, ANSWERS)
     fee = Part("answer" if is_answer else "fee", state.parameters.operation_fee)
-    return [part for part in (fee, *_list_more(place, body)) if part.most]
+    return [part for part in (fee, *_list_more(place, body)) if part.most or part.kind == "auction"]
 
 
 def _list_more(place: Place, body: AnyBody) -> list[Part]:

@@ -39,6 +39,17 @@ def explain_right(grant: Grant, needed: str) -> Problem:
     )
 
 
+def explain_foreign(grant: Grant, what: str) -> Problem:
+    """Of a request to change `what`, which this token did not begin."""
+    return Problem(
+        "not-own-work",
+        f"the API token {grant.name!r} may change only what it began itself, and it did not begin"
+        f" {what}",
+        remedy="use the token that began it, or the owner's token, in api.token",
+        status=403,
+    )
+
+
 def explain_limit(grant: Grant, amount: int) -> Problem:
     """Of a request that may cost `amount`."""
     limit = grant.limit or 0

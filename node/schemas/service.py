@@ -257,7 +257,6 @@ class TasksSubmitted(Answer, frozen=True):
     The tasks end in log entries after `position`. `notes` explain which capability was chosen if
     several have the same name. `committee` names that of the tasks if the node chose among several.
     `reserved` is the most that each task can cost; `fees` for the request and its keys come on top.
-    `capabilities` are the ids that the request's names stood for, each once.
     """
 
     tasks: tuple[str, ...]
@@ -266,7 +265,6 @@ class TasksSubmitted(Answer, frozen=True):
     committee: str | None = None
     reserved: tuple[int, ...] = ()
     fees: int = 0
-    capabilities: tuple[str, ...] = ()
 
 
 class BlobStored(Answer, frozen=True):

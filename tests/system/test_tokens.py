@@ -4,7 +4,9 @@ what was spent, and what a request did not cost is given back."""
 import json
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from copy import copy
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 import trio
@@ -109,6 +111,45 @@ def test_sums_outlive_the_end_of_the_process(alone):
     assert cancelled.status_code == 200, cancelled.text
     wait_until(lambda: holder.read() == (102, 0), "the budget given back")
     assert holder.pay(199).status_code == 200
+
+
+def check_foreign(answer):
+    assert (answer.status_code, answer.json()["type"]) == (403, "urn:econode:problem:not-own-work")
+
+
+def test_a_token_cancels_only_its_own_jobs_and_auctions_also_after_a_restart(alone):
+    maker, other = Holder(alone, "maker"), Holder(alone, "meddler", "operate")
+    sale = {"kind": "english", "direction": "forward", "lots": [{"name": "free", "limit": 1}]}
+    sale |= {"bid_ms": 3_600_000, "increment": 1, "cap": 10}  # it reserves no credits
+
+    def begin(ask, run):
+        job = ask("POST", "/v1/jobs", json={"run": run * 32, "name": "job", "key": run}).json()
+        auction = ask("POST", "/v1/auctions", json=sale).json()
+        return [f"/v1/jobs/{job['id']}/cancel", f"/v1/auctions/{auction['auction']}/cancel"]
+
+    owner = copy(maker)
+    owner.secret = alone.home.load_token()
+    own, left, owners = begin(maker.ask, "a"), begin(maker.ask, "b"), begin(owner.ask, "c")
+    alone.kill()
+    alone.start_alone()
+    for path in own + owners:
+        check_foreign(other.ask("POST", path))
+    for path in owners:
+        check_foreign(maker.ask("POST", path))
+    check_foreign(other.ask("PUT", "/v1/jobs", json={"run": "a" * 32, "closed": True}))
+    tasks = [{"capability": "any", "input": "0" * 64}]
+    check_foreign(other.ask("POST", "/v1/tasks", json={"tasks": tasks, "run": "a" * 32}))
+    for holder, paths in ((maker, own), (owner, left + owners)):
+        assert [holder.ask("POST", path).json()["state"] for path in paths[:2]] == ["cancelled"] * 2
+
+
+def test_a_token_changes_only_its_own_offers(alone, words_service):
+    maker, other = Holder(alone, "lender", "operate"), Holder(alone, "rival", "operate")
+    offer = {"name": "lent", "port": urlsplit(words_service.url).port, "secret": "s" * 16}
+    assert maker.ask("POST", "/v1/offers", json=offer).is_success
+    check_foreign(other.ask("POST", "/v1/offers", json=offer | {"price": 1}))
+    check_foreign(other.ask("DELETE", "/v1/offers/lent"))
+    assert maker.ask("DELETE", "/v1/offers/lent").is_success
 
 
 def test_a_refusal_by_the_committee_costs_its_fee(alone):
@@ -280,6 +321,23 @@ def test_requests_of_one_token_at_one_moment_wait_for_one_another(own_network):
     with connect(Holder(node, "at-once", limit=1_000)) as job, ThreadPoolExecutor() as pool:
         results = pool.map(lambda x: job.run("word-count", x, budget=600), "abc")
         assert list(results) == [b"1"] * 3
+
+
+def test_a_token_answers_only_its_own_tasks_and_graphs(own_network):
+    node = own_network.nodes[0]
+    maker, other = Holder(node, "author"), Holder(node, "stranger")
+    with connect(maker) as job, connect(other) as reader, ThreadPoolExecutor() as pool:
+        task = job.submit("summary", "a b", accept_ms=600_000)
+        wait_until(lambda: node.client.task(task).state == "delivered", "the result")
+        waiting = pool.submit(reader.wait, task)
+        check_foreign(other.ask("POST", f"/v1/tasks/{task}/cancel"))
+        check_foreign(other.ask("POST", f"/v1/tasks/{task}/answer", json={"paid_ppm": 0}))
+        check_foreign(other.ask("POST", "/v1/hurry", json={"tasks": [task]}))
+        graph = job.submit_graph({"step": {"count": {"capability": "word-count", "text": "a"}}})
+        check_foreign(other.ask("POST", f"/v1/graphs/{graph}/cancel"))
+        check_foreign(other.ask("POST", f"/v1/jobs/{graph}/cancel"))
+        assert job.wait(task) == waiting.result() == b"2"
+        assert job.wait_graph(graph).results["count"] == b"1"
 
 
 def test_a_graph_whose_response_was_not_stored_is_not_refused_when_repeated(own_network):

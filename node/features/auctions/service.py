@@ -27,6 +27,7 @@ from node.features.forecasts.jobs import forecast_job
 from node.features.forecasts.service import Forecasts
 from node.features.tasks.run_reports import RunReports
 from node.features.tasks.specs import choose_for, read_terms
+from node.grants.makers import check_auction
 from node.ledger.ledger import FactRow
 from node.place import Place
 from node.problem import Problem, ambiguous, not_found
@@ -212,6 +213,7 @@ class AuctionService:
         view = self._get_open(await self._find(prefix))
         with explained():
             check_cancelling(self._place.chain.state.books, self._me, view.auction)
+        check_auction(self._place, view.auction, is_opener=True)
         await order(self._place, CancelAuction(view.auction))
         return describe_summary(await self._find(view.auction.hex()))
 
@@ -221,6 +223,7 @@ class AuctionService:
         view = self._get_open(await self._find(prefix))
         sells = view.terms.direction == "forward"
         agreement = self._choose_agreement(view, wanted.winner, is_opener=sells)
+        check_auction(self._place, view.auction, is_opener=sells)
         if agreement.delivered:
             raise explain_reason("already_delivered")
         if view.stage != "auction_delivery":
@@ -236,6 +239,7 @@ class AuctionService:
         view = self._get_open(await self._find(prefix))
         buys = view.terms.direction == "reverse"
         agreement = self._choose_agreement(view, wanted.winner, is_opener=buys)
+        check_auction(self._place, view.auction, is_opener=buys)
         if not agreement.delivered:
             raise explain_reason("not_delivered")
         winner = agreement.award.winner

@@ -22,6 +22,7 @@ from node.features.graphs.schemas import (
 from node.features.graphs.walker import Walker
 from node.features.tasks.capability_names import choose_capability
 from node.features.tasks.specs import read_terms
+from node.grants.makers import check_maker
 from node.grants.purse import ASKER
 from node.ledger.graph_notes import Order, State, Work
 from node.place import Place
@@ -250,8 +251,9 @@ class GraphService:
 
     async def cancel(self, prefix: str) -> GraphShown:
         """Begin nothing more, and take back the tasks that can be. Problems: not-found, ambiguous,
-        graph-ended."""
+        not-own-work, graph-ended."""
         order, state = await self._find(prefix)
+        check_maker(order.grant, f"graph {order.id.hex()[:16]}")
         run = self._walker.get(order.id)
         if run is None:
             detail = f"the graph has ended: it is {self._describe(order, state).state}"

@@ -17,6 +17,7 @@ from node.features.jobs.settling import Settling
 from node.features.jobs.store import FILE, Entry, Job, JobStore, Record
 from node.grants import purse
 from node.grants.book import GrantBook
+from node.grants.makers import check_maker
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext, Place
 from node.problem import Problem, not_found
@@ -167,6 +168,7 @@ class Jobs:
             detail = "another program has resumed this job, or the node has forgotten it"
             remedy = "see `econode job list`; jobs that run at one time need different keys"
             raise self._damage or Problem("job-replaced", detail, remedy=remedy, status=409)
+        _check_own(self._runs[run])
         return self._runs[run]
 
     @asynccontextmanager
@@ -242,7 +244,7 @@ class Jobs:
         return row is not None and row.state == ("delivered" if task.state == "open" else "settled")
 
     async def cancel(self, prefix: str) -> JobShown:
-        job = self._find(prefix)
+        _check_own(job := self._find(prefix))
         if (await self._describe(job)).state in ("running", "stopped"):
             job.record.is_cancelled = True
             self._store.put(job.record.id, job.record)
@@ -285,3 +287,7 @@ class Jobs:
         if not found:
             raise self._damage or not_found("job", prefix, "`econode job list` shows all jobs")
         return found[0]
+
+
+def _check_own(job: Job) -> None:
+    check_maker(job.record.grant, f"job {job.record.id.hex()[:16]}")

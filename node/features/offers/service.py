@@ -11,6 +11,8 @@ from node.agents.offers import LEASE_SECONDS, Loan, Offers
 from node.agents.samples import Samples
 from node.agents.trials import Trials
 from node.features.offers import schemas
+from node.grants.makers import check_maker
+from node.grants.purse import ASKER
 from node.home.buyers import read_buyers
 from node.home.capability import (
     HostedFileCommand,
@@ -49,6 +51,8 @@ class OfferService:
         self._offers = node.services[Offers]
         self._lock = trio.Lock()
         self._limits = read_limits(node.config)
+        self._lenders: dict[str, int] = {}
+        """The token of each offer that the owner's token did not make."""
 
     async def lend(self, wanted: schemas.OfferRequest) -> schemas.Offer:
         """Offer something, or renew its lease. Answers before a committee has ordered the offer.
@@ -56,6 +60,8 @@ class OfferService:
         invalid-answers, invalid-buyers, invalid-tolerance, no-judge, no-service, results-differ."""
         check_agent(self._node)
         loans, name = self._offers.loans, wanted.name
+        if name in loans and self._offers.is_running(loans[name]):
+            check_maker(self._lenders.get(name), f"the offer {name}")
         self._check_answers(wanted)
         way = "votes" if wanted.answers else wanted.verification
         if wanted.tolerance is not None:
@@ -71,6 +77,9 @@ class OfferService:
                 await self._check_new(item, loans.get(name))
         limits = replace(self._limits, **msgspec.to_builtins(wanted.limits or {}))
         loan = self._offers.lend(item, wanted.jobs, limits)
+        self._lenders = {x: y for x, y in self._lenders.items() if x in loans and x != name}
+        if asker := ASKER.get():
+            self._lenders[name] = asker.grant.id
         if wanted.sample is not None and item.verification == "exact":
             digests = map(bytes.fromhex, (wanted.sample.input, wanted.sample.output))
             loan.sample = Sample(loan.spec.id, *digests)
@@ -141,6 +150,7 @@ class OfferService:
         loan = self._offers.loans.get(name)
         if loan is None:
             raise not_found("offer", name, "`econode serve` offers one while it runs")
+        check_maker(self._lenders.get(name), f"the offer {name}")
         self._offers.withdraw(loan)
         return self._describe(loan)
 

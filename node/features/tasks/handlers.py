@@ -144,7 +144,8 @@ class TaskHandlers(Handlers):
         """
         wanted = parse(await request.body(), HurryOrder)
         hurrier = self._node.at(committee).services[Hurrier]
-        return answer(hurrier.watch(map(bytes.fromhex, wanted.tasks)))
+        await hurrier.check_asker(ids := [bytes.fromhex(task) for task in wanted.tasks])
+        return answer(hurrier.watch(ids))
 
     @handles(routes.REJECTIONS)
     async def _rejections(

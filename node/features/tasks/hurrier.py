@@ -15,6 +15,7 @@ from node.features.forecasts.service import Forecasts
 from node.features.jobs.service import Jobs
 from node.features.tasks.schemas import Hurried
 from node.grants.costs import list_parts
+from node.grants.makers import check_tasks
 from node.grants.purse import ASKER, Asker
 from node.logger.lines import about
 from node.place import Place
@@ -50,11 +51,19 @@ class Hurrier(Woken):
         self._races = 0
         self.won: dict[bytes, bytes] = {}
 
+    async def check_asker(self, ids: Iterable[bytes]) -> None:
+        """Raise Problem for a token that did not submit the account's open tasks among these: a
+        copy that wins cancels its task."""
+        await check_tasks(self._place, [task.id for task in self._list_own(ids)])
+
+    def _list_own(self, ids: Iterable[bytes]) -> list[Task]:
+        books, me = self._place.chain.state.books, self._place.node.key.public
+        return [x for id_ in ids if (x := books.tasks.get(id_)) and x.requester == me]
+
     def watch(self, ids: Iterable[bytes]) -> Hurried:
         """Raises Problem."""
         require_rules(self._place, SINCE.needs, "a slow task can get a second copy")
-        books, me = self._place.chain.state.books, self._place.node.key.public
-        tasks = [x for id_ in ids if (x := books.tasks.get(id_)) and x.requester == me]
+        books, tasks = self._place.chain.state.books, self._list_own(ids)
         for task in (x for x in tasks if x.id not in self._watched and x.id not in self._raced):
             put_newest(self._watched, task.id, ASKER.get(), KEPT_MAX)
             if task.stage == "lease":

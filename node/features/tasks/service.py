@@ -32,6 +32,7 @@ from node.features.tasks.schemas import Dispute, PackSize, Rejections, TaskLog
 from node.features.tasks.specs import choose_for, list_cuts, list_notes, make_specs
 from node.features.tasks.versions import keep_versions, list_named
 from node.features.tasks.waits import Waits
+from node.grants.makers import check_tasks
 from node.ledger.file import explain_absence
 from node.ledger.history import read_cost
 from node.place import Place
@@ -159,7 +160,6 @@ class TaskService:
             ),
             position=ordered.position,
             notes=notes,
-            capabilities=tuple(dict.fromkeys(each.capability.hex() for each in opened)),
         )
 
     async def tasks(
@@ -311,7 +311,7 @@ class TaskService:
 
     async def _find_own_task(self, prefix: str) -> tuple[TaskRow, Task]:
         """Raises Problem where the committee would refuse any answer to the task, at the cost of a
-        fee."""
+        fee, and for a token that did not submit it."""
         row = await self._find_task(prefix)
         if split_id(prefix)[1] is not None:
             raise Problem(
@@ -325,6 +325,7 @@ class TaskService:
             raise explain_reason("unknown_task", f"the task has ended: it is {row.state}")
         if task.requester != self._node.key.public:
             raise explain_reason("not_requester")
+        await check_tasks(self._place, [task.id])
         return row, task
 
     async def answer_task(self, prefix: str, paid_ppm: int) -> service.Task:

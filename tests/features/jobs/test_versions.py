@@ -5,8 +5,6 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from econode.jobs.feeder import Feeder
-from econode.jobs.scheduler import Room
 from node.features.jobs.meanings import CapabilityLookup
 from node.features.jobs.schemas import JobOrder, JobTask
 from node.features.jobs.service import Jobs
@@ -141,23 +139,3 @@ def test_records_without_the_fields_for_versions_open():
     )
     read = msgspec.msgpack.decode(stored, type=tuple[Record, Entry])
     assert (read[0].meanings, read[1].named, read[1].most) == ({}, "", 9)
-
-
-async def test_a_batch_without_a_job_tells_where_its_version_changes():
-    ids, told = iter([OLD, OLD, NEW]), []
-
-    async def open_task(*_):
-        return {"tasks": ["t"], "position": 1, "capabilities": [next(ids).hex()]}
-
-    async def ask_json(*_, **__):
-        return {"files": False, "blobs": [{"digest": "d"}], "digest": "d"}
-
-    async def send(*_, **__):
-        return SimpleNamespace(content=b'{"digest": "d"}')
-
-    caller = SimpleNamespace(ask_json=ask_json, send=send)
-    feeder = Feeder(caller, "score", [b"a", b"b", b"c"], bytes, {}, sealed=False, key="june")
-    feeder._open, feeder.hear = open_task, told.append
-    for _ in range(3):
-        await feeder.advance(Room(1))
-    assert [text[:24] for text in told] == ["from input 2 on, 'score'"]

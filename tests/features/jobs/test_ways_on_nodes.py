@@ -180,6 +180,32 @@ def test_a_key_belongs_to_its_token_and_to_the_latest_attempt(town):
     assert (listed.count("keys"), "\x1b" in listed) == (2, False)
 
 
+def test_a_job_never_gives_results_of_two_versions(town):
+    home = town.members[1].home.path
+    old = econode.capability(name="score", version="1")(lambda _: b"old")
+    new = econode.capability(name="score", version="2")(lambda _: b"new")
+
+    def await_only(version):
+        def list_versions():
+            offered = town.outside[0].client.capabilities().capabilities
+            return [each.version for each in offered if each.name == "score"]
+
+        wait_until(lambda: list_versions() == [version], "the offer")
+
+    with econode.connect(town.outside[0].home.path) as node:
+        with old.offered(home):
+            await_only("1")
+            first = node.map("score", ["a", "b"], key="june", ahead=1)
+            assert next(first).result == b"old"
+        with new.offered(home):
+            await_only("2")
+            with pytest.raises(econode.Refused, match="now stands for"):
+                next(first)
+            with pytest.warns(UserWarning, match="1 of this job's inputs ran with another version"):
+                results = [x.result for x in node.map("score", ["a", "b"], key="june")]
+            assert results == [b"new", b"new"]
+
+
 def test_the_fees_for_keys_count_against_the_budget(town, tmp_path):
     way = Map(town.outside[0], tmp_path)
     before, job = read_free(way.buyer), {"name": way.name, "job_budget": 10_000}

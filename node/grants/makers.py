@@ -1,0 +1,62 @@
+"""Lets a token change only the work that it began. The owner's token may change all.
+
+The holds tell who began a task or an auction: each is on disk before its operation is sent, and
+stays until its subject has ended.
+"""
+
+from contextlib import suppress
+
+from identity.errors import InvalidBytes
+from node.grants.book import GrantBook
+from node.grants.purse import ASKER
+from node.grants.records import Kind
+from node.grants.settler import NOTES_MAX
+from node.grants.words import explain_foreign
+from node.ledger import funding_notes
+from node.place import Place
+
+
+def check_maker(maker: int | None, what: str) -> None:
+    """Raise Problem if a token asks, and is not the one with the id `maker`."""
+    if (asker := ASKER.get()) is not None and asker.grant.id != maker:
+        raise explain_foreign(asker.grant, what)
+
+
+async def check_tasks(place: Place, tasks: list[bytes]) -> None:
+    """Raise Problem if a token asks that did not submit all of these open tasks."""
+    if (asker := ASKER.get()) is None:
+        return
+    makers = _list_makers(asker.book, place, "task")
+    if not makers.keys() >= set(tasks):
+        makers |= await _list_funders(asker.book, place)
+    for task in tasks:
+        check_maker(makers.get(task), f"task {task.hex()[:16]}")
+
+
+def check_auction(place: Place, auction: bytes, *, is_opener: bool) -> None:
+    """Raise Problem if a token asks that did not open the auction, or if the account's bid is
+    another token's. A bid without a token may be the node's own, by `[[sell]]` or `[[want]]`, for
+    which the owner's programs deliver and accept."""
+    if (asker := ASKER.get()) is None:
+        return
+    maker = _list_makers(asker.book, place, "auction").get(auction)
+    if is_opener or maker is not None:
+        check_maker(maker, f"{'' if is_opener else 'the bid in '}auction {auction.hex()[:16]}")
+
+
+def _list_makers(book: GrantBook, place: Place, kind: Kind) -> dict[bytes, int]:
+    """The token of the last hold for each subject of this kind."""
+    holds = (x for held in book.holds.values() for x in held if x.committee == place.id)
+    ordered = sorted((hold for hold in holds if hold.kind == kind), key=lambda hold: hold.nonce)
+    return {hold.subject: hold.grant for hold in ordered}
+
+
+async def _list_funders(book: GrantBook, place: Place) -> dict[bytes, int]:
+    """The token of each task that the node opened for it with another committee's credits."""
+    found: dict[bytes, int] = {}
+    for data in await place.node.ledger.read_fundings(only_open=True, count_max=NOTES_MAX):
+        with suppress(InvalidBytes):  # a damaged note is reported at the start
+            note = funding_notes.decode(data)
+            for hold in book.holds.get(note.id, ()):
+                found |= dict.fromkeys(note.opened, hold.grant)
+    return found
