@@ -260,15 +260,23 @@ class AsyncMemory:
         await self._manage("DELETE", "/joined")
 
     async def allow(
-        self, account: str, role: Literal["reader", "writer", "editor"] = "writer"
+        self, account: str, role: Literal["reader", "writer", "editor"] | None = None
     ) -> None:
         """Put an account on the roster, or change its role. Only the keeper can.
 
         Args:
             account: A PeerId.
-            role: Editors may replace and forget anybody's notes. Default: `"writer"`.
+            role: Editors may replace and forget anybody's notes. Default: a member's present role,
+                or else `"writer"`.
         """
-        await self._manage("POST", "/roles", account=account, role=role)
+        await self._manage(
+            "POST", "/roles", account=account, role=role or await self._find_role(account)
+        )
+
+    async def _find_role(self, account: str) -> str:
+        members = (await self._manage("GET", "/show"))["members"]
+        roles = (each["role"] for each in members if each["account"] == account)
+        return next((role for role in roles if role not in ("removed", "closed")), "writer")
 
     async def remove(self, account: str) -> None:
         """Take an account off the roster, and keep what it wrote so far.

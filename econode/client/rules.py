@@ -8,6 +8,8 @@ from econode import responses
 from econode.client.caller import Caller
 from econode.client.namespace import Namespace
 
+_KEPT = 1_000
+
 
 class AsyncRulebook:
     """Async client of a committee's changeable rules and its allowances, as `node.rules`."""
@@ -60,21 +62,31 @@ class AsyncRulebook:
         to: str,
         amount: int,
         *,
-        seconds: float = 86_400,
-        keep: int = 1_000,
-        share: float = 1.0,
+        seconds: float | None = None,
+        keep: int | None = None,
+        share: float | None = None,
     ) -> None:
         """Begin, change or end a recurring payment from this account. The first is made at once.
+
+        A change keeps the terms that you omit.
 
         Args:
             to: The PeerId of the account that is paid.
             amount: The most credits of one payment; 0 ends the allowance.
-            seconds: The time between two payments, at least an hour. Default: a day.
-            keep: The free credits that are never paid out. Default: 1,000.
-            share: The most that one payment takes of the others. Default: 1.0, all.
+            seconds: The time between two payments, at least an hour. Default: unchanged,
+                or a day.
+            keep: The free credits that are never paid out. Default: unchanged, or 1,000.
+            share: The most that one payment takes of the others. Default: unchanged, or 1.0, all.
         """
-        body: dict[str, Any] = {"to": to, "amount": amount, "keep": keep}
-        body |= {"every_ms": round(1_000 * seconds), "share_ppm": round(1_000_000 * share)}
+        paid = (each["terms"] for each in (await self.get())["allowances"] if each["payer"])
+        former = next((terms for terms in paid if terms["to"] == to), {"keep": _KEPT})
+        body: dict[str, Any] = {**former, "to": to, "amount": amount}
+        if seconds is not None:
+            body["every_ms"] = round(1_000 * seconds)
+        if keep is not None:
+            body["keep"] = keep
+        if share is not None:
+            body["share_ppm"] = round(1_000_000 * share)
         await self._caller.ask_json("PUT", "/v1/allowances", body=body)
 
 

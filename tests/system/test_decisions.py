@@ -94,6 +94,29 @@ def test_two_members_and_a_standing_consent_change_the_fee_for_all(town):
     assert do(first, "ledger", "verify")["valid"]
 
 
+def test_a_change_of_an_allowance_keeps_the_terms_that_it_omits(town):
+    payer, to = town.nodes[3], town.nodes[1].peer_id
+
+    def read():
+        (terms,) = (x["terms"] for x in payer.python.rules.get()["allowances"] if x["payer"])
+        return terms["amount"], terms["every_ms"] // 86_400_000, terms["keep"], terms["share_ppm"]
+
+    do(payer, "allowance", "set", to, 20, "--every", "30d", "--keep", 5_000, "--share", "20%")
+    do(payer, "allowance", "set", to, 21)
+    assert read() == (21, 30, 5_000, 200_000)
+    payer.python.rules.allow(to, 22, share=0.5)
+    assert read() == (22, 30, 5_000, 500_000)
+    payer.python.ask("PUT", "/v1/allowances", body={"to": to, "amount": 23, "keep": 7})
+    assert read() == (23, 30, 7, 500_000)
+    do(payer, "allowance", "set", to, 24, "--keep", 0, "--share", "100%")
+    assert read() == (24, 30, 0, 1_000_000)
+    proposed = do(payer, "allowance", "set", to, 25, "--treasury")["change"]["allowances"]
+    assert [(x["every_ms"], x["keep"]) for x in proposed] == [(86_400_000, 0)]
+    payer.python.rules.allow(to, 0)
+    payer.python.rules.allow(to, 26)
+    assert read() == (26, 1, 1_000, 1_000_000)
+
+
 @pytest.mark.full
 @pytest.mark.timeout(900)
 def test_fifty_nodes_vote_while_a_member_is_silent(tmp_path):

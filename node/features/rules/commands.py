@@ -77,7 +77,7 @@ def _propose(
     if len(values := dict(map(_read_change, changes))) < len(changes):
         raise typer.BadParameter("name each parameter once")
     with open_client(home, committee) as client:
-        _tell(client.call(routes.PROPOSE, schemas.RulesChange(values)), json)
+        _tell(client.call(routes.PROPOSE, schemas.RulesOrder(values)), json)
 
 
 def _read_change(text: str) -> tuple[str, int]:
@@ -120,14 +120,17 @@ def _set(
     amount: Annotated[
         int, typer.Argument(min=0, metavar="CREDITS", help="The most of one payment; 0 ends it.")
     ],
-    every: Annotated[str, typer.Option(metavar="TIME", help="From 1h to 366d.")] = "1d",
+    every: Annotated[str | None, typer.Option(metavar="TIME", help="From 1h to 366d. [1d]")] = None,
     keep: Annotated[
         int | None,
         typer.Option(min=0, metavar="CREDITS", help="Never paid out. [1000; of the treasury 0]"),
     ] = None,
     share: Annotated[
-        str, typer.Option("--share", metavar="SHARE", help="The most of what lies beyond --keep.")
-    ] = "100%",
+        str | None,
+        typer.Option(
+            "--share", metavar="SHARE", help="The most of what lies beyond --keep. [100%]"
+        ),
+    ] = None,
     treasury: Annotated[
         bool, typer.Option("--treasury", help="As a member, propose that the treasury pays.")
     ] = False,
@@ -137,22 +140,32 @@ def _set(
 ) -> None:
     """Begin, change or end a recurring payment. A new one pays at once, a changed one when due.
 
+    Options that you omit keep their values. --keep 0 and --share 100% lift the limits.
+
     \b
     Example:
       econode allowance set 12D3KooW... 2000 --every 1d
     """
+    from msgspec.structs import asdict, replace
+
     from node.features.rules import routes, schemas
 
-    if not parse_percent(share):
+    given = {"amount": amount} | ({} if keep is None else {"keep": keep})
+    if share is not None:
+        given["share_ppm"] = parse_percent(share)
+    if given.get("share_ppm") == 0:
         raise typer.BadParameter("0% pays nothing; to end it, give 0 credits", param_hint="--share")
-    every_ms = parse_duration(every, least_ms=DAY_MS // 24, most_ms=366 * DAY_MS)
-    terms = amount, every_ms, _KEPT * (not treasury) if keep is None else keep, parse_percent(share)
+    if every is not None:
+        given["every_ms"] = parse_duration(every, least_ms=DAY_MS // 24, most_ms=366 * DAY_MS)
     with open_client(home, committee) as client:
-        wanted = schemas.AllowanceOrder(peer, *terms)
+        paid = (x.terms for x in client.call(routes.SHOW).allowances if (not x.payer) == treasury)
+        first = schemas.AllowanceOrder(peer, amount, keep=_KEPT * (not treasury))
+        wanted = replace(next((terms for terms in paid if terms.to == peer), first), **given)
+        change = schemas.AllowanceChange(**asdict(wanted))
         if treasury:
-            _tell(client.call(routes.PROPOSE, schemas.RulesChange({}, (wanted,))), json)
+            _tell(client.call(routes.PROPOSE, schemas.RulesOrder({}, (change,))), json)
             return
-        done = client.call(routes.ALLOW, wanted)
+        done = client.call(routes.ALLOW, change)
     show(done, json, lambda: render_pairs([("to", wanted.to), ("pays", _tell_terms(wanted))]))
 
 

@@ -23,7 +23,7 @@ class RulesHandlers(Handlers):
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
         """As a member, propose a change of the rules, and consent to it for a week."""
-        wanted = parse(await request.body(), schemas.RulesChange)
+        wanted = parse(await request.body(), schemas.RulesOrder)
         for each in wanted.allowances:
             check_peer("to", each.to)
         return answer(await self._at(committee).propose(wanted))
@@ -38,8 +38,9 @@ class RulesHandlers(Handlers):
 
     @handles(routes.ALLOW)
     async def _allow(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Begin, change or end a recurring payment from this node's account."""
-        wanted = parse(await request.body(), schemas.AllowanceOrder)
+        """Begin, change or end a recurring payment from this node's account. Omitted terms keep
+        their values."""
+        wanted = parse(await request.body(), schemas.AllowanceChange)
         check_peer("to", wanted.to)
         return answer(await self._at(committee).allow(wanted))
 

@@ -12,7 +12,7 @@ PROPOSE = Route(
     schemas.RulesProposal,
     right="owner",
     repeat="harmless",
-    body=schemas.RulesChange,
+    body=schemas.RulesOrder,
     light="refused",
 )
 CONSENT = Route(
@@ -25,5 +25,10 @@ CONSENT = Route(
     light="refused",
 )
 ALLOW = Route(
-    "PUT", "/v1/allowances", Executed, right="owner", repeat="harmless", body=schemas.AllowanceOrder
+    "PUT",
+    "/v1/allowances",
+    Executed,
+    right="owner",
+    repeat="harmless",
+    body=schemas.AllowanceChange,
 )

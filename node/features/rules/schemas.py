@@ -8,6 +8,10 @@ from crdt.facts.amendments import CHANGES_MAX, PERIOD_MS_MAX, PERIOD_MS_MIN
 from identity.schema import Amount, Name
 from node.schemas.answer import Answer
 
+_Period = Annotated[int, msgspec.Meta(ge=PERIOD_MS_MIN, le=PERIOD_MS_MAX)]
+_Share = Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
+_Values = Annotated[dict[Name, Amount], msgspec.Meta(max_length=CHANGES_MAX)]
+
 
 class AllowanceOrder(Answer, frozen=True, forbid_unknown_fields=True):
     """A recurring payment to a PeerId: `share_ppm` of the payer's free credits beyond `keep`, and
@@ -15,18 +19,36 @@ class AllowanceOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
     to: Name
     amount: Amount
-    every_ms: Annotated[int, msgspec.Meta(ge=PERIOD_MS_MIN, le=PERIOD_MS_MAX)] = 86_400_000
+    every_ms: _Period = 86_400_000
     keep: Amount = 0
-    share_ppm: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1_000_000
+    share_ppm: _Share = 1_000_000
 
 
 class RulesChange(Answer, frozen=True, forbid_unknown_fields=True):
     """New values for parameters, by name, and allowances that the treasury shall pay."""
 
-    values: Annotated[dict[Name, Amount], msgspec.Meta(max_length=CHANGES_MAX)] = msgspec.field(
-        default_factory=dict
-    )
+    values: _Values = msgspec.field(default_factory=dict)
     allowances: Annotated[tuple[AllowanceOrder, ...], msgspec.Meta(max_length=CHANGES_MAX)] = ()
+
+
+class AllowanceChange(Answer, frozen=True, forbid_unknown_fields=True):
+    """A request to begin, change or end a recurring payment, with the terms of `AllowanceOrder`.
+
+    Omitted terms keep their values. A new allowance pays daily, keeps 0 and has a share of 100%.
+    """
+
+    to: Name
+    amount: Amount
+    every_ms: _Period | None = None
+    keep: Amount | None = None
+    share_ppm: _Share | None = None
+
+
+class RulesOrder(Answer, frozen=True, forbid_unknown_fields=True):
+    """A request to propose new values for parameters, and changes of the treasury's allowances."""
+
+    values: _Values = msgspec.field(default_factory=dict)
+    allowances: Annotated[tuple[AllowanceChange, ...], msgspec.Meta(max_length=CHANGES_MAX)] = ()
 
 
 class RulesConsent(Answer, frozen=True, forbid_unknown_fields=True):

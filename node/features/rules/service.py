@@ -4,7 +4,7 @@ import logging
 from collections.abc import Iterator
 from contextlib import suppress
 
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from crdt.facts import COMMON
 from crdt.facts.amendments import AllowanceSet, AllowanceTerms, Amendment, NewValue
@@ -59,7 +59,7 @@ class RulesService:
             ),
         )
 
-    async def propose(self, change: schemas.RulesChange) -> schemas.RulesProposal:
+    async def propose(self, change: schemas.RulesOrder) -> schemas.RulesProposal:
         for name, value in change.values.items():
             if name not in BOUNDS:
                 detail = f"expected one of {', '.join(BOUNDS)}, got {name!r}"
@@ -69,7 +69,8 @@ class RulesService:
                 detail = f"expected {name} from {least} to {most}, got {value}"
                 raise explain_reason("beyond_bounds", detail)
         values = tuple(NewValue(*pair) for pair in sorted(change.values.items()))
-        allowances = sorted(map(_read_terms, change.allowances), key=lambda each: each.to)
+        completed = (self._complete(COMMON, each) for each in change.allowances)
+        allowances = sorted(completed, key=lambda each: each.to)
         return await self._order(ConsentAmendment(Amendment(values, tuple(allowances)), True))
 
     async def consent(self, prefix: str, consents: bool) -> schemas.RulesProposal:
@@ -84,15 +85,22 @@ class RulesService:
             raise not_found("proposal", prefix, remedy)
         return await self._order(ConsentAmendment(found.pop(), consents))
 
-    async def allow(self, wanted: schemas.AllowanceOrder) -> Executed:
+    async def allow(self, wanted: schemas.AllowanceChange) -> Executed:
         require_rules(self._place, SINCE.allowances, "there are allowances")
-        body = SetAllowance(_read_terms(wanted))
+        body = SetAllowance(self._complete(self._me, wanted))
         if body.terms.to == self._me:
             detail = "an allowance goes to another account, and this is your own"
             raise Problem(
                 "invalid-request", detail, where="to", remedy="give the receiver's PeerId"
             )
         return await order_fact(self._place, body, lambda fact: isinstance(fact, AllowanceSet))
+
+    def _complete(self, payer: bytes, wanted: schemas.AllowanceChange) -> AllowanceTerms:
+        """The terms that are given, and for the others those in force, or else the defaults."""
+        known = self._place.chain.state.books.allowances.get((payer, parse_peer_id(wanted.to)))
+        former = _describe_terms(known.terms) if known else schemas.AllowanceOrder(wanted.to, 0)
+        given = {name: value for name, value in asdict(wanted).items() if value is not None}
+        return _read_terms(replace(former, **given))
 
     async def run(self) -> None:
         """Give the standing consent of config.toml, until cancelled."""

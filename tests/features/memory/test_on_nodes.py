@@ -195,3 +195,15 @@ def test_a_keeper_records_its_own_roster_again_when_the_newest_is_lost(own_netwo
     assert node.econode("cell", "delete", "names/space/attic").code == 0
     assert node.econode("space", "new", "attic").code == 0
     assert other.show(keeper.remember("shared again", copies=1)).text == "shared again"
+
+
+def test_allowing_a_member_again_keeps_its_role(own_network, clients):
+    keeper, (first, reader, editor, new) = clients[0].memory("again"), own_network.nodes
+    keeper.create()
+    keeper.allow(reader.peer_id, "reader")
+    keeper.allow(editor.peer_id, "editor")
+    for node in (reader, editor, new):
+        keeper.allow(node.peer_id)
+        assert first.econode("space", "allow", "again", node.peer_id).code == 0
+    roles = {each["account"]: each["role"] for each in keeper.status()["members"]}
+    assert [roles[x.peer_id] for x in (reader, editor, new)] == ["reader", "editor", "writer"]

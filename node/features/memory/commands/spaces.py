@@ -149,9 +149,11 @@ def _allow(
     name: _Name,
     account: _Account,
     role: Annotated[
-        Literal["reader", "writer", "editor"],
-        typer.Option("--as", help="Editors may replace and forget anybody's notes."),
-    ] = "writer",
+        Literal["reader", "writer", "editor"] | None,
+        typer.Option(
+            "--as", help="Editors may replace and forget anybody's notes. [its role, or writer]"
+        ),
+    ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
@@ -161,7 +163,18 @@ def _allow(
     Example:
       econode space allow lab PEERID --as editor
     """
-    _ask("SET_ROLE", home, json, {"account": account, "role": role}, space=name)
+    wanted = {"account": account, "role": role or _find_role(home, name, account)}
+    _ask("SET_ROLE", home, json, wanted, space=name)
+
+
+def _find_role(home: Path | None, name: str, account: str) -> str:
+    """The role of a member, or that of a new one."""
+    from node.features.memory import routes
+
+    with open_client(home) as client:
+        members = client.call(routes.SPACE, space=name).members
+    roles = (x.role for x in members if x.account == account)
+    return next((role for role in roles if role not in ("removed", "closed")), "writer")
 
 
 def _make_help(verb: str, summary: str) -> str:
