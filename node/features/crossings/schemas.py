@@ -123,6 +123,7 @@ class Funding(Answer, frozen=True):
 
     `amount` left `source`; `returned` is the unspent part that is sent back. Positions are None
     until the step is done. `stage` is one of `funding_notes.STAGES`; `reason` explains a failure.
+    `capability` is the id of the first task's capability.
     """
 
     id: str
@@ -137,6 +138,7 @@ class Funding(Answer, frozen=True):
     returned: int | None = None
     returned_position: int | None = None
     reason: str = ""
+    capability: str | None = None
 
 
 class Fundings(Answer, frozen=True):

@@ -184,6 +184,7 @@ def _describe_funding(target: Place, note: Note) -> Funding:
         returned=note.returned if note.stage in ("homeward", *ENDED) else None,
         returned_position=note.returned_position or None,
         reason=note.reason,
+        capability=note.tasks[0].capability.hex(),
     )
 
 

@@ -192,6 +192,8 @@ def test_a_limit_covers_tasks_that_another_committee_pays(town):
     order = {"tasks": [task], "budget": 1_000, "duration_ms": 60_000, "funded_by": "main"}
     funding = holder.ask("POST", "/v1/fundings", json=order, **where).json()
     assert sum(holder.read()) == funding["amount"] + 1
+    offered = node.client.at("work").capabilities().capabilities
+    assert [each.id for each in offered if each.name == "count"] == [funding["capability"]]
     refused = holder.ask("POST", "/v1/fundings", json=order, **where)
     assert refused.json()["type"] == "urn:econode:problem:limit-reached"
     work = node.client.at("work")

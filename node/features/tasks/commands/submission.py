@@ -220,6 +220,7 @@ class _Submission:
                 sent.fundings.append(
                     client.fund_tasks(tasks, budget, duration_ms, payer or "", options)
                 )
+                name = sent.fundings[0].capability or name  # all parts run one version
                 sent.count += len(part)
                 self._progress.advance(len(part))
         ended = funding.follow(client, sent.fundings, self._json, to_end=wanted.wait)
