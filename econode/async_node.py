@@ -25,6 +25,7 @@ from econode.client.memory import AsyncMemory
 from econode.client.once import Once, do_once
 from econode.client.script_terms import choose_terms
 from econode.client.tracing import trace_call, trace_each
+from econode.errors import Error
 from econode.formats.script import ScriptResult, pack, unpack
 from econode.formats.subject import Subject
 from econode.graphs import GraphResult, Job
@@ -691,7 +692,10 @@ class AsyncNode:
         """
         content = value.encode() if isinstance(value, str) else value
         wanted = {"name": name, "owner": owner, "expected": expected}
-        wanted["lasts_ms"] = round(seconds * 1000) if seconds else None
+        if seconds is not None and not seconds > 0:
+            detail, remedy = f"expected more than 0 seconds, got {seconds}", "pass None to keep it"
+            raise Error("invalid-option", detail, "seconds", remedy)
+        wanted["lasts_ms"] = None if seconds is None else max(1, round(seconds * 1000))
         done = await self._caller.ask_json("PUT", CELL, wanted, content=content, key=key)
         revision: int = done["revision"]
         return revision

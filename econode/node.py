@@ -257,12 +257,15 @@ class BlockingMemory:
         """Erase this node's copy of the space."""
         finish(self._node.leave())
 
-    def allow(self, account: str, role: Literal["reader", "writer", "editor"] = "writer") -> None:
+    def allow(
+        self, account: str, role: Literal["reader", "writer", "editor"] | None = None
+    ) -> None:
         """Put an account on the roster, or change its role. Only the keeper can.
 
         Args:
             account: A PeerId.
-            role: Editors may replace and forget anybody's notes. Default: `"writer"`.
+            role: Editors may replace and forget anybody's notes. Default: a member's present role,
+                or else `"writer"`.
         """
         finish(self._node.allow(account, role))
 
@@ -651,16 +654,25 @@ class BlockingRulebook:
         return finish(self._node.consent(proposal, undo=undo))
 
     def allow(
-        self, to: str, amount: int, *, seconds: float = 86400, keep: int = 1000, share: float = 1.0
+        self,
+        to: str,
+        amount: int,
+        *,
+        seconds: float | None = None,
+        keep: int | None = None,
+        share: float | None = None,
     ) -> None:
         """Begin, change or end a recurring payment from this account. The first is made at once.
+
+        A change keeps the terms that you omit.
 
         Args:
             to: The PeerId of the account that is paid.
             amount: The most credits of one payment; 0 ends the allowance.
-            seconds: The time between two payments, at least an hour. Default: a day.
-            keep: The free credits that are never paid out. Default: 1,000.
-            share: The most that one payment takes of the others. Default: 1.0, all.
+            seconds: The time between two payments, at least an hour. Default: unchanged,
+                or a day.
+            keep: The free credits that are never paid out. Default: unchanged, or 1,000.
+            share: The most that one payment takes of the others. Default: unchanged, or 1.0, all.
         """
         finish(self._node.allow(to, amount, seconds=seconds, keep=keep, share=share))
 

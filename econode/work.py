@@ -205,6 +205,9 @@ async def work_off(
     the number of inputs, if known. If an Error prevents opening more tasks, it is raised after the
     open ones have ended.
     """
+    if ahead is not None and ahead < 1:
+        detail = f"expected at least 1 input in progress, got {ahead}"
+        raise Error("invalid-option", detail, "ahead", "pass None to let the node choose")
     await _await_seller(caller, capability, terms)
     record = Record(caller, name=name or capability, key=key, total=total, budget=budget)
     await record.open()

@@ -52,7 +52,13 @@ def make_url(address: str, port: int) -> str:
 
 
 def make_place(home: str | os.PathLike[str] | None, url: str | None, token: str | None) -> Place:
-    """Make the settings for finding a node. `home` defaults to ECONODE_HOME, then ~/.econode."""
+    """Make the settings for finding a node. `home` defaults to ECONODE_HOME, then ~/.econode.
+    Raises Error for an empty text, which would otherwise select the owner's token or node."""
+    for name, given in (("home", home), ("url", url), ("token", token)):
+        if isinstance(given, str) and not given.strip():
+            default = "the owner's token, with all rights" if name == "token" else "your own node"
+            remedy = f"give one, or pass None for {default}"
+            raise Error("invalid-option", f"expected a {name}, got {given!r}", name, remedy)
     chosen = home or os.environ.get("ECONODE_HOME") or "~/.econode"
     return Place(Path(chosen).expanduser(), url, token)
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from identity.legacy import find_former
+from node.commands.empty import CheckedGroup
 from node.commands.group import Group
 from node.commands.naming import describe_peers, name_peers
 from node.commands.reading import App, read_id, read_peers
@@ -70,7 +71,7 @@ MAIN = "main"
 """`protocols.genesis.MAIN_COMMITTEE`, which takes long to import."""
 
 
-def make_app(help_text: str, cls: type[Group] = Group) -> App:
+def make_app(help_text: str, cls: type[Group] = CheckedGroup) -> App:
     """A group of verbs. Plain help: it starts faster and stays readable in narrow terminals."""
     return App(
         cls=cls,

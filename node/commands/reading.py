@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, get_args
 import typer
 from typer.models import OptionInfo
 
-from node.commands.group import Verb
+from node.commands.empty import CheckedVerb
 from node.commands.naming import find_peer
 from node.text.quantities import WHOLE_MAX, Unclear, read_duration, read_whole, tidy
 from node.text.shell import find_name
@@ -50,7 +50,7 @@ class App(typer.Typer):
     """A group of verbs."""
 
     def command(self, *args: Any, **options: Any) -> Callable[[Any], Any]:
-        return _reading(super().command(*args, **({"cls": Verb} | options)))
+        return _reading(super().command(*args, **({"cls": CheckedVerb} | options)))
 
     def callback(self, *args: Any, **options: Any) -> Callable[[Any], Any]:
         return _reading(super().callback(*args, **options))
@@ -113,7 +113,7 @@ def read_text(value: str) -> str:
 @_name_cause
 def read_id(value: str) -> str:
     """An id or a name as it is copied: with blanks around, in capitals, or cut by a "…"."""
-    text = tidy(read_text(value)).removesuffix("…").removesuffix("...")
+    text = _check_left(tidy(read_text(value)).removesuffix("…").removesuffix("..."), value)
     return text.lower() if not set(text.lower()) - set("0123456789abcdef") else text
 
 
@@ -124,7 +124,15 @@ def read_peer_part(value: str) -> str:
 
 
 def _cut_peer(value: str) -> str:
-    return tidy(read_text(value)).partition("@")[0].rpartition("/p2p/")[2].strip("….")
+    text = tidy(read_text(value)).partition("@")[0].rpartition("/p2p/")[2].strip("….")
+    return _check_left(text, value)
+
+
+def _check_left(text: str, typed: str) -> str:
+    """An id of which nothing is left without its marks would be taken as not given."""
+    if typed and not text:
+        raise Unclear(f"expected an id or a name, got {typed!r}, which holds none: give one")
+    return text
 
 
 @_name_cause

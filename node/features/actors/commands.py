@@ -110,8 +110,8 @@ def deploy(
     wanted = ActorOrder(
         name=name,
         hosts=tuple(hosts) if hosts else None,
-        callers=tuple(each for each in callers if each != NOBODY) if callers else None,
-        readers=tuple(each for each in readers if each != NOBODY) if readers else None,
+        callers=_read_allowed(callers, "--caller"),
+        readers=_read_allowed(readers, "--reader"),
         price=price,
         groups=groups,
         **_read_program(name, program),
@@ -125,6 +125,17 @@ def deploy(
             " loss of one",
             json,
         )
+
+
+def _read_allowed(names: list[str] | None, option: str) -> tuple[str, ...] | None:
+    """The accounts that an option names; None if it is not given."""
+    if not names:
+        return None
+    others = tuple(each for each in names if each != NOBODY)
+    if others and NOBODY in names:
+        detail = f"expected `{NOBODY}` alone, got also {others[0]!r}: leave out one of them"
+        raise typer.BadParameter(detail, param_hint=option)
+    return others
 
 
 def _read_program(name: str, program: str | None) -> dict[str, Any]:

@@ -18,7 +18,8 @@ _Name = Annotated[
     str, Query(min_length=1, max_length=LABEL_CHARS_MAX, description="The document's name.")
 ]
 _Cursor = Annotated[
-    str | None, Query(max_length=LABEL_CHARS_MAX, description="The previous page's `next`.")
+    str | None,
+    Query(min_length=1, max_length=LABEL_CHARS_MAX, description="The previous page's `next`."),
 ]
 
 

@@ -15,7 +15,9 @@ from protocols.genesis import MAIN_COMMITTEE
 Order = Annotated[
     str | None,
     Query(
-        max_length=COMMITTEE_CHARS_MAX, description="The committee that should apply the penalty."
+        min_length=1,
+        max_length=COMMITTEE_CHARS_MAX,
+        description="The committee that should apply the penalty.",
     ),
 ]
 

@@ -48,7 +48,7 @@ After = Annotated[
     str | None,
     Query(pattern="^[0-9a-f]{8,64}$", description="First wait until this write has arrived."),
 ]
-_Label = Annotated[str | None, Query(max_length=LABEL_CHARS_MAX)]
+_Label = Annotated[str | None, Query(min_length=1, max_length=LABEL_CHARS_MAX)]
 _Start = Annotated[
     str, Query(min_length=1, max_length=LABEL_CHARS_MAX, description="A note's id, or a name.")
 ]
@@ -134,7 +134,7 @@ class MemoryHandlers(Handlers):
         wanted = finder.Filter(
             now_ms=read_clock_ms(),
             key=key,
-            key_prefix=key_prefix or None,
+            key_prefix=key_prefix,
             thread=thread,
             tags=tag or (),
             author=None if author is None else _read_account("author", author),
@@ -161,7 +161,7 @@ class MemoryHandlers(Handlers):
         held = await self._open(space, after)
         wanted = finder.Filter(
             now_ms=read_clock_ms(),
-            key_prefix=key_prefix or None,
+            key_prefix=key_prefix,
             tags=tag or (),
             author=None if author is None else _read_account("author", author),
             at_ms=at_ms,

@@ -57,7 +57,7 @@ def test_a_name_belongs_to_one_account(founder):
     founder.do("name", "set", "anna", "größe-1")
     me = founder.do("name", "set", "lab")["peer_id"]
     assert founder.do("name", "list")["chosen"] == {ANN: "anna", me: "lab"}
-    founder.fail("invalid-name", "name", "set", "bob", "")
+    founder.fail("usage", "name", "set", "bob", "", code=2)
     founder.do("name", "remove", "Anna")
     founder.fail("not-found", "name", "remove", "anna")
     assert read_names(founder.home) == {me: "lab"}

@@ -206,7 +206,7 @@ def test_what_cannot_work_is_refused_with_a_remedy(town, dask):
         return " ".join(done.err.replace("│", " ").split())
 
     dask.start_worker(1)
-    assert "expected the address of a Dask scheduler" in refuse("work:shout", "--dask", "")
+    assert "expected the address of a Dask scheduler" in refuse("work:shout", "--dask", "x")
     service = ("--http", "http://127.0.0.1:1/", "--name", "x")
     assert "only a function or a command" in refuse(*service, "--dask", dask.address)
     nobody = f"tcp://127.0.0.1:{choose_ports(1)[0]}"

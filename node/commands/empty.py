@@ -1,0 +1,63 @@
+"""Refuses empty values on the command line, for all commands.
+
+A script with an unset variable passes an empty text. Taken as an omitted option, it would mean all
+accounts, no limit or the current folder.
+"""
+
+from typing import Any
+
+import typer
+
+from node.commands.group import Group, Verb
+from node.text.quantities import tidy
+
+_CONTENT = frozenset({"value", "words", "arguments", "text", "specification"})
+"""Parameters that hold content, and select or limit nothing."""
+_CONTENT_OF_VERBS = {
+    "key": ("doc put", "doc delete"),
+    "command": ("lock", "elect", "once"),
+    "data": ("run",),
+}
+
+
+def may_be_empty(path: str, parameter: Any) -> bool:
+    """Whether an empty text is a meaningful value of this parameter of the command `path`."""
+    verbs = tuple(f" {verb}" for verb in _CONTENT_OF_VERBS.get(parameter.name, ()))
+    return parameter.name in _CONTENT or parameter.default == "" or f" {path}".endswith(verbs)
+
+
+def _guard(parser: Any, ctx: Any) -> Any:
+    """Make the parser check the texts as they were typed: later, an empty path is `.`."""
+    parse = parser.parse_args
+
+    def parse_checked(args: list[str]) -> Any:
+        given, rest, order = parse(args=args)
+        for parameter in order:
+            _check(parameter, given.get(parameter.name), ctx)
+        return given, rest, order
+
+    parser.parse_args = parse_checked
+    return parser
+
+
+def _check(parameter: Any, given: object, ctx: Any) -> None:
+    for text in given if isinstance(given, list | tuple) else [given]:
+        is_empty = isinstance(text, str) and not tidy(text).strip(", ")
+        if is_empty and not may_be_empty(ctx.command_path, parameter):
+            remedy = "give one" if parameter.required else "give one, or leave it out"
+            detail = f"expected a value, got {text!r}, as from an unset variable: {remedy}"
+            raise typer.BadParameter(detail, ctx=ctx, param=parameter)
+
+
+class CheckedVerb(Verb):
+    """A command that refuses empty values."""
+
+    def make_parser(self, ctx: Any) -> Any:
+        return _guard(super().make_parser(ctx), ctx)
+
+
+class CheckedGroup(Group):
+    """A group of commands that refuses empty values of its own options."""
+
+    def make_parser(self, ctx: Any) -> Any:
+        return _guard(super().make_parser(ctx), ctx)
