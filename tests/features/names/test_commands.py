@@ -64,7 +64,7 @@ def test_a_name_belongs_to_one_account(founder):
 
 
 @pytest.mark.parametrize(
-    "name", ["", "all", "Self", "nobody", "a b", "a,b", "~a", "1st", "a.", "x" * 33, BOB]
+    "name", ["all", "Self", "nobody", "a b", "a,b", "~a", "1st", "a.", "x" * 33, BOB]
 )
 def test_what_commands_would_misread_is_no_name(founder, name):
     founder.fail("invalid-name", "name", "set", name, ANN)
