@@ -1,6 +1,8 @@
 """The suite's own guards: unlisted skips fail in CI, and `make test` starts no node."""
 
+import os
 import re
+import shutil
 import subprocess
 import sys
 
@@ -50,3 +52,22 @@ def test_a_test_without_the_marker_cannot_start_a_node(tmp_path):
     with pytest.raises(pytest.fail.Exception, match="mark it with"):
         node.start()
     assert node.process is None
+
+
+@pytest.mark.parametrize(
+    ("failing", "last"),
+    [("setup-all", "setup-all"), ("quick", "quick"), ("test", "jobs"), ("", "jobs")],
+)
+def test_ci_stops_early_only_for_the_installation_and_the_quick_checks(tmp_path, failing, last):
+    """A copy of the script runs with a stand-in for make, which fails for one target."""
+    (folder := tmp_path / ".ci").mkdir()
+    shutil.copy(TESTS.parent / ".ci" / "run", folder)
+    for name, text in {"programs": "", "make": f'echo $1 >>made; [ $1 != "{failing}" ]'}.items():
+        (folder / name).write_text(f"#!/bin/sh\n{text}\n")
+        (folder / name).chmod(0o700)
+    environment = {"PATH": f"{folder}:{os.environ['PATH']}"}
+    done = subprocess.run([folder / "run"], env=environment, capture_output=True, text=True)
+    assert (tmp_path / "made").read_text().split()[-1] == last
+    assert (done.returncode, f"FAILED: make {failing}" in done.stderr) == (
+        (1, True) if failing else (0, False)
+    )
