@@ -149,12 +149,12 @@ test: setup-dev ## Run the tests that start no node; ARGS="-k word" chooses
 
 .PHONY: test-networks
 test-networks: WORKERS = 2
-test-networks: setup-dev .venv/browser.stamp .venv/functions.stamp .venv/agents.stamp ## Run the tests of real and simulated networks, the dashboard and the benchmarks
+test-networks: setup-dev .venv/browser.stamp .venv/functions.stamp .venv/agents.stamp ## Run the tests of real and simulated networks, and of the dashboard
 	@$(PYTEST) -m "$(SHORT) and networks" $(ARGS)
 
 test-networks test-full: .venv/examples.stamp
 test-full: WORKERS = 2
-test-full: setup-dev .venv/functions.stamp .venv/agents.stamp ## Run the tests, the long ones too
+test-full: setup-dev .venv/functions.stamp .venv/agents.stamp ## Run the tests, with the long ones, the benchmarks and all jobs
 	@$(PYTEST) $(ARGS)
 
 .PHONY: generate

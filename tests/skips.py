@@ -6,6 +6,7 @@ import pytest
 
 ALLOWED = {
     "there is no Chromium": ".ci/run installs it only as root with apt-get",
+    "there is no ffmpeg": "as Chromium",
     "there is no zsh": "as Chromium",
     "there is no fish": "as Chromium",
     "there is no nginx": "as Chromium",

@@ -1,4 +1,4 @@
-# Runs the long tests, marked `full`, which .ci/run leaves out.
+# Runs the tests marked `full`, which .ci/run leaves out: long runs, benchmarks and all jobs.
 name: Nightly
 
 on:
@@ -16,7 +16,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests/system, tests/features, tests/sim, --ignore=tests/system --ignore=tests/features --ignore=tests/sim]
+        part:
+          - tests/system
+          - tests/features
+          - tests/sim
+          - tests/bench
+          - --ignore=tests/system --ignore=tests/features --ignore=tests/sim --ignore=tests/bench
     steps:
       - uses: actions/checkout@v5
         with:

@@ -53,10 +53,12 @@ def check_figures(report: Report) -> None:
     )
 
 
+@pytest.mark.full
 def test_market():
     check_figures(measure_market(0))
 
 
+@pytest.mark.full
 def test_limits(tmp_path):
     report = measure_limits(0.6, tmp_path)
     check_figures(report)
@@ -101,6 +103,7 @@ def test_committees(tmp_path):
     assert report.get("committees_500ms") == 4
 
 
+@pytest.mark.full
 def test_scripts():
     report = measure_scripts(1, lambda _: None)
     assert {figure.name for figure in report.figures} == {
@@ -119,6 +122,7 @@ def test_scripts():
     assert all(figure.value > 0 for figure in report.figures)
 
 
+@pytest.mark.full
 def test_the_simulator_orders_one_operation_a_second():
     report = measure_simulator(2, 1, lambda _: None)
     check_figures(report)
@@ -126,6 +130,7 @@ def test_the_simulator_orders_one_operation_a_second():
     assert 0.9 < report.get("single_commits") < 1.2
 
 
+@pytest.mark.full
 def test_a_real_committee_orders_the_load(tmp_path):
     report = measure_consensus(4, 3.0, tmp_path, repetitions=1)
     check_figures(report)
@@ -177,6 +182,7 @@ def test_who_misbehaves_takes_turns():
         assert part.is_culprit <= deed.is_fault
 
 
+@pytest.mark.full
 def test_both_ways_do_the_tasks(tmp_path):
     report = measure_tasks(4, 3, 1, tmp_path, lambda _: None)
     check_figures(report)
@@ -340,6 +346,7 @@ def test_real_nodes_live_through_weeks(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.full
 def test_light_workers_on_real_links_do_the_tasks(tmp_path):
     report = measure_light((2, 5), 4, tmp_path, lambda _: None)
     check_figures(report)

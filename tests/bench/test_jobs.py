@@ -1,10 +1,25 @@
-"""`econode bench jobs` on a machine without ffmpeg, and the commands that its networks type."""
+"""`econode bench jobs`: each job, a machine without ffmpeg, and the commands that it types."""
 
 import pytest
 
-from devnet.bench.jobs import command
+from devnet.bench.jobs import command, media
 from devnet.bench.jobs.lab import Lab
 from node.problem import Problem
+from tests.system.network import econode
+
+JOB_S_MAX = 1_200
+
+
+@pytest.mark.full
+@pytest.mark.timeout(JOB_S_MAX + 60)
+@pytest.mark.parametrize("name", command.NAMES)
+def test_a_job_keeps_its_promises(name, tmp_path):
+    """.ci/run has only some of the jobs."""
+    if name == "media" and not media.has_ffmpeg():
+        pytest.skip("there is no ffmpeg")
+    done = econode("bench", "jobs", name, "--directory", tmp_path, "--json", s_max=JOB_S_MAX)
+    assert done.code == 0, done.out + done.err
+    assert name in {part["job"] for part in done.document["parts"]}
 
 
 def test_without_ffmpeg_media_is_skipped_unless_it_is_asked_for(tmp_path, monkeypatch, capsys):

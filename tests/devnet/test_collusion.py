@@ -180,6 +180,7 @@ def test_results_compare_with_the_control_of_the_same_seed(runs: dict[str, Run])
         assert found.gained_per_bonded.median == pytest.approx(each, rel=1e-4, abs=1e-6)
 
 
+@pytest.mark.full
 def test_the_plot_is_the_same_each_time(
     tmp_path: Path, runs: dict[str, Run], capsys: pytest.CaptureFixture[str]
 ) -> None:

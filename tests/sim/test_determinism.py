@@ -45,9 +45,9 @@ def test_two_processes_give_the_same_traces():
 
 
 def test_the_command_compares_traces_across_processes():
-    done = CliRunner().invoke(app, ["run", "--seeds", "2", "--check-determinism", "--json"])
+    done = CliRunner().invoke(app, ["run", "--seeds", "1", "--check-determinism", "--json"])
     assert done.exit_code == 0, done.output
-    assert json.loads(done.stdout)["same_traces"] == 2
+    assert json.loads(done.stdout)["same_traces"] == 1
 
 
 @pytest.mark.full

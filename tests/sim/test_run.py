@@ -19,7 +19,13 @@ pytestmark = pytest.mark.networks
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize(("n", "count"), [(4, 14), (5, 3), (6, 2), (7, 2), (10, 1), (1, 2)])
+@pytest.mark.parametrize(
+    ("n", "count"),
+    [
+        *((4, 5), (5, 2), (6, 1), (7, 1), (10, 1), (1, 2)),
+        *(pytest.param(*x, marks=pytest.mark.full) for x in ((4, 14), (5, 3), (6, 2), (7, 2))),
+    ],
+)
 def test_seeds_hold_every_invariant(n, count):
     done = []
     report = run_seeds(100, count, n, 2, done.append)

@@ -23,12 +23,13 @@ pytestmark = pytest.mark.networks
 
 
 @pytest.mark.timeout(300)
-def test_scenarios_commit_and_break_nothing():
+@pytest.mark.parametrize("count", [30, pytest.param(100, marks=pytest.mark.full)])
+def test_scenarios_commit_and_break_nothing(count):
     done = []
-    report = run_scenarios((make_scenario(n) for n in range(100)), 2, done.append)
+    report = run_scenarios((make_scenario(n) for n in range(count)), 2, done.append)
     assert [result.violations for result in report.failures] == []
-    assert report.scenarios == len(done) == 100
-    assert report.bound_p_95 == pytest.approx(3 / 100, rel=0.02)
+    assert report.scenarios == len(done) == count
+    assert report.bound_p_95 == pytest.approx(3 / count, rel=0.02)
     assert report.commits_min >= 1
     assert report.view_changes > 0
 

@@ -68,6 +68,7 @@ def test_shared_counter():
     assert run("shared_counter").startswith("visit 1\nonly I write the report now")
 
 
+@pytest.mark.full
 def test_digits():
     none, two, three = map(read_shares, run("digits").splitlines()[2:])
     assert all(by_skill > alone for alone, _, by_skill in (none, two, three))

@@ -25,10 +25,12 @@ def test_honest_work_survives(mix, generations):
     assert sum(course.gained) >= 0.9 * len(course.gained)
 
 
+@pytest.mark.full
 def test_under_version_4_refusers_spread_until_nothing_finishes():
     assert evolve(SETTINGS["version 4, one refuser"], 8).finished[-1] == 0
 
 
+@pytest.mark.full
 def test_without_fines_lies_spread_unless_the_buyer_remembers():
     plain, wary = (evolve(SETTINGS[x], 12).right[-1] for x in ("no fines", "no fines, memory"))
     assert plain < TASKS / 2 < wary
