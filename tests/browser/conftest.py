@@ -11,7 +11,7 @@ import pytest
 from identity.keys import PrivateKey
 from node.home.config import Capability
 from tests.browser.scene import play
-from tests.system.conftest import FAST
+from tests.system.conftest import PATIENT
 from tests.system.network import ROOT, Network, make_environment
 
 CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "chromium-browser"))), None)
@@ -36,7 +36,7 @@ def require_browser():
 def network(tmp_path_factory):
     """Four running nodes of five members."""
     require_browser()
-    parameters = msgspec.structs.replace(FAST, snapshot_settlements=2, snapshot_ms_min=1)
+    parameters = msgspec.structs.replace(PATIENT, snapshot_settlements=2, snapshot_ms_min=1)
     folder = tmp_path_factory.mktemp("dashboard")
     network = Network(folder, 4, outsiders=[LIAR], parameters=parameters)
     count = Capability(name="count", kind="command", target=["wc", "-c"])

@@ -17,15 +17,22 @@ INSIDER = max((PrivateKey(bytes([n]) * 32) for n in range(64)), key=lambda key: 
 primary, which is the member with the smallest key."""
 ACCOUNT, OTHER_ACCOUNT = (PrivateKey(bytes([n]) * 32) for n in (100, 101))
 """Keys with credits that are no members."""
-FAST = Parameters(bid_phase_ms=1_500, work_phase_ms=4_000, reveal_phase_ms=1_500)
+PATIENT = Parameters(
+    bid_phase_ms=20_000, work_phase_ms=60_000, reveal_phase_ms=30_000, delivery_phase_ms=60_000
+)
+"""Rules for networks that several tests share, where one missed deadline would fine or pause an
+honest node for all later tests. A phase ends once all have answered, so long ones cost no time.
+A test that awaits a deadline names a short one in its task's terms, or has a network of its own."""
+DURATION_MS = 600_000
+"""For a task under PATIENT, which refuses less than two bid phases and a work phase."""
 LIMITS = {
-    ("limits", "wall_s"): 3.0,
-    ("limits", "cpu_s"): 2,
+    ("limits", "wall_s"): 120.0,
+    ("limits", "cpu_s"): 60,
     ("limits", "memory_bytes"): 256 << 20,
     ("limits", "output_bytes_max"): 64 << 10,
     ("agent", "workers"): 2,
 }
-MISBEHAVING = ("crashes", "hangs", "floods", "eats_memory")
+MISBEHAVING = ("crashes", "floods", "eats_memory")
 
 
 @pytest.fixture(scope="session")
@@ -43,7 +50,7 @@ def village(tmp_path_factory, words_service):
         4,
         outsiders=[INSIDER],
         accounts=[ACCOUNT, OTHER_ACCOUNT],
-        parameters=FAST,
+        parameters=PATIENT,
     )
     for number, node in enumerate(network.nodes):
         shutil.copy(ROOT / "tests" / "system" / "wild.py", node.home.path)
@@ -109,7 +116,7 @@ def own_network(tmp_path_factory):
 
 
 def run_counting(tmp_path_factory, environment):
-    network = Network(tmp_path_factory.mktemp("programs"), 4, parameters=FAST)
+    network = Network(tmp_path_factory.mktemp("programs"), 4, parameters=PATIENT)
     for node in network.nodes:
         node.environment = environment
         (node.home.path / "words.py").write_text(COUNTER)

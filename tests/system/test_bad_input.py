@@ -9,6 +9,7 @@ from contextlib import closing
 import httpx
 import pytest
 
+from tests.system.conftest import DURATION_MS
 from tests.system.network import Network, RealNode, econode, read_place, wait_until
 
 
@@ -70,7 +71,7 @@ def test_requests_that_make_no_sense(unchanged: Network):
     info = node.home.load_info()
     digest = node.client.put_blob(b"some words").digest
     task = {"capability": "words", "input": digest}
-    batch = {"tasks": [task], "budget": 10, "duration_ms": 60_000}
+    batch = {"tasks": [task], "budget": 10, "duration_ms": DURATION_MS}
     wrong = [
         (400, "invalid-request", batch | {"budget": -1}),
         (400, "invalid-request", batch | {"budget": 1 << 70}),

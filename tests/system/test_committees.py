@@ -4,10 +4,9 @@ import pytest
 
 from node.home.config import Capability
 from node.problem import Problem
-from protocols.genesis import Parameters
+from tests.system.conftest import DURATION_MS, PATIENT
 from tests.system.network import Network, RealNode, wait_until
 
-QUICK = Parameters(bid_phase_ms=1_500, work_phase_ms=4_000, reveal_phase_ms=1_500)
 EAST, WEST = range(4), range(2, 6)
 """Members by number of node: nodes 2 and 3 are in both, and all six are in the founding one."""
 BOND, FREE = 2_000, 50_000
@@ -15,7 +14,7 @@ BOND, FREE = 2_000, 50_000
 
 @pytest.fixture(scope="module")
 def network(tmp_path_factory):
-    network = Network(tmp_path_factory.mktemp("committees"), 6, parameters=QUICK)
+    network = Network(tmp_path_factory.mktemp("committees"), 6, parameters=PATIENT)
     count = Capability(name="count", kind="command", target=("wc", "-c"))
     for node in network.nodes:
         network.configure(node, {}, [count])
@@ -79,7 +78,7 @@ def work(network: Network, committee: str, source: int) -> None:
 
     blob = client.put_blob(f"for {committee}".encode())
     request = TaskRequest(capability="count", input=blob.digest)
-    (task,) = client.submit_tasks([request], budget=1_000, duration_ms=60_000).tasks
+    (task,) = client.submit_tasks([request], budget=1_000, duration_ms=DURATION_MS).tasks
     wait_until(lambda: client.task(task).state == "settled", f"a task of {committee}")
     assert client.result(task).strip() == b"8"
 

@@ -6,7 +6,7 @@ import pytest
 
 from node.home.config import Capability
 from node.schemas.service import TaskRequest
-from tests.system.conftest import FAST
+from tests.system.conftest import DURATION_MS, PATIENT
 from tests.system.network import BOND, FREE, Network, wait_until
 
 pytestmark = pytest.mark.timeout(300)
@@ -15,7 +15,7 @@ CAPABILITY = Capability(name="count", kind="command", target=["wc", "-c"])
 
 @pytest.fixture
 def network(tmp_path):
-    found = Network(tmp_path, 4, parameters=FAST, semantics=msgspec.UNSET)
+    found = Network(tmp_path, 4, parameters=PATIENT, semantics=msgspec.UNSET)
     for node in found.nodes:
         found.configure(node, {}, [CAPABILITY])
     try:
@@ -28,7 +28,7 @@ def network(tmp_path):
 def submit(node, count: int) -> list[str]:
     digest = node.client.put_blob(b"some words").digest
     requests = [TaskRequest(capability="count", input=digest)] * count
-    return list(node.client.submit_tasks(requests, budget=1_000, duration_ms=120_000).tasks)
+    return list(node.client.submit_tasks(requests, budget=1_000, duration_ms=DURATION_MS).tasks)
 
 
 def wait_settled(node, tasks: list[str]) -> None:

@@ -11,7 +11,7 @@ from devnet.founding import write_home
 from devnet.manifest import choose_addresses
 from identity.keys import PrivateKey
 from node.home.config import Capability
-from tests.system.conftest import FAST
+from tests.system.conftest import PATIENT
 from tests.system.network import Network, RealNode, econode, wait_until
 
 JOINER = PrivateKey(bytes([140]) * 32)
@@ -23,7 +23,7 @@ MEMBERS = 4
 def five(tmp_path_factory):
     """Four members, and a fifth node whose account has credits and no seat."""
     folder = tmp_path_factory.mktemp("members")
-    network = Network(folder, MEMBERS, accounts=[JOINER], parameters=FAST)
+    network = Network(folder, MEMBERS, accounts=[JOINER], parameters=PATIENT)
     for node in network.nodes:
         network.configure(node, {}, [CAPABILITY])
     joiner = RealNode(folder / "joiner")

@@ -2,22 +2,23 @@
 
 import hashlib
 import json
+import shutil
 import threading
 
 import httpx
 import pytest
 
+from node.home.config import Capability
 from node.schemas.service import TASK_STATES, TaskRequest
 from protocols.economy.task_terms import compute_escrow
-from tests.system.conftest import FAST, MISBEHAVING
-from tests.system.network import Network, wait_until
+from tests.system.conftest import DURATION_MS, MISBEHAVING, PATIENT, count_offers
+from tests.system.network import ROOT, Network, wait_until
 
 BUDGET = 100
-DURATION_MS = 60_000
 REASONS = {
     "crashes": "the executor's capability failed: crashed: killed by SIGABRT",
     "hangs": "the executor's capability failed: timeout: the program ran too long "
-    "(limit wall_s = 3)",
+    "(limit wall_s = 1)",
     "floods": "the executor's capability failed: output: the result is too large: 8388608 bytes "
     "(limit output_bytes_max = 65536)",
     "eats_memory": "the executor's capability failed: memory: out of memory "
@@ -36,6 +37,23 @@ def market(village):
 
     wait_until(count, "all capabilities offered")
     return village
+
+
+@pytest.fixture
+def hanging(tmp_path):
+    """Four nodes with a run limit of one second. It holds for all that a node offers, so they offer
+    only a capability that never ends."""
+    network = Network(tmp_path, 4, parameters=PATIENT)
+    hangs = Capability(name="hangs", kind="python", target="wild:hangs")
+    for node in network.nodes:
+        shutil.copy(ROOT / "tests" / "system" / "wild.py", node.home.path)
+        network.configure(node, {("limits", "wall_s"): 1.0}, [hangs])
+    try:
+        network.start()
+        wait_until(lambda: count_offers(network) == 4, "all capabilities offered")
+        yield network
+    finally:
+        network.end()
 
 
 def submit(network: Network, capability: str, *inputs: bytes) -> list[str]:
@@ -89,15 +107,24 @@ def test_the_readmes_service_by_http_and_by_the_command(market, tmp_path):
 
 
 def test_misbehaving_capabilities_are_graded_failures_and_no_faults_of_nodes(market):
-    """Crash, hang, flood, memory: every agent that tries is graded poor and loses no
-    credits, the task fails with its reason, the budget comes back and all processes live on."""
+    check_graded_failures(market, MISBEHAVING)
+
+
+def test_a_capability_that_hangs_is_a_graded_failure_too(hanging):
+    check_graded_failures(hanging, ("hangs",))
+
+
+def check_graded_failures(market: Network, names: tuple[str, ...]) -> None:
+    """Every agent that tries is graded poor and loses no credits, the task fails with its reason,
+    the budget comes back and all processes live on."""
     pids = [node.pid for node in market.nodes]
     before = market.nodes[0].client.stake()
     start = market.nodes[0].client.status().position + 1
-    tasks = {name: submit(market, name, b"x")[0] for name in MISBEHAVING}
+    tasks = {name: submit(market, name, b"x")[0] for name in names}
     ended = {name: wait_ended(market, task) for name, task in tasks.items()}
     assert {name: task.state for name, task in ended.items()} == dict.fromkeys(tasks, "failed")
-    assert {name: task.reason.partition(" (agent ")[0] for name, task in ended.items()} == REASONS
+    reasons = {name: task.reason.partition(" (agent ")[0] for name, task in ended.items()}
+    assert reasons == {name: REASONS[name] for name in names}
     page = market.nodes[0].client.facts(start, 256)
     settled = [f for e in page.entries for f in e.facts if f["kind"] == "settled"]
     assert {fact["grade"] for fact in settled} == {"poor"}
@@ -146,4 +173,4 @@ def test_escrow_is_what_the_documents_say(market):
     after = node.client.stake(node.peer_id).accounts[0]
     assert after.escrow == 0
     paid = free - after.free
-    assert ended.price < paid <= compute_escrow(FAST, 5, BUDGET) + 1
+    assert ended.price < paid <= compute_escrow(PATIENT, 5, BUDGET) + 1

@@ -15,6 +15,7 @@ from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.files import write_atomic
 from node.problem import Problem
 from node.schemas.service import TaskRequest
+from tests.system.conftest import DURATION_MS
 from tests.system.holder import OTHER, Holder
 from tests.system.lossy import read_facts, unstored_responses
 from tests.system.network import FREE, run_alone, wait_until
@@ -151,7 +152,7 @@ def test_a_task_costs_what_was_paid_for_it(village):
 
     def submit(budget, capability="words"):
         tasks = [{"capability": capability, "input": blob}]
-        order = {"tasks": tasks, "budget": budget, "duration_ms": 60_000}
+        order = {"tasks": tasks, "budget": budget, "duration_ms": DURATION_MS}
         return holder.ask("POST", "/v1/tasks", json=order)
 
     assert submit(100, "nothing").status_code == 404

@@ -10,7 +10,7 @@ from node.problem import Problem
 from node.schemas.service import TaskRequest
 from node.schemas.upgrades import UpgradeMember
 from protocols.economy.operations.operation import OPERATION_KIND, STATEMENT_EPOCH
-from tests.system.conftest import ACCOUNT, FAST
+from tests.system.conftest import ACCOUNT, DURATION_MS, PATIENT
 from tests.system.network import Network, RealNode, econode, wait_until
 from tests.system.newer import NEXT, RELEASE, make_newer
 
@@ -20,7 +20,7 @@ CAPABILITY = Capability(name="count", kind="command", target=["wc", "-c"])
 
 @pytest.fixture(scope="module")
 def network(tmp_path_factory):
-    found = Network(tmp_path_factory.mktemp("upgrade"), 4, accounts=[ACCOUNT], parameters=FAST)
+    found = Network(tmp_path_factory.mktemp("upgrade"), 4, accounts=[ACCOUNT], parameters=PATIENT)
     for node in found.nodes:
         found.configure(node, {}, [CAPABILITY])
     try:
@@ -62,7 +62,7 @@ def replace(network: Network, node, root) -> None:
     asker = next(other for other in network.nodes if other is not node).client
     digest = asker.put_blob(b"some words").digest
     request = TaskRequest(capability="count", input=digest)
-    (task,) = asker.submit_tasks([request], budget=1_000, duration_ms=120_000).tasks
+    (task,) = asker.submit_tasks([request], budget=1_000, duration_ms=DURATION_MS).tasks
     assert node.stop() == 0
     node.root = root
     node.start()

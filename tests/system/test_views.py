@@ -16,7 +16,7 @@ from identity import schema
 from identity.certificate import Certificate
 from identity.keys import parse_peer_id
 from node.home.config import Capability
-from tests.system.conftest import FAST
+from tests.system.conftest import PATIENT
 from tests.system.network import ROOT, Network, make_environment, wait_until
 
 NODES, TASKS = 4, 4
@@ -27,7 +27,7 @@ FOUNDER_GOOD = 4_000_000
 @pytest.fixture(scope="module")
 def market(tmp_path_factory):
     """Four nodes that count bytes, at different prices; a snapshot after every second end."""
-    parameters = msgspec.structs.replace(FAST, snapshot_settlements=2, snapshot_ms_min=1)
+    parameters = msgspec.structs.replace(PATIENT, snapshot_settlements=2, snapshot_ms_min=1)
     network = Network(tmp_path_factory.mktemp("market"), NODES, parameters=parameters)
     count = Capability(name="count", kind="command", target=["wc", "-c"])
     for node, price in zip(network.nodes, PRICES, strict=True):

@@ -23,13 +23,12 @@ from protocols.economy.operations.operation import (
     Import,
     Operation,
 )
-from protocols.genesis import Parameters
 from protocols.light import Bundle, ProvenEntry, encode_bundle
+from tests.system.conftest import DURATION_MS, PATIENT
 from tests.system.holder import Holder
 from tests.system.network import RealNode, wait_until
 from tests.system.town import Town, form
 
-QUICK = Parameters(bid_phase_ms=1_500, work_phase_ms=4_000, reveal_phase_ms=1_500)
 MEMBERS, OUTSIDE = 5, 3
 """Nodes 0 to 4 are `main`, nodes 3 to 7 are `work`."""
 BOND, FREE = 2_000, 50_000
@@ -43,7 +42,7 @@ AT_HOME = {
 
 @pytest.fixture(scope="module")
 def town(tmp_path_factory):
-    town = Town(tmp_path_factory.mktemp("crossing"), MEMBERS, OUTSIDE, parameters=QUICK)
+    town = Town(tmp_path_factory.mktemp("crossing"), MEMBERS, OUTSIDE, parameters=PATIENT)
     count = Capability(name="count", kind="command", target=("wc", "-c"))
     town.configure(town.nodes[0], {("committees", "follow"): ("work",)})
     for node in list_work(town):
@@ -182,14 +181,14 @@ def test_refused_tasks_send_the_credits_home(town):
     shown = node.econode("task", "show", funding.id[:12], "--committee", "work")
     assert "duration_too_short" in shown.out
     with pytest.raises(Problem, match="credits are needed in main"):
-        work.fund_tasks([prepare_task(town)], 10**9, 60_000, "main")
+        work.fund_tasks([prepare_task(town)], 10**9, DURATION_MS, "main")
 
 
 def test_a_limit_covers_tasks_that_another_committee_pays(town):
     node, request = town.nodes[0], prepare_task(town)
     holder, where = Holder(node, "funder", limit=3_000), {"params": {"committee": "work"}}
     task = {"capability": request.capability, "input": request.input}
-    order = {"tasks": [task], "budget": 1_000, "duration_ms": 60_000, "funded_by": "main"}
+    order = {"tasks": [task], "budget": 1_000, "duration_ms": DURATION_MS, "funded_by": "main"}
     funding = holder.ask("POST", "/v1/fundings", json=order, **where).json()
     assert sum(holder.read()) == funding["amount"] + 1
     refused = holder.ask("POST", "/v1/fundings", json=order, **where)
@@ -211,7 +210,7 @@ def test_a_halted_committee_stops_no_other_and_a_killed_node_finishes_what_it_be
         node.kill()
     main = sender.client.at("main")
     sent = main.export(sender.peer_id, 100, "work")
-    funding = sender.client.at("work").fund_tasks([request], 1_000, 60_000, "main")
+    funding = sender.client.at("work").fund_tasks([request], 1_000, DURATION_MS, "main")
     halted = town.nodes[3].client.at("work").status().position
     for number, node in enumerate(town.members):
         node.client.transfer(town.members[number - 1].peer_id, 1)

@@ -6,7 +6,7 @@ from identity.keys import PrivateKey
 from node.home.built_in import FILE_STATS
 from node.home.config import Capability
 from node.schemas.service import TaskRequest
-from protocols.genesis import Parameters
+from tests.system.conftest import DURATION_MS, PATIENT
 from tests.system.network import FREE, Network, econode, read_place, wait_until
 
 ANY_PORT = "/ip4/127.0.0.1/tcp/0"
@@ -19,7 +19,7 @@ def village(tmp_path_factory):
         tmp_path_factory.mktemp("joining"),
         4,
         accounts=[GUEST, LATE_GUEST],
-        parameters=Parameters(bid_phase_ms=1_500, work_phase_ms=4_000, reveal_phase_ms=1_500),
+        parameters=PATIENT,
     )
     for node in network.nodes:
         (node.home.path / "words.py").write_text("def shout(data):\n    return data.upper()\n")
@@ -42,7 +42,7 @@ def test_a_line_is_enough_to_take_part_and_good_for_one_node(village, newcomer, 
 
     client = newcomer.client
     request = TaskRequest(capability="shout", input=client.put_blob(b"hello").digest)
-    (task,) = client.submit_tasks([request], 100, 60_000).tasks
+    (task,) = client.submit_tasks([request], 100, DURATION_MS).tasks
     wait_until(lambda: client.task(task).state == "settled", f"{task} is settled")
     assert client.result(task) == b"HELLO"
 
@@ -81,7 +81,7 @@ def test_a_newcomer_earns_by_what_it_offers(village, newcomer):
     def is_executor():
         """Of one more task: on a slow machine its bid may come late, and costs fees for nothing."""
         had.append(member.stake(newcomer.peer_id).accounts[0].free)
-        (task,) = member.submit_tasks([request], 100, 60_000).tasks
+        (task,) = member.submit_tasks([request], 100, DURATION_MS).tasks
         wait_until(lambda: member.task(task).state == "settled", f"{task} is settled")
         return member.task(task).executor == newcomer.peer_id
 

@@ -2,18 +2,17 @@
 
 import json
 
+import msgspec
 import pytest
 
 from node.home.config import Capability
 from node.problem import Problem
-from protocols.genesis import Parameters
+from tests.system.conftest import PATIENT
 from tests.system.network import Network, wait_until
 from tests.system.trading import do, run
 
-QUICK = Parameters(
-    bid_phase_ms=1_500,
-    work_phase_ms=4_000,
-    reveal_phase_ms=1_500,
+QUICK = msgspec.structs.replace(
+    PATIENT,
     inventory_phase_ms=4_000,
     price_interval_ms=2_000,
     variable_report_ms=120_000,  # it ends early: all speak
