@@ -1,31 +1,50 @@
 """Measures sellers that learn, and second copies, under the real rules with simulated runs.
 
+Prices are those of a new home. Each figure has a control: the same market and seed with the one
+feature off.
+
 python -m devnet.experiments.learning
 """
 
+import math
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from statistics import mean, median
+from itertools import product
+from statistics import mean, median, stdev
+from typing import Literal
 
 from msgspec import UNSET
 
-from crdt.facts import Awarded, Fact, TaskEnded, TaskTerms
+from crdt.facts import Awarded, Fact, TaskEnded, TaskTerms, WorkCommitted
 from crdt.facts.tasks import Mechanism
 from devnet.sim.market.crowd import CAPABILITY, Crowd
+from node.home.config import NEW_HOME, Agent
+from protocols.agents.quotes import Seller, Supply, Wanted, make_quote
+from protocols.agents.strategies import Cost
 from protocols.economy.operations.operation import Offer
 from protocols.economy.operations.tasks import CancelTask
 from protocols.economy.task_terms import compute_time_price
 from protocols.forecast import copies
 from protocols.forecast.history import History, Track
 from protocols.forecast.learner import Learner
-from protocols.genesis import Parameters
+from protocols.genesis import PPM, Parameters
 
-RATE = 10
-"""The credits that a second is worth to every owner. A run takes ten seconds on average."""
-FLAT = 100
-_SECONDS = {1_000: 2, 4_000: 6, 16_000: 22}
-"""By the input's size."""
+RATE = NEW_HOME["agent", "price_per_run_second"]
+"""The credits that a second is worth to every owner."""
+FLAT = Agent().price_base
+"""The price of a task that states no run time, and of every task at a seller without a rate."""
+Pricing = int | Literal["rate"] | None
+"""A flat price; the owner's rate by time, without learning; or None for a seller that learns."""
+MACHINES = ((0.5, 1, 1), (1, 1, 1), (2, 1, 1))
+"""Three sellers' times for the same run: the first is faster than its rivals, equal, or slower."""
+SHORT_S, LONG_S = 10, 100
+"""Mean run times. A short run costs about one credit, the least price; a long one about FLAT."""
+SEEDS = range(1, 6)
+"""Seed 0 served to develop the learner, so the reported gains leave it out."""
+_SPREAD = 11
+"""The largest input over the smallest. Run times are proportional to size, within 30 %."""
+_INPUT_BYTES_MIN = 1_000
 STALLED, STALL_MS, RUN_MS = 0.03, 15_000, 3_000
 
 
@@ -33,7 +52,7 @@ class _Timed(Crowd):
     """Runs take as many milliseconds as `draw_ms` says for an agent and a task."""
 
     def __init__(self, seed: int, draw_ms: Callable[[bytes, bytes], float]) -> None:
-        super().__init__(Parameters(work_phase_ms=600_000), seed)
+        super().__init__(Parameters(work_phase_ms=1_800_000), seed)
         self.history, self.seen, self._draw_ms = History(self.buyer), list[Fact](), draw_ms
         self._ends: dict[tuple[bytes, bytes], tuple[int, int]] = {}
         self.on_facts = self._note
@@ -68,7 +87,10 @@ class _Timed(Crowd):
 
 @dataclass(frozen=True, slots=True)
 class Sold:
-    """Credits for each task: what the first seller gained, the price, and the winner's cost."""
+    """Credits for each task: what the first seller gained, the price, and the winner's cost.
+
+    The gain is the price less the run's cost for the tasks won, less the fees for new prices. It
+    leaves out bonuses, and the pay and the cost of checks."""
 
     gain: float
     price: float
@@ -76,42 +98,70 @@ class Sold:
 
 
 def sell(
-    flats: Sequence[int | None],
+    pricings: Sequence[Pricing],
     tasks: int,
-    slowness: Sequence[float] = (1, 1, 1),
+    machines: Sequence[Sequence[float]] = MACHINES,
     mechanism: Mechanism = "vickrey",
     seed: int = 0,
+    mean_s: float = LONG_S,
 ) -> Sold:
-    """Three sellers with these flat prices; None learns, from the tasks that it wins alone."""
+    """Three sellers bid for `tasks` tasks on each set of `machines`; the means over all tasks."""
+    markets = (_sell(pricings, tasks, each, mechanism, seed, mean_s) for each in machines)
+    return Sold(*map(mean, zip(*(row for rows in markets for row in rows), strict=True)))
+
+
+def _sell(
+    pricings: Sequence[Pricing],
+    tasks: int,
+    slowness: Sequence[float],
+    mechanism: Mechanism,
+    seed: int,
+    mean_s: float,
+) -> Iterator[tuple[float, int, float]]:
+    """Yield the fields of `Sold` for each task. As on a node, a learner sees its runs as an
+    executor and as a checker."""
     rng, seconds = random.Random(seed), 0.0
     crowd: _Timed = _Timed(seed, lambda key, _: 1e3 * seconds * slowness[crowd.members.index(key)])
     *sellers, spare = crowd.members
     crowd.run([(spare, Offer(()))])
-    learners, sold = {key: Learner(key, RATE * 10**6) for key in sellers}, []
+    fee, rate = crowd.state.parameters.operation_fee, round(RATE * PPM)
+    asked = dict(zip(sellers, pricings, strict=True))
+    learners = {key: Learner(key, rate) for key in sellers if asked[key] is None}
+    least_s = mean_s * math.log(_SPREAD) / (_SPREAD - 1)
     for _ in range(tasks):
-        crowd.input_bytes = size = rng.choice(list(_SECONDS))
-        seconds, run_us = _SECONDS[size] * rng.uniform(0.7, 1.3), crowd.track.find_run_us(size)
-        for key, flat in zip(sellers, flats, strict=True):
-            crowd.prices[key] = flat or compute_time_price(learners[key].posted, run_us, 1) or FLAT
+        scale = _SPREAD ** rng.random()
+        crowd.input_bytes = size = round(_INPUT_BYTES_MIN * scale)
+        seconds, run_us = least_s * scale * rng.uniform(0.7, 1.3), crowd.track.find_run_us(size)
+        for key, pricing in asked.items():
+            posted = learners[key].posted if key in learners else rate
+            by_time = compute_time_price(posted, run_us, 1) or FLAT
+            crowd.prices[key] = pricing if isinstance(pricing, int) else by_time
         crowd.seen.clear()
-        crowd.open(1, 10_000, terms := TaskTerms(mechanism=mechanism, run_us=run_us or UNSET))
+        crowd.open(1, 1_000, terms := TaskTerms(mechanism=mechanism, run_us=run_us or UNSET))
         while crowd.state.books.tasks:
             crowd.step()
         (award,) = (fact for fact in crowd.seen if isinstance(fact, Awarded))
-        learners[award.winner].note_run(terms, crowd.runs_us[award.winner])
-        for learner in learners.values():
-            learner.note_award(terms, award)
-            learner.revise(1, crowd.state.time_ms, crowd.state.time_ms)
+        ran = {fact.party for fact in crowd.seen if isinstance(fact, WorkCommitted)}
         cost = RATE * crowd.runs_us[award.winner] / 1e6
-        sold.append(((award.price - cost) * (award.winner == sellers[0]), award.price, cost))
-    return Sold(*map(mean, zip(*sold, strict=True)))
+        gain = (award.price - cost) * (award.winner == sellers[0])
+        for key, learner in learners.items():
+            learner.note_award(terms, award)
+            if key in ran:
+                learner.note_run(terms, crowd.runs_us[key])
+            if learner.revise(fee, crowd.state.time_ms, crowd.state.time_ms) and key == sellers[0]:
+                gain -= fee
+        yield gain, award.price, cost
 
 
-def divide(tasks: int, flat: int | None = None) -> float:
+def divide(tasks: int, pricing: Pricing = None, mean_s: float = LONG_S) -> float:
     """The cost of three capabilities over the least, where each machine is best at one."""
     speeds = ((1, 1.5, 2.5), (2.5, 1, 1.5), (1.5, 2.5, 1))
-    cost = sum(sell([flat] * 3, tasks, each, seed=n).cost for n, each in enumerate(speeds))
-    return cost / sum(sell([FLAT] * 3, tasks, seed=n).cost for n in range(3))
+
+    def cost(pricing: Pricing, slowness: Sequence[float], seed: int) -> float:
+        return sell([pricing] * 3, tasks, [slowness], seed=seed, mean_s=mean_s).cost
+
+    found = sum(cost(pricing, each, seed) for seed, each in enumerate(speeds))
+    return found / sum(cost(FLAT, (1, 1, 1), seed) for seed in range(len(speeds)))
 
 
 def hurry(tasks: int, *, has_copies: bool) -> tuple[float, float]:
@@ -124,11 +174,15 @@ def hurry(tasks: int, *, has_copies: bool) -> tuple[float, float]:
         return RUN_MS * rng.lognormvariate(0, 0.25) + STALL_MS * is_stalled
 
     crowd, allowance, stalled = _Timed(0, draw_ms), copies.Allowance(), []
-    books, crowd.prices = crowd.state.books, dict.fromkeys(crowd.members, 10)
+    books, cost = crowd.state.books, Cost(FLAT, second_price=round(RATE * PPM))
+    supply = Supply([Seller(key, True, cost) for key in crowd.members])
     before = books.stake.get(crowd.buyer, "free")
     for number in range(tasks):
         stalls = random.Random(number).random() < STALLED
-        crowd.open(1, 15, TaskTerms(check_fee=11))
+        terms = TaskTerms(run_us=crowd.track.find_run_us(crowd.input_bytes) or UNSET)
+        quote = make_quote(crowd.state, supply, Wanted(crowd.input_bytes, terms))
+        crowd.prices = dict.fromkeys(crowd.members, quote.asks[0])
+        crowd.open(1, quote.budget, quote.terms)
         (first,) = books.tasks
         allowance.note_awarded()
         took_ms = _race(crowd, allowance if has_copies else copies.Allowance(0))
@@ -167,17 +221,42 @@ def _race(crowd: _Timed, allowance: copies.Allowance) -> int:
     return ended_ms - task.opened_ms
 
 
-def main(tasks: int = 600) -> None:
-    mechanisms: tuple[Mechanism, ...] = ("vickrey", "first_price")
-    for way in mechanisms:
-        flats = (50, 90, 99, 100, 110, 200)
-        best = max(sell([flat, FLAT, FLAT], tasks, mechanism=way).gain for flat in flats)
-        learnt, three = (sell([None, x, x], tasks, mechanism=way) for x in (FLAT, None))
-        print(f"{way}: a learner gains {learnt.gain:.1f} a task, the best flat price {best:.1f}")
-        print(f"{way}: three learners ask {three.price / three.cost:.3f} times the cost")
-    print(
-        f"three capabilities cost {divide(tasks):.2f} of the least; flat {divide(tasks, FLAT):.2f}"
+def _compare(
+    rival: Pricing,
+    tasks: int,
+    slowness: Sequence[float],
+    way: Mechanism,
+    mean_s: float,
+    seeds: Sequence[int],
+) -> str:
+    """The first seller's gain with and without learning, and their difference with its error."""
+    learnt, fixed = (
+        [sell([own, rival, rival], tasks, [slowness], way, n, mean_s).gain for n in seeds]
+        for own in (None, "rate")
     )
+    gaps = [one - other for one, other in zip(learnt, fixed, strict=True)]
+    error = stdev(gaps) / math.sqrt(len(seeds))
+    return f"{mean(learnt):.2f}, without {mean(fixed):.2f}: {mean(gaps):+.2f} ± {error:.2f}"
+
+
+def main(tasks: int = 600, seeds: Sequence[int] = SEEDS) -> None:
+    markets: tuple[tuple[Mechanism, float], ...] = (
+        ("vickrey", LONG_S),
+        ("vickrey", SHORT_S),
+        ("first_price", LONG_S),
+    )
+    for way, mean_s in markets:
+        print(f"{way}, runs of {mean_s} s")
+        for rival, slowness in product((None, FLAT), MACHINES):
+            rivals = "learning" if rival is None else "flat"
+            gains = _compare(rival, tasks, slowness, way, mean_s, seeds)
+            print(f"  {rivals} rivals, {slowness[0]} times their time: a learner gains {gains}")
+        three = [sell([x] * 3, tasks, [(1, 1, 1)], way, mean_s=mean_s) for x in (None, "rate")]
+        learnt, fixed = (each.price / each.cost for each in three)
+        print(f"  three equal learners get {learnt:.2f} times the cost, without {fixed:.2f}")
+    for mean_s in (LONG_S, SHORT_S):
+        learnt, fixed = (divide(tasks, x, mean_s) for x in (None, "rate"))
+        print(f"runs of {mean_s} s: work costs {learnt:.2f} of the least, without {fixed:.2f}")
     for has_copies in (False, True):
         seconds, credits = hurry(tasks, has_copies=has_copies)
         print(

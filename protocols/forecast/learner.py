@@ -8,6 +8,7 @@ The markup is the one that would have earned most against the rivals in the late
 the second price is paid, that is none.
 """
 
+import math
 from collections import deque
 from dataclasses import dataclass
 
@@ -17,6 +18,9 @@ SPEED_MAX = 4.0
 """The speed lies between its inverse and this, whatever buyers state."""
 FADING, LOG_RUNS, OWN_RUNS = 0.01, 2, 20
 """At first the log counts as two own runs, and later the speed is a mean of about twenty."""
+ERRORS_MIN = 3
+"""The price follows the speed only once that has moved by so many standard errors. Run times
+scatter, and each new price costs a fee."""
 TINY_PARTS = 16
 """A run that states less than this part of the usual time counts less. It costs its buyer next to
 nothing, and must not set the price of long runs."""
@@ -45,6 +49,7 @@ class Learner:
     def __init__(self, me: bytes, rate: int) -> None:
         self._me, self.rate, self.posted = me, rate, rate
         self.speed, self._runs, self._usual_us = 1.0, float(LOG_RUNS), 0.0
+        self._priced_speed, self._variance = 1.0, 0.0
         self._awards: deque[_Contested] = deque(maxlen=AWARDS)
         self._turnover = self._raised_ms = 0
 
@@ -58,7 +63,17 @@ class Learner:
             self._usual_us = usual_us + share * (stated_us - usual_us) / OWN_RUNS
             weight = min(1, TINY_PARTS * share)
             self._runs = min(self._runs + weight, OWN_RUNS)
-            self.speed += weight * (ratio - self.speed) / self._runs
+            step, miss = weight / self._runs, ratio - self.speed
+            self.speed += step * miss
+            self._variance = (1 - step) * (self._variance + step * miss**2)
+            self._settle_speed()
+
+    def _settle_speed(self) -> None:
+        """Price by the measured speed if scatter cannot explain its distance from the last one."""
+        # A moving mean whose newest value has the weight 1/n is as exact as a mean of 2n-1 values.
+        error = math.sqrt(self._variance / (2 * self._runs - 1))
+        if abs(self.speed - self._priced_speed) > ERRORS_MIN * error:
+            self._priced_speed = self.speed
 
     def note_award(self, terms: TaskTerms, award: Awarded) -> None:
         if not terms.run_us:
@@ -66,6 +81,7 @@ class Learner:
         self._turnover += award.price
         if award.winner != self._me:
             self.speed += FADING * (1 - self.speed)
+            self._settle_speed()
         # Without a rival it would learn the buyer's budget.
         if rivals := [bid.price for bid in award.bids if bid.bidder != self._me]:
             seconds = terms.run_us * (terms.items or 1) / 1e6
@@ -74,7 +90,7 @@ class Learner:
             self._awards.popleft()
 
     def choose_markup(self) -> float:
-        rate = self.rate * self.speed / 1e6
+        rate = self.rate * self._priced_speed / 1e6
 
         def count_gain(markup: float) -> float:
             won = (x for x in self._awards if markup * rate * x.seconds <= x.rival - 1)
@@ -88,7 +104,7 @@ class Learner:
         """Change `posted` if that is due. The oldest open task was opened at `oldest_ms`."""
         if self._turnover < TURNOVER_FEES * max(1, fee):
             return False
-        wanted = max(self.rate * self.speed * self.choose_markup(), self.posted / RAISE_MAX)
+        wanted = max(self.rate * self._priced_speed * self.choose_markup(), self.posted / RAISE_MAX)
         wanted = min(wanted, self.posted * RAISE_MAX)
         if oldest_ms <= self._raised_ms:
             is_overdue = now_ms >= self._raised_ms + HOLD_MS

@@ -1,4 +1,6 @@
-"""Sellers that learn, and second copies, each beat the plain way."""
+"""Sellers that learn, and second copies, against the same market without them."""
+
+import random
 
 import pytest
 from hypothesis import given
@@ -8,21 +10,54 @@ from crdt.facts import Awarded, TaskBid, TaskTerms
 from devnet.experiments.learning import FLAT, divide, hurry, sell
 from protocols.forecast.learner import SPEED_MAX, Learner
 
+EQUAL, SLOW = [(1, 1, 1)], [(2, 1, 1)]
 ME, TERMS = bytes(32), TaskTerms(run_us=10**6, mechanism="first_price")
 ALONE = Awarded(ME, 1, ME, 500, 500, 0, 10**6, ME, (TaskBid(ME, 500, 1),))
 
 
+def test_a_slow_seller_loses_less_by_learning():
+    learnt, fixed = (sell([own, None, None], 300, SLOW).gain for own in (None, "rate"))
+    assert fixed < 0
+    assert learnt > fixed + 0.1
+
+
+def test_a_learner_gains_by_its_markup_where_winners_get_their_bid():
+    learnt, fixed = (
+        sell([own, FLAT, FLAT], 150, EQUAL, "first_price").gain for own in (None, "rate")
+    )
+    assert learnt > fixed + 0.1
+
+
 @pytest.mark.parametrize("way", ["vickrey", "first_price"])
-def test_a_learner_earns_more_and_three_raise_prices_little(way):
-    flat = max(sell([x, FLAT, FLAT], 150, mechanism=way).gain for x in (99, 110))
-    assert sell([None, FLAT, FLAT], 150, mechanism=way).gain > flat
-    three = sell([None] * 3, 300, mechanism=way)
-    assert three.price < 1.1 * three.cost
+def test_three_learners_raise_prices_little(way):
+    learnt, fixed = (sell([each] * 3, 150, EQUAL, way).price for each in (None, "rate"))
+    assert learnt < 1.1 * fixed
 
 
 @pytest.mark.full
-def test_machines_divide_the_work():
-    assert divide(600) < 1.1 < divide(600, FLAT)
+def test_machines_divide_the_work_better_by_learning():
+    assert divide(600) < divide(600, "rate") - 0.1
+
+
+def count_new_prices(learner, ratios, start_ms=1):
+    """Run a task for each ratio of own to stated time; each award pays for a new price."""
+    count = 0
+    for now_ms, ratio in enumerate(ratios, start_ms):
+        learner.note_run(TERMS, round(ratio * TERMS.run_us))
+        learner.note_award(TERMS, ALONE)
+        count += learner.revise(1, now_ms, now_ms)
+    return count
+
+
+def test_scatter_alone_buys_few_new_prices_and_a_real_change_is_followed(monkeypatch):
+    learner, rng = Learner(ME, rate := 10**5), random.Random(0)
+    scatter = [rng.uniform(0.5, 1.5) for _ in range(1_000)]
+    with monkeypatch.context() as patch:
+        patch.setattr("protocols.forecast.learner.ERRORS_MIN", 0)
+        eager = count_new_prices(Learner(ME, rate), scatter)
+    assert count_new_prices(learner, scatter) < eager / 2
+    count_new_prices(learner, [2 * each for each in scatter[:100]], start_ms=2_000)
+    assert 1.6 * rate < learner.posted < 2.4 * rate
 
 
 @pytest.mark.full
