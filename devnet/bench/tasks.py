@@ -42,7 +42,10 @@ def measure_tasks(
     with open_village(nodes, directory, CAPABILITY) as homes:
         client = [wait_connected(home, nodes - 1) for home in homes][-1]
         wait_offered(client, nodes)
-        ways = {"batches": partial(_run_batches, client), "map": partial(_run_map, homes[-1])}
+        ways: dict[str, Callable[[Sequence[bytes]], object]] = {
+            "batches": partial(run_batches, client, file_stats.NAME),
+            "map": partial(_run_map, homes[-1]),
+        }
         cpu_ms = []
         for number in range(repetitions):
             for how, run in ways.items():
@@ -71,22 +74,24 @@ def wait_offered(client: NodeClient, agents: int) -> None:
     raise Problem("bench-tasks", "not all nodes offered their capability in time")
 
 
-def _run_batches(client: NodeClient, inputs: Sequence[bytes]) -> None:
-    """As `econode task submit --wait` does, with the results."""
+def run_batches(client: NodeClient, capability: str, inputs: Sequence[bytes]) -> list[bytes]:
+    """Run a task for each input, as `econode task submit --wait` does. Returns the results in the
+    order in which the tasks end."""
     start = client.status().position + 1
     waiting: set[str] = set()
     for first in range(0, len(inputs), TASKS_PER_REQUEST_MAX):
         part = inputs[first : first + TASKS_PER_REQUEST_MAX]
         digests = [client.put_blob(data).digest for data in part]
-        requests = [TaskRequest(capability=file_stats.NAME, input=digest) for digest in digests]
+        requests = [TaskRequest(capability=capability, input=digest) for digest in digests]
         waiting.update(client.submit_tasks(requests, BUDGET, DURATION_MS).tasks)
-    events = client.events(start)
+    events, results = client.events(start), []
     while waiting:
         for fact in next(events).facts:
             if fact["kind"] == "task_ended" and fact["task"] in waiting:
                 waiting.discard(fact["task"])
-                client.result(fact["task"])
+                results.append(client.result(fact["task"]))
     events.close()  # type: ignore[attr-defined]
+    return results
 
 
 def _run_map(home: Home, inputs: Sequence[bytes]) -> None:

@@ -56,5 +56,6 @@ def test_tasks_run_beside_dask_and_ray_is_skipped_unless_named(tmp_path):
     assert (found.settings["ray"], found.settings["dask"]) == ("skipped: no --ray", "measured")
     ratio = found.get("empty_items") / found.get("empty_tasks_dask")
     assert found.get("empty_items_over_tasks_of_dask") == pytest.approx(ratio, rel=0.01)
+    assert found.get("empty_tasks") > 0
     assert 0 < found.get("work_share_all_checked") <= 51  # each item runs twice
     assert 0 < found.get("work_share_dask") <= 101

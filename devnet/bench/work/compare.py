@@ -13,16 +13,20 @@ from devnet.bench.actors.calls import ISOLATED, find_ray_obstacle
 from devnet.bench.auctions import open_village, wait_connected
 from devnet.bench.compare import take_turns
 from devnet.bench.report import Recorder, Report
-from devnet.bench.tasks import wait_offered
+from devnet.bench.tasks import run_batches, wait_offered
 from devnet.bench.work import others
 from econode.node import Node
 from econode.work import Terms
+from node.client.client import connect
+from node.home.folder import Home
 from node.problem import Problem
 
 CAPABILITIES = "".join(
     f'\n[[capability]]\nname = "{name}"\nkind = "python"\ntarget = "{others.__name__}:{name}"\n'
     for name in ("empty", "busy")
 )
+OWN_TASKS = 1_000
+"""Empty items that get a task each. Econode is slower at this, and gets fewer than the others."""
 UNITS = {
     "empty_items": "items/s",
     "empty_tasks": "tasks/s",
@@ -85,6 +89,7 @@ def _measure_own(nodes: int, scale: float, directory: Path | None) -> Report:
                 empty_items=others.measure_rate(checked, scale * others.EMPTY_ITEMS),
                 work_share=others.measure_share(spot, scale * others.BUSY_ITEMS),
                 work_share_all_checked=others.measure_share(checked, scale * others.BUSY_ITEMS / 4),
+                empty_tasks=others.measure_rate(partial(_run_apart, homes[-1]), scale * OWN_TASKS),
                 lone_task=lone_ms,
                 lone_task_cpu=lone_cpu_ms,
             )
@@ -94,6 +99,13 @@ def _map(node: Node, terms: Terms, work: others.Work, inputs: Sequence[bytes]) -
     for done in node.map(work.__name__, inputs, **terms):
         if done.outcome != done.input:
             raise Problem("bench-peers", f"input {done.number} ended as {done.outcome!r}")
+
+
+def _run_apart(home: Home, work: others.Work, inputs: Sequence[bytes]) -> None:
+    with connect(home) as client:
+        results = run_batches(client, work.__name__, inputs)
+    if missing := len(set(inputs) - set(results)):
+        raise Problem("bench-peers", f"expected each input as a result, but {missing} are missing")
 
 
 def _run(node: Node, work: others.Work, inputs: Sequence[bytes]) -> None:
