@@ -30,13 +30,13 @@ def test_a_learner_gains_by_its_markup_where_winners_get_their_bid():
 
 @pytest.mark.parametrize("way", ["vickrey", "first_price"])
 def test_three_learners_raise_prices_little(way):
-    learnt, fixed = (sell([each] * 3, 150, EQUAL, way).price for each in (None, "rate"))
-    assert learnt < 1.1 * fixed
+    three = sell([None] * 3, 300, EQUAL, way)
+    assert three.price < 1.1 * three.cost
 
 
 @pytest.mark.full
 def test_machines_divide_the_work_better_by_learning():
-    assert divide(600) < divide(600, "rate") - 0.1
+    assert divide(600) < 1.1 < divide(600, "rate")
 
 
 def count_new_prices(learner, ratios, start_ms=1):
