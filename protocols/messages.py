@@ -205,8 +205,8 @@ class Status(Hop, frozen=True, tag="status"):
     head: OptionalDigest = b""
     """The hash of its log's entry at `executed`. Earlier releases send none."""
     paused: bool = False
-    """It orders and executes nothing new for now: it is the only member and was restored from a
-    backup, or it has seen a history that contradicts its own."""
+    """It signs nothing for now: it was restored from a backup and is the only member or none, or it
+    has seen a history that contradicts its own."""
 
 
 class FetchBatches(Hop, frozen=True, tag="fetch_batches"):

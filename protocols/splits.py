@@ -83,3 +83,5 @@ class Search:
         self._low = self._agreed = start - 1 + len(equal)
         if len(equal) < len(shared):
             self._high = self._low + 1
+        elif self.found is not None and self._high <= self._low + 1:
+            self._high = self.found.seq  # `high` was set for want of a hash

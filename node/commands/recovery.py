@@ -76,7 +76,7 @@ def _describe_risk(now: "Recovery") -> str:
 def rejoin(yes: YesOption = False, home: HomeOption = None, json: JsonOption = False) -> None:
     """After a split of the ledger, take the other node's history.
 
-    Lists the payments and other operations that only this node's history holds, and gives them up.
+    Lists the payments and other operations of this node's ledger since the split, and undoes them.
     The list and a copy of the ledger stay in the home. The node must be stopped; at its next start
     it fetches the other history.
 
@@ -105,7 +105,11 @@ def rejoin(yes: YesOption = False, home: HomeOption = None, json: JsonOption = F
         folder = rejoining.rejoin(node_home, split, loss)
     show(msgspec.to_builtins(loss) | {"folder": str(folder)}, json, list)
     hint(f"the whole list and the former ledger are in {folder}", json)
-    hint("next: econode up; then have the payments that you still want made again", json)
+    hint(
+        "next: econode up. A payment that its node sent again is in the other history, too, so"
+        " check `econode ledger log` before one is repeated",
+        json,
+    )
 
 
 def _render_loss(loss: "Loss") -> list[str]:

@@ -106,6 +106,11 @@ class Account:
         """Operations that are signed and not executed yet."""
         return [ordered.request.operation for ordered in self._ordered.values()]
 
+    def count_waiting_s(self) -> float:
+        """How long the oldest operation has waited to be executed; 0 without one."""
+        oldest = next(iter(self._ordered.values()), None)
+        return 0.0 if oldest is None else trio.current_time() - oldest.submitted_at
+
     async def submit(self, body: AnyBody) -> Ordered:
         """Sign and send `body`; returns at once unless too many operations are under way. First
         come, first served."""
@@ -198,12 +203,6 @@ class Account:
             self._ordered.clear()
             self._unsent.clear()
             self._room.set()
-
-    def stop_waiting(self, reason: str) -> None:
-        """Fail whoever waits for an operation: the seat is paused. The operations are still sent
-        again when it goes on."""
-        for ordered in self._ordered.values():
-            ordered.lose(reason)
 
     def on_executed(self, executed: Executed) -> None:
         own = [digest for digest in executed.operation_digests if digest in self._ordered]

@@ -26,7 +26,7 @@ async def check_tasks(place: Place, tasks: list[bytes]) -> None:
     """Raise Problem if a token asks that did not submit all of these open tasks."""
     if (asker := ASKER.get()) is None:
         return
-    makers = _list_makers(asker.book, place, "task")
+    makers = _list_makers(asker.book, place, "task", set(tasks))
     if not makers.keys() >= set(tasks):
         makers |= await _list_funders(asker.book, place)
     for task in tasks:
@@ -39,15 +39,18 @@ def check_auction(place: Place, auction: bytes, *, is_opener: bool) -> None:
     which the owner's programs deliver and accept."""
     if (asker := ASKER.get()) is None:
         return
-    maker = _list_makers(asker.book, place, "auction").get(auction)
+    maker = _list_makers(asker.book, place, "auction", {auction}).get(auction)
     if is_opener or maker is not None:
         check_maker(maker, f"{'' if is_opener else 'the bid in '}auction {auction.hex()[:16]}")
 
 
-def _list_makers(book: GrantBook, place: Place, kind: Kind) -> dict[bytes, int]:
-    """The token of the last hold for each subject of this kind."""
-    holds = (x for held in book.holds.values() for x in held if x.committee == place.id)
-    ordered = sorted((hold for hold in holds if hold.kind == kind), key=lambda hold: hold.nonce)
+def _list_makers(
+    book: GrantBook, place: Place, kind: Kind, subjects: set[bytes]
+) -> dict[bytes, int]:
+    """The token of the last hold for each of these subjects."""
+    holds = (x for held in book.holds.values() for x in held if x.subject in subjects)
+    fitting = (hold for hold in holds if (hold.committee, hold.kind) == (place.id, kind))
+    ordered = sorted(fitting, key=lambda hold: hold.nonce)
     return {hold.subject: hold.grant for hold in ordered}
 
 

@@ -7,6 +7,7 @@ fetches the other history from there.
 import sqlite3
 import time
 from contextlib import closing
+from hashlib import sha256
 from pathlib import Path
 
 import msgspec
@@ -21,6 +22,7 @@ from node.home.folder import Home
 from node.ledger.migrations import connect_readonly, copy_database
 from node.ledger.opening import STALE_TABLE
 from node.ledger.rows import decode_list
+from node.machine.clock import read_clock_ms
 from node.machine.json_files import write_json
 from node.maintenance.restore import stop_own_work
 from node.problem import Problem
@@ -29,16 +31,18 @@ from protocols.requests import STATEMENT_BYTES_MAX
 
 
 class LostOperation(msgspec.Struct, frozen=True):
-    """An operation that was ordered only in the history which is given up."""
+    """An operation of the history which is given up."""
 
     position: int
     time_ms: int
+    operation: str
+    """Its digest. If its node has sent it again, the other history has it, too."""
     signer: str
     kind: str
 
 
 class LostPayment(msgspec.Struct, frozen=True):
-    """A transfer that was made only in the history which is given up."""
+    """A transfer of the history which is given up."""
 
     position: int
     time_ms: int
@@ -102,7 +106,9 @@ def read_loss(home: Home, split: Split) -> Loss:
 def _describe_operation(position: int, time_ms: int, data: bytes) -> LostOperation:
     statement = envelope.parse(data, size_max=STATEMENT_BYTES_MAX)
     kind = str(decode_operation(statement.payload).body.__struct_config__.tag)
-    return LostOperation(position, time_ms, compute_peer_id(statement.signer), kind)
+    return LostOperation(
+        position, time_ms, sha256(data).hexdigest(), compute_peer_id(statement.signer), kind
+    )
 
 
 def _list_payments(position: int, time_ms: int, fact: Fact) -> list[LostPayment]:
@@ -133,7 +139,7 @@ def rejoin(home: Home, split: Split, loss: Loss) -> Path:
         votes.execute("DELETE FROM rows WHERE committee = ?", (committee,))
     stop_own_work(home)
     _cut_log(home.ledger_path, committee, position)
-    record = read_record(home.path).settle(split.committee, split.position - 1)
+    record = read_record(home.path).settle(split.committee, read_clock_ms())
     others = tuple(each for each in record.splits if each.committee != split.committee)
     source = Source(split.committee, split.position, split.peer)
     write_record(home.path, replace(record, splits=others, source=source))

@@ -10,7 +10,7 @@ from node.schemas.service import Trading
 
 AWAITS_PARTNERS = "awaits-partners"
 """The problem of a restored member that has no other members."""
-STALLED_MS = 30_000
+STALLED_SECONDS = 30.0
 """A committee that has left an operation waiting for so long orders nothing."""
 STARTING_MS = 15_000
 """For so long after a start, missing connections are no alarm."""
@@ -66,12 +66,11 @@ def _find_delay(place: Place) -> Problem | None:
             f"this node is fetching the ledger, from position {place.chain.get_position()} on",
             remedy="wait a moment",
         )
-    oldest_ms = seat.core.pool.get_oldest_ms()
-    if oldest_ms is not None and now_ms - oldest_ms >= STALLED_MS:
+    if (waiting_s := place.account.count_waiting_s()) >= STALLED_SECONDS:
         return Problem(
             "committee-stalled",
-            f"committee {place.name} has left an operation waiting for"
-            f" {(now_ms - oldest_ms) // 1000} s, although enough of its members are connected",
+            f"committee {place.name} has left an operation of this node waiting for"
+            f" {waiting_s:.0f} s, although enough of its members are connected",
             remedy="have the members' owners run `econode doctor`",
         )
     if not place.accuser.can_pay():

@@ -58,7 +58,7 @@ class CatchUp:
         self._followers = Followers(core.committee, core.me)
         self._shunned_until_ms: dict[bytes, int] = {}
         self._fetch: tuple[bytes, int] | None = None
-        self._late: set[bytes] = set()
+        self._late: dict[bytes, None] = {}
         """Peers that owe the answer to a fetch for which nobody waits any more."""
         self._claims: dict[bytes, int] = {}
         self._ahead: tuple[bytes, int] | None = None
@@ -134,7 +134,7 @@ class CatchUp:
         core = self._core
         if self._fetch is not None and now_ms >= self._fetch[1]:
             self._give_up(self._fetch[0], now_ms)
-            self._late.add(self._fetch[0])
+            put_newest(self._late, self._fetch[0], None, FOLLOWERS_MAX)
             self._fetch = None
         self._seek_state(now_ms, step)
         before = core.executed
@@ -188,7 +188,7 @@ class CatchUp:
             self._start_fetch(peer, now_ms, step, start=core.executed)
         if now_ms < self._resend_after_ms.get(peer, 0):
             return step
-        self._resend_after_ms[peer] = now_ms + RESEND_MS
+        put_newest(self._resend_after_ms, peer, now_ms + RESEND_MS, FOLLOWERS_MAX)
         if self._must_answer(peer, status):
             step.sends.append(Send(peer, self._get_status(False, now_ms)))
         if core.committee.is_member(peer) and status.epoch == epoch and status.waiting:
@@ -216,6 +216,7 @@ class CatchUp:
         if self._core.memory.is_waiting_alone() and status.executed > self._core.executed:
             put_newest(self._claims, peer, status.executed, FOLLOWERS_MAX)
             self._same_epoch.intersection_update(self._claims)
+            self._lacking.intersection_update(self._claims)
 
     def tell_followers(self, now_ms: int, step: Step) -> None:
         """This member has executed a batch."""
@@ -240,7 +241,7 @@ class CatchUp:
         if epoch > self._core.committee.epoch:
             self._start_fetch(peer, now_ms, step)
         elif now_ms >= self._resend_after_ms.get(peer, 0):
-            self._resend_after_ms[peer] = now_ms + RESEND_MS
+            put_newest(self._resend_after_ms, peer, now_ms + RESEND_MS, FOLLOWERS_MAX)
             step.sends.append(Send(peer, self._get_status(False, now_ms)))
         return step
 
@@ -267,11 +268,11 @@ class CatchUp:
         if is_awaited:
             self._fetch = None
         elif peer in self._late:
-            self._late.remove(peer)
+            del self._late[peer]
         else:
             return step
         if self._is_other_history(answer):
-            self._shunned_until_ms[peer] = now_ms + SHUN_MS
+            put_newest(self._shunned_until_ms, peer, now_ms + SHUN_MS, FOLLOWERS_MAX)
             return step
         before = core.executed, core.heads.certified
         try:
@@ -334,7 +335,7 @@ class CatchUp:
 
     def _give_up(self, peer: bytes, now_ms: int) -> None:
         """Stop asking a peer that did not send the next batch."""
-        self._shunned_until_ms[peer] = now_ms + SHUN_MS
+        put_newest(self._shunned_until_ms, peer, now_ms + SHUN_MS, FOLLOWERS_MAX)
         if self._core.committee.is_member(peer) or peer in self._claims:
             self._lacking.add(peer)
 
@@ -414,7 +415,7 @@ class CatchUp:
             complains=core.suspicion.has_reason(now_ms),
             clock_ms=core.clock.own.read_wall(now_ms),
             head=core.application.get_head(),
-            paused=self.is_paused or core.memory.is_waiting_alone(),
+            paused=self.is_paused or core.memory.needs_end_wait(),
         )
 
     def _resend(self, peer: bytes, status: Status, step: Step) -> None:

@@ -89,6 +89,10 @@ class Memory:
         """True while the only member, restored from a backup, must not order anything."""
         return self._is_restored and self._core.is_member and self._core.committee.n == 1
 
+    def needs_end_wait(self) -> bool:
+        """True while only `end_wait` can take the mark of a restore away."""
+        return self.is_waiting_alone() or (self._is_restored and not self._core.is_member)
+
     def mark_restored(self) -> None:
         """The vote log was put back from a backup."""
         self._is_restored = True
@@ -97,7 +101,7 @@ class Memory:
     def end_wait(self, now_ms: int, step: Step) -> None:
         """Take the mark of a restore away from the only member, or from a node that is no member.
         The caller knows that this node has signed nothing beyond its log, or accepts the risk."""
-        if self.is_waiting_alone() or (self._is_restored and not self._core.is_member):
+        if self.needs_end_wait():
             self.is_settled = True
             self._unmark(step)
             self._core.speak(now_ms, step)

@@ -85,7 +85,7 @@ def takes_empty(schema):
     return schema.get("type") == "string" and is_free and re.search(schema.get("pattern", ""), "")
 
 
-def test_no_query_takes_an_empty_id_name_or_prefix():
+def test_no_query_takes_an_empty_id_or_name():
     found = {
         f"{path} {each['name']}"
         for path, methods in describe_api()["paths"].items()
@@ -93,7 +93,8 @@ def test_no_query_takes_an_empty_id_name_or_prefix():
         for each in route.get("parameters", ())
         if each["in"] == "query" and takes_empty(each["schema"])
     }
-    assert found == {"/v1/memory/search q"}
+    prefixes = {"/v1/memory/notes key_prefix", "/v1/memory/search key_prefix"}
+    assert found == {"/v1/memory/search q", *prefixes}  # every key begins with the empty text
 
 
 @pytest.mark.parametrize("name", ["token", "url", "home"])

@@ -297,7 +297,7 @@ def test_an_older_backup_is_migrated_as_it_is_marked(home: Home, tmp_path: Path)
         ]
 
 
-def test_alone_it_says_that_nobody_remembers(home: Home, tmp_path: Path) -> None:
+def test_the_only_member_is_restored_and_marked(home: Home, tmp_path: Path) -> None:
     genesis: Genesis = msgspec.structs.replace(
         home.load_genesis(), members=home.load_genesis().members[:1]
     )
@@ -319,9 +319,10 @@ def test_alone_it_says_that_nobody_remembers(home: Home, tmp_path: Path) -> None
     trio.run(open_ledger)
     VoteLog(alone.votes_path, network.id, MEMBERS[0].public).close()
     path, _ = make(alone, tmp_path / "b", with_key=True)
-    with pytest.raises(Problem, match="no other member knows"):
-        restore(path, tmp_path / "new")
-    assert restore(path, tmp_path / "new", votes_are_current=True).has_history()
+    for is_current in (False, True):
+        new = restore(path, tmp_path / f"new-{is_current}", votes_are_current=is_current)
+        with closing(sqlite3.connect(new.votes_path)) as votes:
+            assert votes.execute("SELECT count(*) FROM restored").fetchone() == (not is_current,)
 
 
 def test_what_reads_back_differently_does_not_stay(

@@ -27,6 +27,7 @@ class Rig:
         self.effects, self.seats, self.error = [], {}, None
         self.is_quick, self.is_synced = lambda: is_quick, trio.Event()
         self.is_member, self.sharing, self.at_once = lambda _: True, None, nullcontext
+        self.is_stranger = lambda _: False
         self.inbound = Turns(self.is_member, 100, 1 << 20)
         self.driver = Driver(self, self, SimpleNamespace(), self)
 

@@ -49,6 +49,7 @@ After = Annotated[
     Query(pattern="^[0-9a-f]{8,64}$", description="First wait until this write has arrived."),
 ]
 _Label = Annotated[str | None, Query(min_length=1, max_length=LABEL_CHARS_MAX)]
+_Prefix = Annotated[str | None, Query(max_length=LABEL_CHARS_MAX)]
 _Start = Annotated[
     str, Query(min_length=1, max_length=LABEL_CHARS_MAX, description="A note's id, or a name.")
 ]
@@ -117,7 +118,7 @@ class MemoryHandlers(Handlers):
         self,
         space: SpaceQuery = PRIVATE,
         key: _Label = None,
-        key_prefix: _Label = None,
+        key_prefix: _Prefix = None,
         thread: _Label = None,
         tag: _Tags = None,
         author: PeerId | None = None,
@@ -134,7 +135,7 @@ class MemoryHandlers(Handlers):
         wanted = finder.Filter(
             now_ms=read_clock_ms(),
             key=key,
-            key_prefix=key_prefix,
+            key_prefix=key_prefix or None,
             thread=thread,
             tags=tag or (),
             author=None if author is None else _read_account("author", author),
@@ -149,7 +150,7 @@ class MemoryHandlers(Handlers):
         self,
         q: Annotated[str, Query(max_length=QUESTION_CHARS_MAX, description="Plain words.")],
         space: SpaceQuery = PRIVATE,
-        key_prefix: _Label = None,
+        key_prefix: _Prefix = None,
         tag: _Tags = None,
         author: PeerId | None = None,
         at_ms: _At = None,
@@ -161,7 +162,7 @@ class MemoryHandlers(Handlers):
         held = await self._open(space, after)
         wanted = finder.Filter(
             now_ms=read_clock_ms(),
-            key_prefix=key_prefix,
+            key_prefix=key_prefix or None,
             tags=tag or (),
             author=None if author is None else _read_account("author", author),
             at_ms=at_ms,

@@ -11,7 +11,7 @@ from node.machine.json_files import read_json, write_json
 FILE = "recovery.json"
 FILE_BYTES_MAX = 1 << 20
 SPLITS_MAX = 256
-"""Peers whose contradicting history is remembered, and as many decisions of the owner."""
+"""Peers whose contradicting history is remembered."""
 
 CommitteeHex = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{32}\Z")]
 PeerId = Annotated[str, msgspec.Meta(pattern=r"^12D3KooW[1-9A-HJ-NP-Za-km-z]{44}\Z")]
@@ -23,6 +23,8 @@ class Split(msgspec.Struct, frozen=True, kw_only=True):
     committee: CommitteeHex
     peer: PeerId
     position: U63
+    signed_ms: U63
+    """The latest clock reading in the batch's COMMITs."""
     is_first: bool
     """False if the histories may have split earlier, in a part that one side has pruned."""
     stops: bool
@@ -36,16 +38,11 @@ class Split(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-class Point(msgspec.Struct, frozen=True):
-    """A position in a committee's log."""
+class Source(msgspec.Struct, frozen=True):
+    """Until this node has executed `position`, it takes batches only from `peer`."""
 
     committee: CommitteeHex
     position: U63
-
-
-class Source(Point, frozen=True):
-    """Until this node has executed `position`, it takes batches only from `peer`."""
-
     peer: PeerId
 
 
@@ -56,14 +53,16 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     restored_ms: U63 = 0
     """When the home was last made from a backup."""
     splits: tuple[Split, ...] = ()
-    settled: tuple[Point, ...] = ()
-    """The owner chose this node's history over any other that leaves it after one of these."""
+    settled_ms: dict[CommitteeHex, U63] = {}
+    """The owner chose this node's history over every other one that was signed until then."""
     source: Source | None = None
 
-    def settle(self, committee: str, position: int) -> "Record":
-        """This record with one more decision of the owner."""
-        settled = (*self.settled, Point(committee, position))[-SPLITS_MAX:]
-        return msgspec.structs.replace(self, settled=settled)
+    def settle(self, committee: str, now_ms: int) -> "Record":
+        """This record after the owner has decided, also on splits signed by a clock that was
+        ahead."""
+        known = (each.signed_ms for each in self.splits if each.committee == committee)
+        until_ms = max(now_ms, self.settled_ms.get(committee, 0), *known)
+        return msgspec.structs.replace(self, settled_ms=self.settled_ms | {committee: until_ms})
 
 
 def read_record(home: Path) -> Record:

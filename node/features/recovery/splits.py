@@ -21,18 +21,20 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.features.recovery.record import SPLITS_MAX, Record, Split, read_record, write_record
 from node.ledger.served import read_digests
 from node.logger.lines import about
+from node.machine.clock import read_clock_ms
 from node.place import NodeContext, Place
 from node.problem import Problem
 from protocols.bounded import put_newest
 from protocols.committee import Committee
 from protocols.messages import (
+    COMMIT_KIND,
     VOTE_BYTES_MAX,
     Batches,
     CommittedBatch,
     CommitteeMessage,
     FetchBatches,
     Status,
-    compute_batch_digest,
+    decode_vote,
 )
 from protocols.pbft.proof import check_commit_proof
 from protocols.splits import OwnBatch, Search, compute_digest
@@ -50,9 +52,6 @@ SEEN_SECONDS = 60.0
 COMPARISONS_MAX = 4
 """Comparisons under way with peers that are no members."""
 PEERS_MAX = 4_096
-EMPTY_BATCHES_MAX = 16
-EMPTY_DIGEST = compute_batch_digest(0, ())
-"""The batch by which a primary refreshes the members' clock readings after a pause."""
 
 
 @dataclass(slots=True)
@@ -62,6 +61,8 @@ class _Peer:
     shared: int = -1
     """The length of the shorter of the two logs."""
     shared_s: float = 0.0
+    equal: int = -1
+    """The position up to which the last comparison found the logs equal."""
     seen_s: float = 0.0
     due_s: float = 0.0
     """The earliest time of the next comparison; infinite while one is under way."""
@@ -110,15 +111,11 @@ class Splits:
             ]
         return alarms
 
-    async def settle(self, place: Place, *, is_waiting: bool) -> None:
-        """The owner keeps this node's history: neither the known splits stop it, nor, where it
-        `is_waiting` after a restore, one from its present position. Raises Problem."""
-        committee, record = place.id.hex(), replace(self.record, source=None)
-        if is_waiting:
-            record = record.settle(committee, place.chain.get_position())
-        for split in self.list_splits(place):
-            if split.stops:
-                record = record.settle(committee, split.position - 1)
+    async def settle(self, place: Place) -> None:
+        """The owner keeps this node's history: no other one that exists by now stops it. Raises
+        Problem."""
+        committee = place.id.hex()
+        record = replace(self.record.settle(committee, read_clock_ms()), source=None)
         splits = (replace(x, stops=False) if x.committee == committee else x for x in record.splits)
         record = replace(record, splits=tuple(splits))
         write_record(self._node.home.path, record)
@@ -165,7 +162,15 @@ class Splits:
             known.due_s = inf
             self._comparing += 1
             self._nursery.start_soon(self._compare, place, peer, status, known, shared)
-        return False
+        return self._must_compare_first(place, status, known)
+
+    def _must_compare_first(self, place: Place, status: Status, known: _Peer) -> bool:
+        """An earlier release does not say which log its batches continue. The only member would
+        execute a history that it has left behind, and sign the result."""
+        core = place.seat.core
+        is_alone = core.is_member and core.committee.n == 1 and not core.memory.is_restored
+        is_ahead = not status.head and status.executed > core.executed > 0
+        return is_alone and is_ahead and known.equal != core.executed
 
     def _find_source(self, place: Place) -> str | None:
         """After `ledger rejoin` on the only member: the peer whose history its owner chose. Other
@@ -208,16 +213,19 @@ class Splits:
         try:
             await place.flush()
             split = self._find(place, peer)
-            last = min(shared, split.position) if split is not None and split.stops else shared
+            # Equal later batches end no split: one side may have skipped to the other's state.
+            is_open = split is not None and (split.stops or not status.head)
+            last = min(shared, split.position) if split is not None and is_open else shared
             search = Search(0 if await self._has_head(place, status, last) else last)
             while (position := search.position) is not None:
                 answer = await self._fetch(place, peer, position)
                 search.take(answer, await self._read_own(place, position, len(answer.batches)))
+            known.equal = last if search.is_equal() else -1
             if search.is_equal() and split is not None:
                 await self._end(place, split)
             elif search.found is not None and split is None:
                 await self._begin(place, peer, search.found, search.is_first())
-            elif split is None and not status.head:
+            elif split is None and not status.head and status.executed <= shared:
                 pause_s = AGREED_SECONDS
         except trio.TooSlowError:
             logger.debug("a peer did not send its batches", extra=about("comparison_ended"))
@@ -253,13 +261,15 @@ class Splits:
         signers = self._check_proof(place, batch)
         if signers is None:
             return
+        votes = (envelope.parse(data, size_max=VOTE_BYTES_MAX) for data in batch.proof)
+        signed_ms = max(decode_vote(COMMIT_KIND, vote.payload).clock_ms for vote in votes)
         split = Split(
             committee=place.id.hex(),
             peer=compute_peer_id(peer),
             position=batch.seq,
+            signed_ms=signed_ms,
             is_first=is_first,
-            stops=not await self._is_settled(place, batch.seq)
-            and self._binds(place, peer, signers),
+            stops=not self._is_settled(place, signed_ms) and self._binds(place, peer, signers),
         )
         logger.error(
             "ALARM: %s; see `econode status`",
@@ -270,15 +280,18 @@ class Splits:
         await self._keep(tuple(kept))
 
     def _check_proof(self, place: Place, batch: CommittedBatch) -> Committee | None:
-        """The committee that committed the batch; None if this node no longer knows its members.
-        Raises InvalidBytes."""
+        """The committee that committed the batch. None if this node no longer knows its members,
+        or if the batch lies beyond the end of their epoch: honest members commit such batches, and
+        then discard them. Raises InvalidBytes."""
         if not batch.proof:
             raise InvalidCertificate("a batch without COMMITs")
         epoch = envelope.parse(batch.proof[0], size_max=VOTE_BYTES_MAX).epoch
         signers = place.chain.find_committee(epoch)
-        if signers is not None:
-            digest, check = compute_digest(batch), place.seat.core.check
-            check_commit_proof(signers, batch.seq, digest, batch.proof, check)
+        following = place.chain.find_committee(epoch + 1)
+        if signers is None or (following is not None and batch.seq > following.start):
+            return None
+        digest, check = compute_digest(batch), place.seat.core.check
+        check_commit_proof(signers, batch.seq, digest, batch.proof, check)
         return signers
 
     def _binds(self, place: Place, peer: bytes, signers: Committee) -> bool:
@@ -288,16 +301,10 @@ class Splits:
         holders = {peer, *(parse_peer_id(each.peer) for each in self.list_splits(place))}
         return signers.members == today.members or sum(map(today.is_member, holders)) > today.f
 
-    async def _is_settled(self, place: Place, position: int) -> bool:
-        """Whether the owner has decided against a history that differs first at `position`. Both
-        histories may go on with the same empty batches before they differ."""
-        for point in self.record.settled if place.seat.core.is_member else ():
-            between = position - 1 - point.position
-            if point.committee == place.id.hex() and 0 <= between <= EMPTY_BATCHES_MAX:
-                own = await self._read_own(place, point.position + 1, between)
-                if all(each.digest == EMPTY_DIGEST for each in own.values()):
-                    return True
-        return False
+    def _is_settled(self, place: Place, signed_ms: int) -> bool:
+        """Whether the owner has decided against the histories that were signed by then."""
+        settled_ms = self.record.settled_ms.get(place.id.hex(), -1)
+        return place.seat.core.is_member and signed_ms <= settled_ms
 
     async def _end(self, place: Place, split: Split) -> None:
         logger.warning(
@@ -327,7 +334,6 @@ class Splits:
             problem = self._explain(place)
             if problem is not None and not place.seat.is_paused:
                 place.seat.pause()
-                place.account.stop_waiting(f"it is not confirmed: {problem.detail}")
             elif problem is None and place.seat.is_paused:
                 self._node.driver.insist(partial(self._proceed, place))
 

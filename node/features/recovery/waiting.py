@@ -33,6 +33,8 @@ LISTEN_MS = 20_000
 joined after all that the known partners hold."""
 STRANGERS_MS = 30 * 86_400_000
 """For so long after a restore, peers that are no accounts may show a history in which they are."""
+UNPROVEN_MS = 30_000
+"""A stranger's claim to be ahead counts for so long after the last batch that was fetched."""
 CLAIMS_MAX = 4_096
 LOOK_SECONDS, IDLE_SECONDS = 0.25, 10.0
 _NAMED_MAX = 4
@@ -46,6 +48,8 @@ class RestoreWait:
         self._node, self._splits = node, node.services[Splits]
         self._claims: dict[tuple[bytes, bytes], tuple[int, bool]] = {}
         """By committee and peer: the position that it claims, and whether it is a light node."""
+        self._progress = (0, node.started_ms)
+        """The founding committee's last position, and when this node reached it."""
         self._told: list[str] | None = None
         """The absent partners that the log has named last."""
 
@@ -101,7 +105,7 @@ class RestoreWait:
             )
         is_waiting = place.seat.core.memory.is_waiting_alone()
         with trio.CancelScope(shield=True):
-            await self._splits.settle(place, is_waiting=is_waiting)
+            await self._splits.settle(place)
             if is_waiting and place is self._node.main:
                 self._skip_own_log()
             await (self._end_wait(place) if is_waiting else self._wait_for_driver())
@@ -139,7 +143,7 @@ class RestoreWait:
     def _list_awaited(self, place: Place) -> list[AwaitedPartner]:
         """A peer that is known to hold another history has nothing for this one."""
         logs, position = self._node.logs, place.chain.get_position()
-        claims = {peer: claim for (id_, peer), claim in self._claims.items() if id_ == place.id}
+        claims = self._list_claims(place)
         other = {parse_peer_id(each.peer) for each in self._splits.list_splits(place)}
         awaited = []
         for peer in sorted({*self._list_partners(place), *claims} - other):
@@ -152,6 +156,18 @@ class RestoreWait:
             elif not claims[peer][1] and place.is_account(peer) and not self._has_own_log(peer):
                 awaited.append(AwaitedPartner(name, "comparing"))
         return awaited
+
+    def _list_claims(self, place: Place) -> dict[bytes, tuple[int, bool]]:
+        """Anybody can make up a key and a claim, so a stranger must soon prove it by batches."""
+        position, now_ms = self._node.main.chain.get_position(), read_timer_ms()
+        if position != self._progress[0]:
+            self._progress = position, now_ms
+        hears_strangers = now_ms < self._progress[1] + UNPROVEN_MS
+        return {
+            peer: claim
+            for (committee, peer), claim in self._claims.items()
+            if committee == place.id and (hears_strangers or place.is_account(peer))
+        }
 
     def _has_own_log(self, peer: bytes) -> bool:
         """Whether this node has all entries of its own log that the peer has."""
@@ -172,8 +188,7 @@ class RestoreWait:
         return was_answered and has_listened and core.executed > 0
 
     def _holds_log_back(self) -> bool:
-        core = self._node.main.seat.core
-        return core.memory.is_waiting_alone() or (core.memory.is_restored and not core.is_member)
+        return self._node.main.seat.core.memory.needs_end_wait()
 
     def _may_have_lost_accounts(self) -> bool:
         core = self._node.main.seat.core

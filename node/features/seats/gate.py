@@ -118,10 +118,17 @@ class Gate:
             return True
         node, gatekeeper = self._node, self._book.find_gatekeeper()
         committee, applicant = node.main.committee, request.signer
-        if gatekeeper is None or committee.is_member(applicant):  # the rules refuse a second seat
+        if not committee.is_member(node.key.public) or peer == gatekeeper != node.key.public:
             return True
+        # A later nonce could wait in the pool until the committee or the decision is another one.
+        # An honest node sends the operation again.
+        is_next = request.operation.nonce == node.main.chain.get_next_nonce(applicant)
+        if gatekeeper is None:
+            return is_next or committee.is_member(peer)
+        if committee.is_member(applicant) or not is_next:
+            return is_next  # the rules refuse a second seat
         if gatekeeper != node.key.public:
-            return peer == gatekeeper or not committee.is_member(node.key.public)
+            return False
         if self._book.seats.applicants.get(applicant.hex()) != "admitted":
             if len(self._unanswered) < WAITING_MAX:
                 self._unanswered.add(applicant)

@@ -18,7 +18,7 @@ SESSIONS_OF_A_CHEAT = 2
 
 @pytest.fixture(autouse=True)
 def repeatable(monkeypatch):
-    monkeypatch.setattr(orders, "explain_outdated", lambda _: None)
+    monkeypatch.setattr(orders, "find_refusal", lambda _: None)
     monkeypatch.setattr(TotalFile, "sync", lambda _: trio.lowlevel.checkpoint())
     monkeypatch.setattr(trio._core._run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)
 

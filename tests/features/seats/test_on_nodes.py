@@ -11,7 +11,7 @@ from node.features.seats.application import Application
 from node.features.seats.gate import Gate
 from node.monitoring.alarms import list_warnings
 from node.problem import Problem
-from protocols.economy.operations.operation import JoinCommittee, Transfer
+from protocols.economy.operations.operation import Bond, JoinCommittee, Transfer
 from protocols.economy.semantics import SUPPORTED
 from protocols.submitter import Submitter
 from tests.features.recovery.group import open_group, until
@@ -109,6 +109,24 @@ async def test_a_second_member_cannot_seat_its_own_machine(tmp_path):
         await cy.place.account.submit(JoinCommittee(10_000, SUPPORTED))
         await until(lambda: ann.place.seat.core.view >= view + 2, "each has been the primary")
         assert ann.place.committee.n == bob.place.committee.n == 2
+
+
+async def test_an_operation_for_later_does_not_outlast_a_refusal(tmp_path):
+    async with open_group(tmp_path) as group:
+        ann, bob = group.founder, await group.add("bob")
+        decide(ann, bob)
+        submitter = Submitter(ann.place.committee, bob.key, 1)
+        first, join, last = (
+            submitter.sign(body)
+            for body in (Transfer(ann.key.public, 1), JoinCommittee(10_000, SUPPORTED), Bond(1))
+        )
+        ann.node.driver.post(lambda now_ms: ann.place.seat.on_own_requests([join, last], now_ms))
+        await until(lambda: ann.place.seat.core.pool.get(last.digest), "the pool has seen both")
+        decide(ann, bob, is_admitted=False)
+        ann.node.driver.post(lambda now_ms: ann.place.seat.on_own_requests([first], now_ms))
+        await until(lambda: ann.place.chain.get_next_nonce(bob.key.public) > 1, "the first")
+        await ann.pay(bob, 1)
+        assert ann.place.committee.n == 1
 
 
 async def test_an_invitation_admits_only_its_first_user(tmp_path):
