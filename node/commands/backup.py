@@ -202,6 +202,8 @@ def _restore_key(
         "network_id": found.compute_network_id().hex(),
     }
     show(document, json, lambda: render_pairs(list(document.items())))
+    if document["peer_id"] not in {each.peer for each in found.members}:
+        hint(f"this key did not found {found.name}: check that it is the right network", json)
     hint("settings, offers, tokens, private notes and unused invitations are not restored", json)
     _hint_start(json, is_current=False)
 

@@ -132,7 +132,10 @@ def admit(
     if now.gatekeeper is None:
         hint("seats in this committee are open to every account with the bond", json)
     elif not refuse:
-        hint("its node takes the seat once it runs and its owner has typed `member join`", json)
+        hint(
+            "if it has asked, it is seated now; else have its owner run `econode member join`",
+            json,
+        )
 
 
 @app.command("join")

@@ -46,7 +46,9 @@ def resume(
 
     with open_client(home, committee) as client:
         now = client.call(routes.SHOW)
-        if now.waiting or any(split.stops for split in now.splits):
+        if "member" not in client.status().roles:
+            now = client.call(routes.RESUME)  # the node says why it cannot
+        elif now.waiting or any(split.stops for split in now.splits):
             confirm(_describe_risk(now), "Go on without it?", is_confirmed=yes)
             now = client.call(routes.RESUME)
         else:

@@ -33,7 +33,7 @@ from node.ledger.opening import check_version as check_version
 from node.ledger.opening import connect, migrate, prepare, prepare_reader, write_rows
 from node.ledger.projections import project_auctions, project_tasks
 from node.ledger.reader import SELECT_LIGHT, LedgerReader, RunAsyncio
-from node.ledger.rebuild import read_stale, rebuild
+from node.ledger.rebuild import CUT_BACK, read_stale, rebuild
 from node.ledger.report_notes import REPORT, ReportNote
 from node.ledger.report_notes import encode as encode_report
 from node.ledger.rows import (
@@ -465,7 +465,8 @@ class Ledger(LedgerReader):
     def _note_stale(self, stale: Mapping[bytes, tuple[int, str]]) -> None:
         """Report projections that failed, and stop writing them."""
         for committee, (position, reason) in stale.items():
-            self.troubles.note(PROJECTIONS, committee, position, reason)
+            if reason != CUT_BACK:
+                self.troubles.note(PROJECTIONS, committee, position, reason)
             if committee in self._tips:
                 self._tips[committee].is_stale = True
 

@@ -22,6 +22,8 @@ from node.ledger.states import read_checkpoint
 from protocols.economy.chain import Chain
 
 Projections = tuple[Projection[TaskRow], Projection[AuctionRow]]
+CUT_BACK = "the log was cut back after a split"
+"""The one reason for stale projections that is no failure."""
 
 
 def read_stale(connection: sqlite3.Connection) -> dict[bytes, tuple[int, str]]:

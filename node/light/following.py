@@ -80,6 +80,8 @@ class Following:
         self._changed, self._news = trio.Event(), trio.Event()
         self._looking, self._looked_s = trio.Lock(), float("-inf")
         self._current_s = trio.current_time()
+        self._lost = 0
+        """A position that this node has seen, and that the only member's history lacks."""
 
     def is_current(self) -> bool:
         return self._follower.is_following and not any(each.is_whole for each in self._updates)
@@ -94,6 +96,7 @@ class Following:
         if brief is not None:
             self._excerpt.apply(brief)
             self._follower = Follower(committee, self._me, brief.position, self._excerpt.tasks)
+            self._follower.head = brief.head
             self._show()
 
     async def run(self) -> None:
@@ -117,10 +120,35 @@ class Following:
             return
         if isinstance(message, Subscribed) and self._follower.committee.is_member(peer):
             self.seat.core.clock.compare(peer, message.clock_ms, read_timer_ms())
+            if message.lost and self._follower.committee.n == 1:
+                self._note_lost(message.lost)
+                return
         try:
             self._follower.handle(peer, message, read_timer_ms())
         finally:
             self._drive()
+
+    def _note_lost(self, position: int) -> None:
+        if not self._lost:
+            self._lost = position
+            logger.error(
+                "ALARM: the ledger has split at or before position %d; see `econode status`",
+                position,
+                extra=about("briefs_contradicted", position=position),
+            )
+
+    def explain_split(self) -> Problem | None:
+        """Why this node signs nothing since its history turned out not to be the member's."""
+        if not self._lost:
+            return None
+        return Problem(
+            "ledger-split",
+            f"the ledger has split at or before position {self._lost}: the only member has lost"
+            " what this light node saw there, so this node makes no payments",
+            remedy="note this node's last operations (`econode ledger log`), which may be lost."
+            " Then stop it, move ledger.sqlite3 out of its home, and start it again",
+            status=503,
+        )
 
     def note_link(self, peer: bytes, is_up: bool) -> None:
         """See `OtherMessages`."""
@@ -134,6 +162,8 @@ class Following:
 
     def list_alarms(self) -> list[str]:
         committee = self._follower.committee
+        if (split := self.explain_split()) is not None:
+            return [f"{split.detail}; {split.remedy}"]
         if committee.is_member(self._me):
             alarm = (
                 "this account is a member, but its node is a light one and does not vote. Set"

@@ -21,6 +21,7 @@ from node.features.recovery.record import Source, Split, read_record, write_reco
 from node.home.folder import Home
 from node.ledger.migrations import connect_readonly, copy_database
 from node.ledger.opening import STALE_TABLE
+from node.ledger.rebuild import CUT_BACK
 from node.ledger.rows import decode_list
 from node.machine.clock import read_clock_ms
 from node.machine.json_files import write_json
@@ -167,6 +168,6 @@ def _cut_log(path: Path, committee: bytes, position: int) -> None:
         for _, sql in triggers:
             ledger.execute(sql)
         ledger.execute(STALE_TABLE)
-        mark = (committee, position - 1, "the log was cut back after a split")
+        mark = (committee, position - 1, CUT_BACK)
         ledger.execute("INSERT OR REPLACE INTO stale VALUES (?, ?, ?)", mark)
         ledger.execute("COMMIT")

@@ -326,5 +326,5 @@ def _invalid(source: Path, reason: str) -> Problem:
         "invalid-backup",
         f"nothing was restored: {reason}",
         where=str(source),
-        remedy="use another backup; `econode ledger backup` writes and checks one",
+        remedy="use another backup, or the key alone (--key FILE --from ADDRESS)",
     )

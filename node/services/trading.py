@@ -37,7 +37,7 @@ def list_trading_alarms(place: Place) -> list[str]:
 
 def find_refusal(place: Place) -> Problem | None:
     """Why this node signs no operation at all for the committee; None if it does."""
-    problem = explain_outdated(place)
+    problem = explain_outdated(place) or (place.light.explain_split() if place.light else None)
     for find in place.node.obstacles:
         problem = problem or find(place)
     if problem is not None:

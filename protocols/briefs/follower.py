@@ -106,6 +106,8 @@ class Follower:
         self, committee: Committee, me: bytes, position: int = 0, tasks: Iterable[bytes] = ()
     ) -> None:
         self.committee, self.position = committee, position
+        self.head = b""
+        """The hash of the log at `position`, if that is known."""
         self.is_following = False
         self.sends: list[Send] = []
         self.updates: list[Update] = []
@@ -224,7 +226,7 @@ class Follower:
         self._renew_ms = now_ms + (RETRY_MS if is_seeking else RENEW_MS)
         if self.committee.semantics <= SUPPORTED:
             chosen = self._peers if is_seeking else self.list_members()[: 2 * self.committee.f + 1]
-            want = WantBriefs(is_seeking, self.position, committee=self.committee.id)
+            want = WantBriefs(is_seeking, self.position, self.head, committee=self.committee.id)
             self.sends += [Send(peer, want) for peer in chosen]
 
     def _find_whole(self, told: _Told, now_ms: int) -> None:
@@ -283,7 +285,7 @@ class Follower:
 
     def _believe(self, update: Update) -> None:
         brief = update.brief
-        self.position, self._ahead_since_ms = brief.position, None
+        self.position, self.head, self._ahead_since_ms = brief.position, brief.head, None
         self._tasks.difference_update(brief.gone)
         self._tasks.update(id_ for id_, _ in brief.tasks)
         self.updates.append(update)

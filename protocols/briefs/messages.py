@@ -7,7 +7,7 @@ import msgspec
 
 from identity.errors import InvalidSchema
 from identity.schema import U63, TimeMs
-from protocols.messages import Hop
+from protocols.messages import Hop, OptionalDigest
 
 FEATURE = "briefs"
 """The last part of the protocol id by which a peer shows that it takes these messages."""
@@ -22,20 +22,26 @@ Kind = Literal["brief", "whole", "answer"]
 
 class WantBriefs(Hop, frozen=True, tag="want_briefs"):
     """A light node begins or renews its subscription. With `whole` it also asks for everything that
-    concerns it in the present state. `position` is that of its newest brief, which a restored
-    member must reach before it orders anything; earlier releases send none."""
+    concerns it in the present state. `position` and `head` are those of its newest brief, which a
+    restored member must reach before it orders anything; earlier releases send neither."""
 
     whole: bool
     position: U63 | None = None
+    head: OptionalDigest = b""
 
 
 class Subscribed(Hop, frozen=True, tag="subscribed"):
     """The answer to WantBriefs. The sender is in `epoch`, and has had nothing to tell since
-    position `after`. `clock_ms` is its wall clock."""
+    position `after`. `clock_ms` is its wall clock.
+
+    A committee's only member sends a second answer with `lost` if its log lacks the `head` of the
+    request. `lost` is that request's `position`.
+    """
 
     epoch: U63
     after: U63
     clock_ms: TimeMs
+    lost: U63 = 0
 
 
 class AskMember(Hop, frozen=True, tag="ask_member"):

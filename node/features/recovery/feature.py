@@ -3,6 +3,7 @@
 from node.feature import Feature
 from node.features.recovery.genesis import serve_genesis
 from node.features.recovery.handlers import RecoveryHandlers
+from node.features.recovery.light_nodes import LightCheck
 from node.features.recovery.record import FILE, FILE_BYTES_MAX
 from node.features.recovery.splits import Splits
 from node.features.recovery.waiting import RestoreWait
@@ -10,7 +11,7 @@ from protocols.briefs.messages import WantBriefs
 
 FEATURE = Feature(
     handlers=RecoveryHandlers,
-    per_node=(Splits, RestoreWait, serve_genesis),
+    per_node=(Splits, LightCheck, RestoreWait, serve_genesis),
     messages={WantBriefs: RestoreWait},
     files={FILE: FILE_BYTES_MAX},
 )

@@ -64,7 +64,7 @@ async def _ask(
         return Problem(
             "unreachable",
             f"the partner does not respond: {error}",
-            remedy=f"have it start its node, and see its address by `econode id`; {by_file}",
+            remedy=f"for its running node's address, have its owner run `econode id`; {by_file}",
         )
     data = bytearray()
     with trio.move_on_after(TRANSFER_SECONDS_MAX), suppress(DialError, StreamEOF, StreamError):

@@ -9,10 +9,10 @@ class AwaitedPartner(Answer, frozen=True):
     """An account that may hold batches which the restored node lacks."""
 
     peer_id: str
-    state: Literal["away", "unseen", "ahead", "comparing"]
+    state: Literal["away", "unseen", "ahead", "light", "comparing"]
     """`away`: its node has not connected. `unseen`: it has credits but no known node, as an unused
-    invitation has. `ahead`: it has reached `position`. `comparing`: it is connected, and is asked
-    for this node's published data."""
+    invitation has. `ahead`: it has reached `position`. `light`: so has a light node, which holds no
+    batches. `comparing`: it is connected, and is asked for this node's published data."""
     position: int | None = None
 
 
@@ -22,6 +22,7 @@ def describe_awaited(partner: AwaitedPartner) -> str:
         "away": "not connected",
         "unseen": "has credits but was never seen, such as an unused invitation",
         "ahead": f"has reached position {partner.position}",
+        "light": f"a light node that saw position {partner.position}, but holds no batches",
         "comparing": "connected",
     }
     return f"{partner.peer_id} ({reasons[partner.state]})"

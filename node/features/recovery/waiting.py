@@ -14,6 +14,7 @@ import trio
 from crdt.facts import Bucket
 from crdt.replica import LOG_ENTRIES_MAX, ReplicaFull
 from identity.keys import compute_peer_id, parse_peer_id
+from node.features.recovery.light_nodes import LightCheck
 from node.features.recovery.schemas import AwaitedPartner, LedgerSplit, Recovery, describe_awaited
 from node.features.recovery.splits import Splits
 from node.logger.lines import about
@@ -72,6 +73,7 @@ class RestoreWait:
 
     def handle(self, peer: bytes, message: WantBriefs) -> None:
         """A light node holds no batches, but it knows up to where there were some."""
+        self._node.services[LightCheck].handle(peer, message)
         if message.position is not None:
             self._note(peer, message.committee, message.position, is_light=True)
 
@@ -152,7 +154,8 @@ class RestoreWait:
                 has_node = logs.replica.get_count(peer) > 0
                 awaited.append(AwaitedPartner(name, "away" if has_node else "unseen"))
             elif claims[peer][0] > position:
-                awaited.append(AwaitedPartner(name, "ahead", claims[peer][0]))
+                claimed, is_light = claims[peer]
+                awaited.append(AwaitedPartner(name, "light" if is_light else "ahead", claimed))
             elif not claims[peer][1] and place.is_account(peer) and not self._has_own_log(peer):
                 awaited.append(AwaitedPartner(name, "comparing"))
         return awaited
@@ -244,9 +247,11 @@ class RestoreWait:
                 whom += f", until {LISTEN_MS // 1000} s after its start"
         return Problem(
             AWAITS_PARTNERS,
-            "this node was restored, and orders nothing until it has all batches that its partners"
-            f" hold. It has reached position {place.chain.get_position()}, and waits for {whom}",
-            remedy="have the partners start their nodes; to go on without them:"
+            "this node was restored or has rejoined, and orders nothing until it has all batches"
+            f" that its partners hold. It has reached position {place.chain.get_position()}, and"
+            f" waits for {whom}",
+            remedy="have the partners start their nodes. If they run, make sure that the old home"
+            " does not: it would keep them from this one. To go on without them:"
             " econode ledger resume",
             status=503,
         )

@@ -43,7 +43,7 @@ class Owner:
 
     def __init__(self, group, name, key, address):
         self.group, self.name, self.key, self.address = group, name, key, address
-        self.home, self.node = Home(group.folder / name), None
+        self.home, self.node, self.is_light = Home(group.folder / name), None, False
         write_home(self.home, key, group.genesis)
 
     def __repr__(self):
@@ -53,7 +53,7 @@ class Owner:
         await self.group.nursery.start(self._run)
 
     async def _run(self, task_status):
-        network = Network(listen=(self.address,), multicast=False)
+        network = Network(listen=(self.address,), multicast=False, light=self.is_light)
         config = Config(network=network, consensus=Consensus(allow_single=True))
         self._stop, self._stopped = trio.Event(), trio.Event()
         async with open_node(self.home, config, self.key, self.group.genesis) as self.node:
@@ -133,9 +133,10 @@ class Group:
         self.founder = Owner(self, "founder", key, addresses[0])
         self.partners = []
 
-    async def add(self, name):
-        """A partner with credits, once the founder has its published data."""
+    async def add(self, name, *, is_light=False):
+        """A running partner with credits."""
         partner = Owner(self, name, PrivateKey.generate(), choose_addresses(1)[0])
+        partner.is_light = is_light
         self.partners.append(partner)
         await self.founder.pay(partner, 100_000)
         await partner.start()

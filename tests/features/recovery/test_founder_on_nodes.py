@@ -9,6 +9,7 @@ from crdt.facts import decode_fact
 from crdt.items import Data
 from identity.keys import compute_peer_id
 from node.audit.prune import find_target, prune
+from node.features.recovery.schemas import AwaitedPartner
 from node.features.seats.gate import Gate
 from node.maintenance.doctor import check_databases
 from node.problem import Problem
@@ -213,6 +214,34 @@ async def test_an_old_copy_of_the_founders_home_stops_both_until_an_owner_decide
         await ann.pay(bob, 1)
         await group.level()
         assert cy.get_free(bob) == (105_001 if decision == "founder rejoins" else 100_001)
+
+
+@pytest.mark.parametrize("payments", [0, 5])
+async def test_a_light_partner_is_waited_for_and_told_of_a_split(tmp_path, payments):
+    """With five payments the founder's new history overtakes what the light node has seen."""
+    async with open_group(tmp_path) as group:
+        ann, bob = group.founder, await group.add("bob", is_light=True)
+        backup = await ann.back_up()
+        lost = await ann.pay(bob, 5_000)
+        await until(lambda: bob.position == lost, "Bob's brief")
+        await ann.lose_disk(backup)
+        await ann.start()
+        awaited = [AwaitedPartner(name(bob), "light", lost)]
+        await until(lambda: list(ann.recovery.awaited) == awaited, "Bob's claim")
+        await bob.stop()
+        await ann.resume()
+        for _ in range(payments):
+            await ann.pay(bob, 1)
+        await bob.start()
+        await until(lambda: bob.code == "ledger-split", "Bob's alarm")
+        assert "ledger.sqlite3" in bob.alarms
+        await bob.stop()
+        for path in bob.home.path.glob("ledger.sqlite3*"):
+            path.unlink()
+        await bob.start()
+        await until(lambda: not bob.code, "Bob trades again")
+        assert bob.get_free(bob) == 100_000 + payments
+        await bob.pay(ann, 1)
 
 
 # --- backups of any age, partners in any order ----------------------------------------------------

@@ -1,0 +1,45 @@
+"""Tells a light node when the only member's history lacks the newest entry that it has seen.
+
+A light node holds no batches, so it can neither compare histories nor prove a split. It believes a
+committee's only member anyway.
+"""
+
+import trio
+
+from node.machine.clock import read_clock_ms
+from node.place import NodeContext
+from protocols.briefs.messages import Subscribed, WantBriefs
+
+WAITING_MAX = 1_024
+"""Subscriptions that wait to be checked; further ones are checked when they are renewed."""
+
+
+class LightCheck:
+    """Compares the head in each subscription with the ledger."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._waiting: dict[bytes, tuple[int, bytes]] = {}
+        self._news = trio.Event()
+
+    def handle(self, peer: bytes, message: WantBriefs) -> None:
+        place = self._node.main
+        core, position = place.seat.core, message.position
+        is_alone = core.is_member and core.committee.n == 1 and not core.memory.is_restored
+        is_told = message.committee == place.id and bool(message.head)
+        if is_alone and is_told and position and len(self._waiting) < WAITING_MAX:
+            self._waiting.setdefault(peer, (position, message.head))
+            self._news.set()
+
+    async def run(self) -> None:
+        node, place = self._node, self._node.main
+        while True:
+            await self._news.wait()
+            waiting, self._waiting, self._news = self._waiting, {}, trio.Event()
+            reached = place.chain.get_position()
+            await place.flush()
+            for peer, (position, head) in waiting.items():
+                own = await node.ledger.get_entry_hash(place.id, position)
+                if position > reached or own not in (None, head):  # None: pruned
+                    state = (place.committee.epoch, reached, read_clock_ms(), position)
+                    node.send_to(peer, Subscribed(*state, committee=place.id))
