@@ -154,7 +154,7 @@ test-networks: setup-dev .venv/browser.stamp .venv/functions.stamp .venv/agents.
 
 test-networks test-full: .venv/examples.stamp
 test-full: WORKERS = 2
-test-full: setup-dev .venv/functions.stamp .venv/agents.stamp ## Run the tests, with the long ones, the benchmarks and all jobs
+test-full: setup-dev .venv/browser.stamp .venv/functions.stamp .venv/agents.stamp ## Run the tests, with the long ones, the benchmarks and all jobs
 	@$(PYTEST) $(ARGS)
 
 .PHONY: generate

@@ -72,6 +72,7 @@ class Screen:
             return pattern.search(self._text)[1]
 
 
+@pytest.mark.full
 def test_its_dashboard_shows_the_job_in_every_view(browser, devnet):
     address, resume = devnet
     errors = []

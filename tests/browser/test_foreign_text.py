@@ -38,6 +38,8 @@ TEXTS = [
     "=1+1",
     "x" * 200,
 ]
+ALWAYS = (OVERRIDE, "<img src=x onerror=alert(1)>")
+"""Each text takes half a minute, so the others run only in the full suite."""
 STRAY = r"""() => {
   const hidden = /(?![\uFE0E\uFE0F])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/u;
   const found = [];
@@ -98,7 +100,11 @@ def write_everywhere(open_page):
         page.unroute_all(behavior="ignoreErrors")  # answers may be on their way as it closes
 
 
-@pytest.mark.parametrize("text", TEXTS, ids=[ascii(text)[1:12] for text in TEXTS])
+@pytest.mark.parametrize(
+    "text",
+    [pytest.param(text, marks=() if text in ALWAYS else pytest.mark.full) for text in TEXTS],
+    ids=[ascii(text)[1:12] for text in TEXTS],
+)
 def test_no_text_reaches_beyond_its_place(write_everywhere, scene, text):
     page = write_everywhere(text)
     for name in VIEWS:
