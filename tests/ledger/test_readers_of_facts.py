@@ -108,6 +108,7 @@ TRIED_ELSEWHERE = {
     "node/audit/proven.py:_check_item": "a proof of an item: features/tasks/test_packs_on_nodes.py",
     "node/audit/proven.py:is_about_cell": "a cell's proof: features/cells/test_recipes_on_nodes.py",
     "node/audit/verify_committee.py:_check_accounts": "a ledger with proofs",
+    "node/maintenance/rejoin.py:_list_payments": "a stopped node's command: features/recovery/",
     "node/monitoring/penalties.py:_read": "this node's own account: the test above",
     "node/monitoring/penalties.py:_describe": "this node's own account: the test above",
     "node/features/overview/tally.py:_name": "this node's own account: features/overview/",
