@@ -226,7 +226,8 @@ class Logs:
         position = self.replica.get_count(me) + distance
         said = [item for _, item in self.directory.list_said(me)]
         entries = _cut_entries([encode_item(item) for item in (Begin(position), *said)])
-        entry = log.append(me, position, self.replica.get_head(me), read_clock_ms(), entries[0])
+        previous = secrets.token_bytes(32)  # nobody holds the entry before a beginning
+        entry = log.append(me, position, previous, read_clock_ms(), entries[0])
         proof = sign_head(self._key, self._network, entry.header)
         self._on_change(self.replica.merge_begin(ProvenEntry(entry, proof)))
         for items in entries[1:]:

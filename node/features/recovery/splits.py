@@ -213,9 +213,9 @@ class Splits:
         try:
             await place.flush()
             split = self._find(place, peer)
-            # Equal later batches end no split: one side may have skipped to the other's state.
-            is_open = split is not None and (split.stops or not status.head)
-            last = min(shared, split.position) if split is not None and is_open else shared
+            last = shared
+            if split is not None and await self._may_hide(place, split, status):
+                last = min(shared, split.position)
             search = Search(0 if await self._has_head(place, status, last) else last)
             while (position := search.position) is not None:
                 answer = await self._fetch(place, peer, position)
@@ -235,6 +235,16 @@ class Splits:
             self._comparing -= 1
             self._asked.pop((place.id, peer), None)
             known.due_s = trio.current_time() + pause_s
+
+    async def _may_hide(self, place: Place, split: Split, status: Status) -> bool:
+        """Whether equal later batches could hide that the split goes on: the peer sends no hashes,
+        or this node has skipped to the peer's state and so lost operations without a word.
+
+        Otherwise equal heads end it. The batches at its position may differ for good, since two
+        empty ones with different times can give the same entry."""
+        begin = await self._node.ledger.get_begin(place.id)
+        has_skipped = begin is not None and begin.position >= split.position
+        return not status.head or (split.stops and has_skipped)
 
     async def _has_head(self, place: Place, status: Status, last: int) -> bool:
         """Whether the peer's log ends at `last`, with this node's entry."""

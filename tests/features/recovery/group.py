@@ -64,6 +64,7 @@ class Owner:
 
     async def stop(self):
         if self.node is not None:
+            await self.place.flush()  # so the home holds all that the test saw the node execute
             self._stop.set()
             await self._stopped.wait()
 

@@ -9,11 +9,13 @@ from crdt.facts import decode_fact
 from crdt.items import Data
 from identity.keys import compute_peer_id
 from node.audit.prune import find_target, prune
+from node.features.recovery.record import Record, Split, write_record
 from node.features.recovery.schemas import AwaitedPartner
 from node.features.seats.gate import Gate
 from node.maintenance.doctor import check_databases
 from node.problem import Problem
 from node.services.orders import order
+from protocols import splits
 from protocols.economy.operations.operation import JoinCommittee
 from protocols.economy.semantics import SUPPORTED
 from tests.features.recovery.group import open_group, until
@@ -216,6 +218,32 @@ async def test_an_old_copy_of_the_founders_home_stops_both_until_an_owner_decide
         assert cy.get_free(bob) == (105_001 if decision == "founder rejoins" else 100_001)
 
 
+async def test_equal_heads_end_a_split_although_an_empty_batch_differs(tmp_path, monkeypatch):
+    """Two empty batches with different times can give one entry. A partner that has rejoined from
+    the next position on keeps its own."""
+    async with open_group(tmp_path) as group:
+        ann, bob = group.founder, await group.add("bob")
+        position = await ann.pay(bob, 1)
+        await ann.pay(bob, 1)
+        await group.level()
+        await ann.stop()
+        split = Split(
+            committee=bob.place.id.hex(),
+            peer=name(bob),
+            position=position,
+            signed_ms=0,
+            is_first=True,
+            stops=True,
+        )
+        write_record(ann.home.path, Record(splits=(split,)))
+        digest = splits.compute_digest
+        monkeypatch.setattr(splits, "compute_digest", lambda x: digest(x) * (x.seq != position))
+        await ann.start()
+        assert ann.code == "ledger-split"
+        await until(lambda: not ann.code, "the split ends")
+        await ann.pay(bob, 1)
+
+
 @pytest.mark.parametrize("payments", [0, 5])
 async def test_a_light_partner_is_waited_for_and_told_of_a_split(tmp_path, payments):
     """With five payments the founder's new history overtakes what the light node has seen."""
@@ -284,7 +312,10 @@ async def settle(group, partner):
     def is_level():
         return partner.place.chain.get_head() == ann.place.chain.get_head()
 
-    await until(lambda: is_level() or is_split(), f"{partner} is level, or the split is reported")
+    try:
+        await until(lambda: is_level() or is_split(), "one history, or a reported split")
+    finally:
+        print([(x, x.position, x.code, x.recovery) for x in (ann, partner)])
     return is_split()
 
 
