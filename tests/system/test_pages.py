@@ -39,7 +39,6 @@ NOT_RUN = {
     "econode variable report": "the term lasts an hour; features/market has shorter ones",
     "econode ledger prune": "it needs an old or long log; test_pruned_network.py has one",
     "econode ledger restore --key": "features/recovery restores a founder from its key",
-    "econode ledger rejoin": "it needs a split ledger; features/recovery makes one",
     "econode memory model ": "it downloads a model; features/meaning installs one",
     "econode bench ": "it takes minutes; tests/bench runs short forms",
     "econode sim ": "it takes minutes to hours; tests/sim runs fewer seeds",
