@@ -83,6 +83,8 @@ class NodeContext:
         self.obstacles: list[Callable[[Place], Problem | None]] = []
         """Each may say why a committee's operations cannot be ordered now."""
         self._peers: list[PeerAddress] = []
+        self._dialled_members: frozenset[bytes] = frozenset()
+        self._dialled_since_ms = read_timer_ms()
         self.actor_peers: dict[bytes, bool] = {}
         """Hosts of actors, which this node dials, too, and whether it hosts a group with them."""
         self.sought_peers: frozenset[bytes] = frozenset()
@@ -175,6 +177,8 @@ class NodeContext:
 
     def update_peers(self) -> None:
         """Have the links follow `list_peers`, where that has changed."""
+        if (members := self._list_members()) != self._dialled_members:
+            self._dialled_members, self._dialled_since_ms = members, read_timer_ms()
         wanted, self.transport.guests = self.list_peers(), self.list_guests()
         if wanted != self._peers:
             self._peers = wanted
@@ -187,6 +191,16 @@ class NodeContext:
                     *(len(named) - PEERS_MAX, PEERS_MAX),
                     extra=about("too_many_peers"),
                 )
+
+    def count_dialling_ms(self) -> int:
+        """For how long this node has dialled the present members: since its start, or since they
+        last changed."""
+        if self._list_members() != self._dialled_members:
+            return 0
+        return read_timer_ms() - self._dialled_since_ms
+
+    def _list_members(self) -> frozenset[bytes]:
+        return frozenset(key for place in self.places.values() for key in place.committee.members)
 
     def list_guests(self) -> frozenset[bytes]:
         """Those of `list_peers` on whom this node does not depend: partners, and hosts whose actors

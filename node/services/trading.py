@@ -12,8 +12,8 @@ AWAITS_PARTNERS = "awaits-partners"
 """The problem of a restored member that has no other members."""
 STALLED_SECONDS = 30.0
 """A committee that has left an operation waiting for so long orders nothing."""
-STARTING_MS = 15_000
-"""For so long after a start, missing connections are no alarm."""
+DIALLING_MS = 15_000
+"""For so long after a start or a change of members, missing connections are no alarm."""
 _NAMED_MAX = 4
 
 
@@ -27,11 +27,13 @@ def describe_trading(place: Place) -> Trading:
 
 def list_trading_alarms(place: Place) -> list[str]:
     """The delays that will not pass by themselves. Refusals have their own alarms."""
-    if read_timer_ms() - place.node.started_ms < STARTING_MS or find_refusal(place) is not None:
+    if place.node.count_dialling_ms() < DIALLING_MS or find_refusal(place) is not None:
         return []
     problem = _find_delay(place)
     if problem is None or problem.type in ("catching-up", "no-credits"):
         return []
+    if problem.type == "members-away" and place.light is not None:
+        return []  # a light node works with fewer links, and has its own alarm when it cannot
     return [f"{problem.detail}; {problem.remedy}"]
 
 
