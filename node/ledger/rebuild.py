@@ -23,7 +23,7 @@ from protocols.economy.chain import Chain
 
 Projections = tuple[Projection[TaskRow], Projection[AuctionRow]]
 CUT_BACK = "the log was cut back after a split"
-"""The one reason for stale projections that is no failure."""
+"""Marks projections as stale because `ledger rejoin` shortened the log, not because one failed."""
 
 
 def read_stale(connection: sqlite3.Connection) -> dict[bytes, tuple[int, str]]:

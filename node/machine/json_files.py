@@ -13,8 +13,8 @@ S = TypeVar("S", bound=msgspec.Struct)
 
 
 def read_json(path: Path, kind: type[S], size_max: int, loss: str) -> S | None:
-    """None where there is no file. `loss` says what follows if the owner deletes a damaged one.
-    Raises Problem."""
+    """Decode a JSON file as `kind`; None if the file is missing. Raises Problem for a damaged
+    file, with `loss` telling the owner what deleting the file would cost."""
     try:
         return msgspec.json.decode(read_bounded(path, size_max), type=kind)
     except FileNotFoundError:

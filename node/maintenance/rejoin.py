@@ -78,7 +78,7 @@ def find_split(home: Home) -> Split:
 
 
 def read_loss(home: Home, split: Split) -> Loss:
-    """What the node would give up for the history of the split's peer."""
+    """The payments and operations that this node would drop by adopting the peer's ledger."""
     me, where = home.load_public_key(), (bytes.fromhex(split.committee), split.position)
     credits, payments = 0, list[LostPayment]()
     with closing(connect_readonly(home.ledger_path)) as ledger:

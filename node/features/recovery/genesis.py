@@ -76,7 +76,7 @@ async def _ask(
     except InvalidGenesis:
         return Problem(
             "no-genesis",
-            f"the partner sends no genesis: {compute_peer_id(key.public)} is no account in its"
-            " network, or it runs a light node or an earlier release",
+            f"the partner sends no genesis: the key {compute_peer_id(key.public)} has no account"
+            " in the partner's network, or the partner runs a light node or an earlier release",
             remedy=f"check the key, or name another partner; {by_file}",
         )

@@ -66,7 +66,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_record(home: Path) -> Record:
-    """An empty record where there is no file. Raises Problem."""
+    """The home's recovery record, which is empty if its file is missing. Raises Problem."""
     loss = "splits are then found again when the peers connect"
     return read_json(home / FILE, Record, FILE_BYTES_MAX, loss) or Record()
 

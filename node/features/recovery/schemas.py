@@ -38,7 +38,7 @@ class LedgerSplit(Answer, frozen=True):
 
 
 class Recovery(Answer, frozen=True):
-    """What keeps this node from going on with its ledger, which ends at `position`."""
+    """This node's state of recovery from a restore or a split. Its ledger ends at `position`."""
 
     position: int
     time_ms: int

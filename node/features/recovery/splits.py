@@ -56,7 +56,7 @@ PEERS_MAX = 4_096
 
 @dataclass(slots=True)
 class _Peer:
-    """What is known of one peer's log of one committee. Times are trio's."""
+    """How a peer's log of one committee compares with ours. Times are `trio.current_time()`."""
 
     shared: int = -1
     """The length of the shorter of the two logs."""
