@@ -89,6 +89,8 @@ class OwnCall(NamedTuple):
     number: int = 0
     carried: tuple[str, ...] = ()
     """The folders of the user's packages whose data files are sent to partners."""
+    uses_numpy: bool = False
+    """Whether the function's packages include numpy, whose generators then need the seed too."""
 
 
 @dataclass(slots=True, eq=False)

@@ -179,6 +179,8 @@ class _Worker:
                 OUTPUT.is_muted = True  # the user has already seen what the modules print on import
                 with SURROUNDINGS.skip_imports():
                     function, (args, kwargs) = self._load(call), loading.load(call.arguments)
+                    if call.uses_numpy:  # numpy would import this at its first use, without a seed
+                        import_module("numpy.random")
                 OUTPUT.flush_streams()
                 OUTPUT.is_muted = False
                 if not SEEDS.is_seeded_by_initializer:

@@ -242,8 +242,14 @@ class Programs:
         named = find_named([args, kwargs]) | bound.named if self._options.seeks_files else {}
         key, paths = _digest(known.digest, bound.digest, number, parcel, named), known.paths | paths
         data = encode_with_files(list(paths), body)
-        carried = known.job.carried.folders
-        own = own and own._replace(classes=(*classes,), seed=seed, number=number, carried=carried)
+        if own:
+            own = own._replace(
+                classes=(*classes,),
+                seed=seed,
+                number=number,
+                carried=known.job.carried.folders,
+                uses_numpy="numpy.random" in known.job.imports,
+            )
         reads = Reads(data, tuple(named))
         return Call(known.program, data, paths, copies, bound.context, classes, key, own, reads)
 
