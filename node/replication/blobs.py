@@ -12,6 +12,7 @@ import contextlib
 import logging
 import math
 from collections.abc import Callable, Iterable, Sequence
+from math import inf
 
 import trio
 
@@ -125,10 +126,10 @@ class Blobs:
             self._post(lambda: self._transfers.peer_away(peer, self._clock_ms()))
 
     async def push(
-        self, digest: bytes, size: int, peers: Iterable[bytes], enough: int
+        self, digest: bytes, size: int, peers: Iterable[bytes], enough: int, seconds: float = inf
     ) -> set[bytes]:
-        """Offer a stored blob to `peers`; return those that hold it, as soon as `enough` do or all
-        have answered. The other offers continue."""
+        """Offer a stored blob to `peers`; return those that hold it, as soon as `enough` do, all
+        have answered, or `seconds` have passed. The other offers continue."""
         holders: set[bytes] = set()
         done = trio.Event()
         waiting = set(peers)
@@ -144,7 +145,8 @@ class Blobs:
             for peer in list(waiting):
                 nursery.start_soon(offer, peer)
             if waiting:
-                await done.wait()
+                with trio.move_on_after(seconds):
+                    await done.wait()
             nursery.cancel_scope.cancel()
         return holders
 

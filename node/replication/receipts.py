@@ -131,12 +131,13 @@ class Receipts:
         holders: dict[bytes, set[bytes]] = {digest: set() for digest in blobs}
 
         async def push(digest: bytes, size: int) -> None:
-            holders[digest] = await self._blobs.push(digest, size, members, needed)
+            holders[digest] = await self._blobs.push(
+                digest, size, members, needed, PUSH_SECONDS_MAX
+            )
 
-        with trio.move_on_after(PUSH_SECONDS_MAX):
-            async with trio.open_nursery() as nursery:
-                for digest, size in blobs.items():
-                    nursery.start_soon(push, digest, size)
+        async with trio.open_nursery() as nursery:
+            for digest, size in blobs.items():
+                nursery.start_soon(push, digest, size)
         return holders
 
     def _is_covered(self, blobs: Iterable[bytes], own: list[bytes], needed: int) -> bool:

@@ -23,7 +23,7 @@ COMMITTEE = Committee(bytes(32), bytes(16), 0, tuple(sorted(key.public for key i
 class Held:
     """Blobs that every member takes at once."""
 
-    async def push(self, digest, size, peers, enough):
+    async def push(self, digest, size, peers, enough, seconds):
         await trio.lowlevel.checkpoint()
         return set(peers)
 
