@@ -92,7 +92,7 @@ def catch_up(town, node):
 
 def count_sellers(town, name):
     found = town.nodes[0].client.capabilities().capabilities
-    return sum(len(each.agents) for each in found if each.name == name)
+    return len({seller for each in found if each.name == name for seller in each.agents})
 
 
 def make_address():

@@ -35,11 +35,14 @@ def list_prices(node):
 def use_executor(lab, count, seconds):
     with lab.connect() as node, econode.Executor(node=node, local=0) as pool:
         list(pool.map(time.sleep, [seconds + n / 1e9 for n in range(count)]))
+    return pool.spent  # direct calls open no task
 
 
 def use_map(lab, count, seconds):
     with lab.connect() as node:
+        before = list_prices(node)
         assert len(list(node.map("nap", [f"{seconds} {n}" for n in range(count)]))) == count
+        return sum(price for id_, price in list_prices(node).items() if id_ not in before)
 
 
 @pytest.mark.full
@@ -47,9 +50,6 @@ def use_map(lab, count, seconds):
 @pytest.mark.parametrize("count", [1, 12, 600])
 @pytest.mark.parametrize("use", [use_executor, use_map])
 def test_a_minute_costs_the_same_however_it_is_cut(lab, use, count):
-    with lab.connect() as node:
-        before = list_prices(node)
-        use(lab, count, 60 / count)
-        prices = [price for id_, price in list_prices(node).items() if id_ not in before]
-    print(f"{use.__name__}, {count} inputs: {sum(prices)} credits in {len(prices)} tasks")
-    assert 60 * RATE - 1 <= sum(prices) < 2 * (60 * RATE - 1)
+    cost = use(lab, count, 60 / count)
+    print(f"{use.__name__}, {count} inputs: {cost} credits")
+    assert 60 * RATE - 1 <= cost < 2 * (60 * RATE - 1)
