@@ -72,6 +72,21 @@ async def test_a_receiver_that_has_asked_already_gets_it_twice_and_stores_it_onc
     assert not caplog.records
 
 
+async def test_a_holder_counts_although_another_peer_never_answers(
+    tmp_path, nursery, autojump_clock
+):
+    pair, absent = Pair(tmp_path, nursery), bytes([3]) * 32
+    holder, digest = pair.nodes[HOLDER], digest_of(b"small")
+    holder.store.store.put(b"small")
+
+    async def confirm():
+        await trio.sleep(1)
+        holder.handle(TAKER, BlobHave(digest=digest))
+
+    nursery.start_soon(confirm)
+    assert await holder.push(digest, 5, [TAKER, absent], 2, seconds=60) == {TAKER}
+
+
 async def test_wrong_bytes_behind_an_offer_are_not_stored(tmp_path, nursery):
     pair, digest = Pair(tmp_path, nursery), digest_of(b"truth")
     pair.nodes[TAKER].handle(HOLDER, BlobOffer(digest=digest, size=5))

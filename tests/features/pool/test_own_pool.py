@@ -275,3 +275,22 @@ def test_a_started_program_does_not_overtake_the_calls_prints(run):
             list(pool.map(greet, range(200)))
     """
     assert run(source)[0] == [x for number in range(200) for x in (f"before {number}", "program")]
+
+
+@pytest.mark.parametrize("place", ["top", "function"])
+def test_numpy_draws_from_the_calls_seed_wherever_it_is_imported(run, place):
+    """Otherwise this machine's check would contradict each seller."""
+    source = f"""
+        import random
+        from econode.runtime.seeds import SEED_BYTES
+        {"import numpy" * (place == "top")}
+        def draw():
+            {"import numpy" * (place == "function")}
+            return numpy.random.rand(), numpy.random.default_rng().random()
+        def draw_with(seed):
+            os.urandom = lambda n: bytes([seed]) * n if n == SEED_BYTES else random.randbytes(n)
+            with Executor(1) as pool:
+                return pool.submit(draw).result()
+        print(draw_with(1) == draw_with(1) != draw_with(2), "numpy.random" in sys.modules)
+    """
+    assert run(source) == (["True False"], "")
