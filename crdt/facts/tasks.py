@@ -84,7 +84,7 @@ class Meter(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
 
 
 class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """The settings that a requester chooses for a task, such as time limits and how the result is
+    """The settings that a buyer chooses for a task, such as time limits and how the result is
     checked.
 
     Durations are agreed time; 0 is the network's default.

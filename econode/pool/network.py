@@ -358,8 +358,8 @@ class Network:
         return room
 
     async def _find_way(self, lane: _Lane, serving: list[str]) -> Way | None:
-        """Return the way to buy tasks from sellers other than those in `serving`, which get the
-        lane's calls directly. Returns None, and pauses the lane, if there is no such way."""
+        """Plan how to buy the lane's calls as tasks. The sellers in `serving` are left out, since
+        they get direct calls. If no task can be bought now, pause the lane and return None."""
         shunned, way = self._intake.shunned, None
         if not serving:
             way = await self._sellers.look(shunned)

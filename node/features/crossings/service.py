@@ -29,7 +29,7 @@ from node.features.tasks.specs import make_specs
 from node.ledger.funding_notes import ENDED, decode
 from node.ledger.funding_notes import Funding as Note
 from node.place import Place
-from node.problem import Problem, not_found
+from node.problem import Problem, ambiguous, not_found
 from node.services import once
 from node.services.orders import finish
 from protocols.agents import meters
@@ -137,14 +137,19 @@ class CrossingService:
         return _describe_funding(target, await self._funder.begin(source, target, specs))
 
     async def funding(self, prefix: str) -> Funding:
-        """Find the funding whose id, or a task's id, begins with `prefix`. Problem: not-found."""
+        """Find the funding whose id, or a task's id, begins with `prefix`.
+
+        Problems: not-found, ambiguous.
+        """
         found = [
             funding
             for funding in (await self.fundings()).fundings
             if any(id_.startswith(prefix) for id_ in (funding.id, *funding.tasks))
         ]
-        if len(found) != 1:
+        if not found:
             raise not_found("funding", prefix, "`econode task list` shows the tasks")
+        if len(found) > 1:
+            raise ambiguous("fundings", prefix)
         return found[0]
 
     async def fundings(self) -> Fundings:

@@ -13,7 +13,7 @@ from node.audit.proven import About, Proven, ProvenItem, make_document
 from node.features.light.answers import PROVABLE
 from node.light.following import Following, refuse_light
 from node.place import NodeContext
-from node.problem import Problem, not_found
+from node.problem import Problem, ambiguous, not_found
 from node.services.proofs import ProofService
 
 ROUNDS_MAX = 4
@@ -32,7 +32,9 @@ class LightProofs(ProofService):
 
     async def of_task(self, committee: bytes, prefix: str) -> bytes:
         rows = await self._ledger.find_tasks(committee, prefix)
-        if len(rows) != 1:
+        if len(rows) > 1:
+            raise ambiguous("tasks", prefix)
+        if not rows:
             raise not_found("task", prefix, "give the id of one task of `econode task list`")
         return base64.b64decode((await self.prove(committee, "task", rows[0].task.hex())).proof)
 

@@ -17,7 +17,7 @@ from node.features.rules import schemas
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.place import Place
-from node.problem import Problem, not_found
+from node.problem import Problem, ambiguous, not_found
 from node.schemas.refusals import explain_reason
 from node.schemas.service import Executed
 from node.service_set import Sample
@@ -96,7 +96,9 @@ class RulesService:
             raise Problem("invalid-request", detail, remedy="see `econode rules show`")
         opened = list_open(self._place.chain.state.books)
         found = {each.amendment for each in opened if each.id.hex().startswith(prefix)}
-        if len(found) != 1:
+        if len(found) > 1:
+            raise ambiguous("proposals", prefix)
+        if not found:
             remedy = "it may be in force already, or have lapsed: see `econode rules show`"
             raise not_found("proposal", prefix, remedy)
         return await self._order(ConsentAmendment(found.pop(), consents))
