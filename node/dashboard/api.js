@@ -58,12 +58,12 @@ async function request(path, options) {
 
 /**
  * JSON of a GET; a node that hangs is not waited for without end. `query`: names and values; those that
- * are null are left out.
+ * are null are left out. `waitMs`: how long the answer may take.
  */
-export async function get(path, query = {}) {
+export async function get(path, query = {}, waitMs = ANSWER_MS_MAX) {
   const set = Object.entries(query).filter(([, value]) => value !== null && value !== undefined);
   const text = new URLSearchParams(set).toString();
-  const signal = AbortSignal.timeout(ANSWER_MS_MAX);
+  const signal = AbortSignal.timeout(waitMs);
   return (await request(text ? `${path}?${text}` : path, { signal })).json();
 }
 

@@ -8,7 +8,8 @@ import { haltTable } from "./view_market.js";
 
 const SCREENED = 2000;
 const SCREENS_MS = 15000;
-let screened = { committee: null, at: 0, found: [] };
+const SCREENS_WAIT_MS = 300000;
+let screened = { committee: null };
 
 export async function evidence(store) {
   const facts = (kind) => store.recent.filter((item) => item.fact.kind === kind);
@@ -19,7 +20,7 @@ export async function evidence(store) {
       ["cost", (row) => costs(row)],
     ], store.evidence, "nobody is proven to have lied", (row) => row.id)),
     wide("Halts", haltTable(store.halts, store)),
-    wide("Worth a look", screenTable(await askScreens(store))),
+    wide("Worth a look", screenTable(askScreens(store))),
     panel("Slashed", table("In the entries that this page has read", [
       ["offender", (row) => account(row.fact.offender)], ["task", (row) => task(row.fact.task)],
       ["burned", (row) => credits(row.fact.amount), true], ["entry", (row) => entry(row.position), true],
@@ -30,17 +31,29 @@ export async function evidence(store) {
     ], facts("paused"), "nobody was late")))];
 }
 
-/** Screens read thousands of entries: asked for now and then, not with each change. */
-async function askScreens(store) {
+/**
+ * Return the latest search for signs of collusion, and start another if it is old. A search of a busy ledger takes many
+ * seconds, so the view does not wait for it, and is drawn again when it ends.
+ */
+function askScreens(store) {
   const { committee } = store;
-  if (screened.committee !== committee || performance.now() - screened.at > SCREENS_MS) {
-    const answer = await get("/v1/market/screens", { committee, positions: SCREENED });
-    screened = { committee, at: performance.now(), found: answer.evidence };
-  }
-  return screened.found;
+  if (screened.committee !== committee) screened = { committee, nextAt: 0, found: null, failure: null };
+  const search = screened;
+  if (performance.now() < search.nextAt) return search;
+  search.nextAt = Infinity;
+  get("/v1/market/screens", { committee, positions: SCREENED }, SCREENS_WAIT_MS)
+    .then((answer) => Object.assign(search, { found: answer.evidence, failure: null }))
+    .catch((error) => Object.assign(search, { failure: error.message }))
+    .then(() => {
+      search.nextAt = performance.now() + SCREENS_MS;
+      store.dispatchEvent(new Event("change"));
+    });
+  return search;
 }
 
-function screenTable(found) {
+function screenTable({ found, failure }) {
+  if (failure) return h("p", { class: "bad" }, `The search for signs of collusion failed: ${failure}`);
+  if (!found) return h("p", { class: "soft" }, "The node is still searching for signs of collusion.");
   return table(`Signs of collusion in the latest ${credits(SCREENED)} entries: hints to investigate, not proof`, [
     ["pattern", (row) => words(row.screen)],
     ["parties", (row) => row.parties.flatMap((peer) => [account(peer), " "])],

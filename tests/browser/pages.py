@@ -1,8 +1,10 @@
 """Small deeds on a page of the dashboard."""
 
+import re
+
 from tests.browser.conftest import DESK, SHOTS
 
-__all__ = ["DESK", "PHONE", "VIEWS", "go", "read_figure", "shoot", "show"]
+__all__ = ["DESK", "PHONE", "SEARCHED", "VIEWS", "go", "read_figure", "shoot", "show"]
 
 CORE_VIEWS = ("Overview", "Jobs", "Tasks", "Calls", "Memory", "Accounts", "Network")
 VIEWS = (
@@ -10,6 +12,7 @@ VIEWS = (
     *("Market", "Actors", "Polls", "Consensus", "Evidence"),
 )
 PHONE = {"width": 360, "height": 740}
+SEARCHED = re.compile("Signs of collusion in the latest|nothing stands out")
 
 
 def shoot(page, name, *, whole=True):

@@ -9,7 +9,8 @@ from math import dist
 import pytest
 
 from identity.keys import PrivateKey, compute_peer_id
-from tests.browser.pages import DESK, PHONE, VIEWS, go, read_figure, shoot, show
+from tests.browser.pages import DESK, PHONE, SEARCHED, VIEWS, go, read_figure, shoot, show
+from tests.system.network import wait_until
 
 
 def test_every_view_says_what_the_api_says_while_a_job_runs(network, scene, open_page, job):
@@ -159,3 +160,14 @@ def test_without_the_token_nothing_is_shown(network, browser):
     page.keyboard.press("Enter")
     page.wait_for_selector("#link.good")
     context.close()
+
+
+def test_evidence_is_shown_while_the_search_for_collusion_lasts(open_page):
+    page, held = open_page(), []
+    page.route("**/v1/market/screens?*", lambda route: held.append(route), times=1)
+    show(page, "Evidence")
+    page.get_by_text("Proven offences").wait_for()
+    page.get_by_text("still searching").wait_for()
+    wait_until(lambda: page.title() and held, "the request")  # a call lets playwright deliver it
+    held[0].continue_()
+    page.get_by_text(SEARCHED).wait_for()

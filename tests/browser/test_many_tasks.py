@@ -8,7 +8,7 @@ from devnet.bench.api_home import make_home
 from devnet.processes import run_homes
 from node.client.client import connect
 from tests.browser.conftest import DESK
-from tests.browser.pages import VIEWS, read_figure, show
+from tests.browser.pages import SEARCHED, VIEWS, read_figure, show
 from tests.system.network import wait_until
 
 TASKS, BYTES_MAX = 100_000, 2 << 20
@@ -46,5 +46,7 @@ def test_each_view_reads_a_bounded_part(browser, tmp_path):
         assert int(read_figure(page, "earned today").replace(",", "")) > TASKS
         for name in reversed(VIEWS):
             look(name, lambda name=name: show(page, name))
+        show(page, "Evidence")
+        look("its search", page.get_by_text(SEARCHED).wait_for)
     print(f"the log: {sum(log_sizes) // 1_000} kB")
     assert 0 < sum(log_sizes) < LOG_BYTES_MAX
