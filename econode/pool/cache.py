@@ -22,7 +22,7 @@ from econode.pool.calls import BY_BUYER, OWN, UNCHECKED, Call, Outcome
 from econode.pool.progress import warn
 
 UNUSED_SECONDS_MAX = 30 * 86_400
-STRENGTHS = {"none": 1, "spot": 2, "all": 3, OWN: 4}
+STRENGTHS = {"none": 1, "spot": 2, BY_BUYER: 2, "all": 3, OWN: 4}
 """The rank of each kind of check, from no check at all to a run on this machine (`OWN`).
 
 A result is reused only if its checks rank at least as high as the requested ones.
@@ -96,7 +96,7 @@ class Cache:
     def keep(self, call: Call, outcome: Outcome) -> None:
         """Record a call's outcome, with copies of its files."""
         names = json.dumps([path.name for path in outcome.files])
-        checks = {OWN: OWN, BY_BUYER: "spot", UNCHECKED: "none"}.get(outcome.checks, self._checks)
+        checks = outcome.checks if outcome.checks in (OWN, BY_BUYER, UNCHECKED) else self._checks
         result = outcome.executor, names, outcome.body
         with self._writing():
             if outcome.files:  # first drop the old row, which must not point to half-written copies
@@ -115,9 +115,9 @@ class Cache:
 
     def forget_worker(self, executor: str) -> None:
         """Stop using a seller's cached results that had only spot checks, or none."""
-        query = "UPDATE calls SET checks = '' WHERE executor = ? AND checks IN ('spot', 'none')"
+        query = "UPDATE calls SET checks = '' WHERE executor = ? AND checks IN (?, ?, ?)"
         with self._writing():
-            self._ask(query, executor)
+            self._ask(query, executor, "spot", BY_BUYER, UNCHECKED)
 
     def close(self) -> None:
         with self._lock:

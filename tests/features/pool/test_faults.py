@@ -219,6 +219,16 @@ def test_the_cache_gives_no_result_of_an_avoided_account(tmp_path):
     wary.close()
 
 
+@pytest.mark.parametrize("checks", ["spot", "spot_by_buyer"])
+def test_a_cached_result_keeps_its_checks_until_its_seller_is_forgotten(tmp_path, checks):
+    cache, call = Cache(tmp_path / "cache", "spot", 0.0), make_call(tmp_path)
+    cache.keep(call, Outcome(SEVEN, (), checks, "ab", "worker"))
+    assert cache.find(call).checks == checks
+    cache.forget_worker("worker")
+    assert cache.find(call) is None
+    cache.close()
+
+
 def test_a_workers_traceback_is_cut(tmp_path):
     body = values.encode((RAISED, "KeyError", "KeyError", "", "x" * 9 * TEXT_CHARS_MAX))
     error = read_result(make_call(tmp_path), Outcome(body))[1]
