@@ -246,7 +246,7 @@ class Caller:
             detail = (
                 f"another node has taken the port: expected {address.peer_id}, got {peer_id!r:.64}"
             )
-            raise NotRunning("not-running", detail, address.url, "start your node: econode start")
+            raise NotRunning("not-running", detail, address.url, "start your node: econode up")
         return address
 
 

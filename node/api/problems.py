@@ -1,5 +1,7 @@
 """Converts exceptions from any layer into the local API's problem+json responses (RFC 9457)."""
 
+import re
+
 import msgspec
 from fastapi import FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
@@ -10,6 +12,9 @@ from node.api.redirects import find_methods, find_nearby
 from node.problem import Problem
 from node.schemas.answer import CHANGES
 from node.text.json_text import escape_json_bytes
+
+_ID_PATTERN = re.compile(r"\^\[0-9a-f(?:A-F)?\]\{(\d+),64\}")
+"""Matches the pattern of a parameter that is an id, and captures its least number of digits."""
 
 
 def answer_problems(app: FastAPI) -> None:
@@ -57,6 +62,10 @@ async def _answer_invalid(_: Request, error: Exception) -> Response:
     assert isinstance(error, RequestValidationError)
     first = error.errors()[0]
     field = str(first["loc"][-1])
+    if is_id := _ID_PATTERN.match(first.get("ctx", {}).get("pattern", "")):
+        detail = f"expected {is_id[1]} to 64 hex digits of an id, got {first['input']!r:.80}"
+        remedy = "copy the id, or its beginning, from the list that shows it"
+        return _to_response(Problem("invalid-request", detail, where=field, remedy=remedy))
     return _to_response(
         Problem(
             "invalid-request",

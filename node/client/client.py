@@ -71,7 +71,7 @@ def not_running(home: Home) -> Problem:
         "not-running",
         "the node of this home (its data folder) is not running",
         where=str(home.path),
-        remedy=f"start it: {render_command('start', home=home.path)}",
+        remedy=f"start it: {render_command('up', home=home.path)}",
         status=503,
     )
 

@@ -55,7 +55,7 @@ OTHER = keys.compute_peer_id(keys.PrivateKey(bytes(31) + b"\1").public)
 )
 def test_without_a_running_node_each_verb_says_how_to_start_it(founder, verb):
     error = founder.fail("not-running", *verb)
-    assert error["remedy"] == f"start it: econode start --home {founder.home}"
+    assert error["remedy"] == f"start it: econode up --home {founder.home}"
 
 
 def test_what_a_crash_left_in_node_json_is_not_believed(running):

@@ -33,6 +33,7 @@ CONFLICTS_MAX = 16
 VALUE_DEPTH_MAX = 64
 _READABLE = "is_counted AND is_held AND document IS NULL"
 _HEX_ID = re.compile("[0-9a-f]{8,64}")
+_SHORTENED_ID = re.compile("[0-9a-f]{12,63}")
 _RIVALS = tuple(
     f"notes r {index} WHERE r.space = n.space AND {same} AND r.is_live AND r.row != n.row"
     for index, same in (
@@ -130,6 +131,18 @@ def _list_by_prefix(tables: Tables, space: HeldSpace, prefix: str, condition: st
     low, high = (bytes.fromhex(prefix.ljust(64, digit)) for digit in "0f")
     select = f"SELECT row FROM notes WHERE space = ? AND id BETWEEN ? AND ? AND {condition} LIMIT 2"
     return tables.column(select, space.number, low, high)
+
+
+def complete_id(tables: Tables, space: HeldSpace, text: str) -> str:
+    """The whole id of the one note whose id begins with `text`. Any other text is returned as it
+    is, since it may be a key or a thread."""
+    if not _SHORTENED_ID.fullmatch(text):
+        return text
+    rows = _list_by_prefix(tables, space, text, _READABLE)
+    if len(rows) != 1:
+        return text
+    whole: bytes = tables.one("SELECT id FROM notes WHERE row = ?", rows[0])
+    return whole.hex()
 
 
 def find_row(tables: Tables, space: HeldSpace, prefix: str, condition: str = _READABLE) -> int:

@@ -94,6 +94,7 @@ def _prepare(
     for body, named, citation in drafts:
         origins: dict[bytes, bytes] = {}
         if isinstance(body, Note):
+            body = _complete_links(tables, space, body)
             if not named and (earlier := repeats.find(body)) is not None:
                 ids.append(earlier)
                 continue
@@ -161,6 +162,14 @@ class _Repeats:
                 *(json.dumps(rows), self._log.number, self._since_ms),
             )
         return None if found in self._replaced else found
+
+
+def _complete_links(tables: Tables, space: HeldSpace, note: Note) -> Note:
+    """Give links the whole id where they have a note's id as searches print it, shortened."""
+    if not note.links:
+        return note
+    links = (replace(x, to=finder.complete_id(tables, space, x.to)) for x in note.links)
+    return replace(note, links=tuple(links))
 
 
 def _inherit_key(tables: Tables, rows: list[int]) -> str | None:

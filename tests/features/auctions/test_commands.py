@@ -27,7 +27,7 @@ SELL = ("auction", "open", "vickrey", "--sell", "--cap", 100)
 )
 def test_without_a_running_node_each_verb_says_how_to_start_it(founder, verb):
     error = founder.fail("not-running", *verb)
-    assert error["remedy"] == f"start it: econode start --home {founder.home}"
+    assert error["remedy"] == f"start it: econode up --home {founder.home}"
 
 
 def test_a_sale_by_hand(running):

@@ -7,6 +7,7 @@ import pytest
 
 import econode
 from econode.client.memory import TooFewCopies
+from identity.keys import PrivateKey, compute_peer_id
 from tests.system.network import wait_until
 
 
@@ -196,6 +197,17 @@ def test_a_keeper_records_its_own_roster_again_when_the_newest_is_lost(own_netwo
     assert node.econode("cell", "delete", "names/space/attic").code == 0
     assert node.econode("space", "new", "attic").code == 0
     assert other.show(keeper.remember("shared again", copies=1)).text == "shared again"
+
+
+def test_mistyped_ids_are_pointed_out(own_network, clients):
+    first, partner = own_network.nodes[:2]
+    clients[0].memory("typos").create()
+    nobody = compute_peer_id(PrivateKey(bytes(32)).public)
+    assert "mistyped" in first.econode("space", "allow", "typos", nobody).err
+    assert "mistyped" not in first.econode("space", "allow", "typos", partner.peer_id).err
+    assert "expected 8 to 64 hex digits" in first.econode("memory", "show", "221e6a").err
+    assert "4 to 64 hex digits of an id, got 'mean'" in first.econode("job", "show", "mean").err
+    assert "--space NAME" in first.econode("memory", "search", "nowhere").err
 
 
 def test_allowing_a_member_again_keeps_its_role(own_network, clients):

@@ -312,6 +312,14 @@ def test_a_flood_of_links_crowds_out_no_trusted_note(make):
     assert (keeper.list_texts(), keeper.search("noise")) == (["true"], ())
 
 
+def test_a_link_takes_an_id_as_searches_print_it(make):
+    world, keeper = make()
+    pump = keeper.remember("the pump")
+    keeper.remember("its valve", links=(Link("part-of", pump[:12]), Link("see", "0" * 12)))
+    (found,) = finder.list_related(keeper.tables, keeper.space, pump, 1, None, world.ms).notes
+    assert [link.to for link in found.links] == [pump, "0" * 12]
+
+
 def test_a_write_that_overlaps_leaving_is_refused(make):
     world, keeper = make()
     space = keeper.space

@@ -64,4 +64,4 @@ def test_what_cannot_be_offered_is_said_and_not_offered(running, arguments, code
 
 def test_the_node_must_run(founder):
     error = founder.fail("not-running", "serve", "json:loads")
-    assert "econode start" in error["remedy"]
+    assert "econode up" in error["remedy"]

@@ -76,7 +76,7 @@ def _add(
     thread: _Thread = None,
     speaker: Annotated[str | None, _option("NAME", "Who said it.")] = None,
     tags: _Tags = None,
-    link: Annotated[list[str] | None, _option("[KIND=]TO", "A note's whole id, or a name.")] = None,
+    link: Annotated[list[str] | None, _option("[KIND=]TO", "A note's id, or a name.")] = None,
     replaces: Annotated[list[str] | None, _option("ID", "A note that this corrects.")] = None,
     since: Annotated[str | None, _option("DATE", "When it became true.", "--from")] = None,
     until: Annotated[str | None, _option("DATE", "When it stops being true.")] = None,
@@ -145,6 +145,8 @@ def _search(
             found = client.call(routes.SEARCH, q=question, **given)
         held = None if found.notes else client.call(routes.SPACE, space=space)
     _show_notes(found, json)
+    if held and space == _PRIVATE:
+        hint("only your private notes were searched; --space NAME searches a shared space", json)
     if held and held.kind == "group" and held.role in (None, "removed", "closed"):
         hint(f"this node is not on the roster of {space}: ask its keeper, {held.keeper}", json)
 

@@ -166,6 +166,25 @@ def _allow(
     """
     wanted = {"account": account, "role": role or _find_role(home, name, account)}
     _ask("SET_ROLE", home, json, wanted, space=name)
+    if _has_no_credits(home, account):
+        hint(
+            f"warning: no account {account} has credits in this network. If the id is mistyped,"
+            f" run `econode space remove {name} {account}`; `econode peers` shows your partners",
+            json,
+        )
+
+
+def _has_no_credits(home: Path | None, account: str) -> bool:
+    """Whether the account is empty, as that of a mistyped PeerId is. False if the node cannot tell,
+    like a light node that reaches no member."""
+    from node.problem import Problem
+
+    try:
+        with open_client(home) as client:
+            found = client.stake(account).accounts
+    except Problem:
+        return False
+    return not any(x.free or x.bonded or x.locked or x.escrow for x in found)
 
 
 def _find_role(home: Path | None, name: str, account: str) -> str:
