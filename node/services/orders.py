@@ -15,7 +15,7 @@ from node.schemas.facts import describe_fact
 from node.schemas.refusals import Rejection, explain_reason, explain_refusal
 from node.schemas.service import Executed
 from node.services import once
-from node.services.trading import AWAITS_PARTNERS, find_refusal, lacks_own_operations
+from node.services.trading import AWAITS_PARTNERS, CATCHING_UP, find_refusal, lacks_own_operations
 from protocols.economy.model import Refused
 from protocols.economy.operations.operation import AnyBody, Transfer
 
@@ -71,7 +71,9 @@ async def _check_open(place: Place) -> None:
 
 
 def _must_wait(place: Place, refusal: Problem | None) -> bool:
-    return lacks_own_operations(place) if refusal is None else refusal.type == AWAITS_PARTNERS
+    if refusal is None:
+        return lacks_own_operations(place)
+    return refusal.type in (AWAITS_PARTNERS, CATCHING_UP)
 
 
 async def order_fact(place: Place, body: AnyBody, is_told: Callable[[Fact], bool]) -> Executed:

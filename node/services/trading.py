@@ -12,6 +12,7 @@ AWAITS_PARTNERS = "awaits-partners"
 """The type of the Problem that is reported while a committee's only member, restored from a backup,
 waits for its peers to send it the missing part of the log.
 """
+CATCHING_UP = "catching-up"
 STALLED_SECONDS = 30.0
 """A committee that leaves an operation waiting this long counts as stalled."""
 DIALLING_MS = 15_000
@@ -34,7 +35,7 @@ def list_trading_alarms(place: Place) -> list[str]:
     if place.node.count_dialling_ms() < DIALLING_MS or find_refusal(place) is not None:
         return []
     problem = _find_delay(place)
-    if problem is None or problem.type in ("catching-up", "no-credits"):
+    if problem is None or problem.type in (CATCHING_UP, "no-credits"):
         return []
     if problem.type == "members-away" and place.light is not None:
         return []  # a light node works with fewer links, and has its own alarm when it cannot
@@ -50,6 +51,9 @@ def find_refusal(place: Place) -> Problem | None:
         return problem
     if place.chain.state.is_closed(place.node.key.public):
         return explain_reason("account_closed")
+    if place.seat.is_paused:  # a split that lasts is among the obstacles
+        detail = "the split of the ledger has just ended, and this node is about to go on"
+        return Problem(CATCHING_UP, detail, remedy="try again", status=503)
     if place.seat.is_halted:
         return Problem(
             "committee-halted",
@@ -78,7 +82,7 @@ def _find_delay(place: Place) -> Problem | None:
     is_behind = seat.catch_up.is_behind() and (place.light is not None or _is_far_behind(place))
     if is_behind or lacks_own_operations(place):
         return Problem(
-            "catching-up",
+            CATCHING_UP,
             f"this node is fetching the ledger, from position {place.chain.get_position()} on",
             remedy="wait a moment",
         )

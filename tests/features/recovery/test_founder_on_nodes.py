@@ -4,6 +4,7 @@ import shutil
 from random import Random
 
 import pytest
+import trio
 
 from crdt.facts import decode_fact
 from crdt.items import Data
@@ -11,6 +12,7 @@ from identity.keys import compute_peer_id
 from node.audit.prune import find_target, prune
 from node.features.recovery.record import Record, Split, write_record
 from node.features.recovery.schemas import AwaitedPartner
+from node.features.recovery.splits import Splits
 from node.features.seats.gate import Gate
 from node.maintenance.doctor import check_databases
 from node.problem import Problem
@@ -255,6 +257,18 @@ async def test_equal_heads_end_a_split_although_an_empty_batch_differs(tmp_path,
         assert ann.code == "ledger-split"
         await until(lambda: not ann.code, "the split ends")
         await ann.pay(bob, 1)
+
+
+async def test_a_payment_waits_for_a_node_that_is_about_to_go_on_after_a_split(tmp_path):
+    async with open_group(tmp_path) as group:
+        ann, bob = group.founder, await group.add("bob")
+        ann.place.seat.pause()
+        assert ann.code == "catching-up"
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(ann.pay, bob, 1)
+            await trio.lowlevel.checkpoint()
+            await ann.node.services[Splits]._apply()
+        assert ann.get_free(bob) == 100_001
 
 
 @pytest.mark.parametrize("payments", [0, 5])
