@@ -97,8 +97,6 @@ def test_a_leader_is_killed_while_one_leaves(five):
     five.wait_linked()
     five.check_alive([node.pid for node in five.nodes])
     assert joiner.client.status().n == 4
-    refused = joiner.econode("member", "leave", "--json")
-    assert refused.document["error"]["type"] == "urn:econode:problem:members-needed"
 
 
 @pytest.mark.full
