@@ -69,8 +69,11 @@ def _run(
     plain = getattr(use, "func", use)  # drop by_responses: the server may lack that API
     plain(direct, None)  # warm-up: loads packages, fills the server's cache
     began_s = time.monotonic()
-    expected, _ = plain(direct, None)
+    expected, own_faults = plain(direct, None)
     least_s = time.monotonic() - began_s
+    if own_faults and plain is _run_agent:
+        detail = f"the model fails as an agent without Econode, too: {own_faults[0]}"
+        raise Problem("bench-jobs", detail, remedy="take a model whose chat template has tools")
     with lab.connect() as node:
         before, began_s = sum_tabs(node), time.monotonic()
         try:
