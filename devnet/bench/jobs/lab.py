@@ -148,9 +148,12 @@ class Lab:
             self.type(name, "stake", "bond", str(Parameters().bond_min))
 
     def wait_offers(self, count: int) -> None:
+        """Wait for `count` offers. A seller's versions of one capability count once, since it
+        offers `native` for each Python that its machine has."""
+
         def has_offers(node: Node) -> bool:
             offered = node.ask("GET", "/v1/capabilities")["capabilities"]
-            return sum(len(each["agents"]) for each in offered) == count
+            return len({(x["name"], seller) for x in offered for seller in x["agents"]}) == count
 
         self.wait(self.names[0], has_offers, f"see {count} offers")
 
