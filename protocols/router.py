@@ -158,7 +158,7 @@ class Seat:
         """End a pause. The ledger has synced everything up to `durable`."""
         self.catch_up.is_paused = False
         step = self.on_durable(durable, now_ms)
-        step.wake(now_ms)
+        self.catch_up.tell_resumed(now_ms, step)
         return step
 
     def end_wait(self, now_ms: int) -> Step:

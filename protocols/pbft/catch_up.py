@@ -117,8 +117,14 @@ class CatchUp:
             self._same_epoch.clear()
             self.transfer = StateTransfer(core)
         core.memory.end_wait(now_ms, step)
-        step.wake(now_ms)
+        self.tell_resumed(now_ms, step)
         return step
+
+    def tell_resumed(self, now_ms: int, step: Step) -> None:
+        """Send this node's `Status` without delay, since its peers still report it as paused."""
+        self.tell_followers(now_ms, step)
+        self._next_status_ms = now_ms
+        step.wake(now_ms)
 
     def tell_paused(self, now_ms: int, peer: bytes | None = None) -> Step:
         """While paused, keep sending this node's `Status`, to `peer` or to all members, so that
@@ -256,7 +262,7 @@ class CatchUp:
         self._guide_claims = {key: claim for key, claim in claims.items() if key in self.guides}
 
     def tell_followers(self, now_ms: int, step: Step) -> None:
-        """Send this member's `Status` to its followers, after it executed a batch."""
+        """Send this member's `Status` to its followers, after it executed a batch or resumed."""
         if followers := self._followers.list_present(now_ms):
             status = self._get_status(False, now_ms)
             step.sends += [Send(peer, status) for peer in followers]

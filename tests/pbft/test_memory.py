@@ -163,3 +163,23 @@ def test_the_only_member_fetches_from_a_follower_and_orders_nothing_until_told()
     member.drive(member.seat.end_wait(world.now_ms))
     world.tick(3_000)
     assert len(member.application.order) == len(follower.application.order) == 46
+
+
+@pytest.mark.parametrize("cause", ["restore", "split"])
+def test_a_follower_hears_at_once_that_the_member_goes_on(cause) -> None:
+    world = World(1, spare=1)
+    member, follower = world.nodes
+    run(world, 5)
+    world.tick(2_000)
+    if cause == "restore":
+        put_back(world, member, dict(member.rows), list(member.ledger))
+    else:
+        member.seat.pause()
+    world.tick(2_000)
+    assert follower.seat.catch_up.list_paused(world.now_ms) == [member.core.me]
+    if cause == "restore":
+        member.drive(member.seat.end_wait(world.now_ms))
+    else:
+        member.drive(member.seat.proceed(member.core.executed, world.now_ms))
+    world.tick(100)
+    assert not follower.seat.catch_up.list_paused(world.now_ms)
