@@ -17,7 +17,7 @@ from typing import Any
 
 import econode
 from devnet.bench.jobs import readings
-from devnet.bench.jobs.batch import NAMES, SELLERS, Progress, read_free
+from devnet.bench.jobs.batch import NAMES, SELLERS, Progress
 from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.bench.jobs.result import Part
 from devnet.bench.work import others
@@ -174,10 +174,10 @@ def _run(
 ) -> Part:
     """Time `work`, and check that its results equal `expected` within the default tolerance."""
     burned, node = lab.count_burned(), lab.connect()
-    free, began_s = read_free(lab, node), time.monotonic()
+    began_s = time.monotonic()
     with econode.Executor(node=node, **options) as pool:
         found = work(pool)
-    seconds, cost = time.monotonic() - began_s, free - read_free(lab, node)
+    seconds, cost = time.monotonic() - began_s, pool.spent
     node.close()
     pairs = (map(values.encode, pair) for pair in zip(expected, found, strict=True))
     differences = (values.find_difference(first, second, TOLERANCE) for first, second in pairs)
