@@ -84,7 +84,7 @@ class _Worker:
     def answer(self, call: OwnCall, context: Context | None, protected: set[str]) -> Reply:
         if self._lasting is None:
             try:
-                self._set_up()
+                self._set_up(call.uses_numpy)
             except BaseException as error:  # whatever the initializer raises breaks the pool
                 return "broken", "".join(traceback.format_exception(error))
         self._enter(context or self._context)
@@ -111,7 +111,7 @@ class _Worker:
         body = replies.write_reply(head, notes, attach, self._start.is_checked)
         return "done", body, [attach.folder / each for each in attach.files]
 
-    def _set_up(self) -> None:
+    def _set_up(self, uses_numpy: bool) -> None:
         start = self._start
         held = _find_script_globals()
         if start.inherited is None:
@@ -128,7 +128,7 @@ class _Worker:
         OUTPUT.replace_streams()
         with SURROUNDINGS.watch(start.first.own, self._home):
             with SURROUNDINGS.skip_imports():
-                loaded = self._load(start.first)
+                loaded = self._load(start.first._replace(uses_numpy=uses_numpy))
             with SEEDS.watch_initializer():
                 if initializer := start.initializer or loaded:
                     initializer()
@@ -170,6 +170,8 @@ class _Worker:
                 is_first = not self._settings.log_levels
                 OUTPUT.take_logs(call.settings.log_levels, keeps_handlers=not is_first)
             self._settings = call.settings
+        if call.uses_numpy:  # numpy would import this only at its first use, too late for the seed
+            import_module("numpy.random")
         return function
 
     def _call(self, call: OwnCall) -> Any:
@@ -179,8 +181,6 @@ class _Worker:
                 OUTPUT.is_muted = True  # the user has already seen what the modules print on import
                 with SURROUNDINGS.skip_imports():
                     function, (args, kwargs) = self._load(call), loading.load(call.arguments)
-                    if call.uses_numpy:  # numpy would import this at its first use, without a seed
-                        import_module("numpy.random")
                 OUTPUT.flush_streams()
                 OUTPUT.is_muted = False
                 if not SEEDS.is_seeded_by_initializer:

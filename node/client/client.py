@@ -67,11 +67,13 @@ def connect(home: Home, tell: Callable[[str], None] = lambda _: None) -> "NodeCl
 
 
 def not_running(home: Home) -> Problem:
+    # In a home that still waits for others' genesis, `up` would found a network of its own.
+    verb = "up" if home.genesis_path.exists() else "start"
     return Problem(
         "not-running",
         "the node of this home (its data folder) is not running",
         where=str(home.path),
-        remedy=f"start it: {render_command('up', home=home.path)}",
+        remedy=f"start it: {render_command(verb, home=home.path)}",
         status=503,
     )
 

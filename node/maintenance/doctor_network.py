@@ -131,7 +131,7 @@ def _judge_reach(status: Status, relayed: int) -> Iterator[Finding]:
 
 def check_peers(home: Home) -> Iterator[Finding]:
     if not is_locked(home):
-        yield Finding("peers", "warn", "the node is not running", "econode up")
+        yield Finding("peers", "warn", "the node is not running", "econode start")
         return
     with closing(client.connect(home)) as node:
         status, peers, members = node.status(), node.peers().peers, node.members().members

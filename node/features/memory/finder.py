@@ -33,7 +33,6 @@ CONFLICTS_MAX = 16
 VALUE_DEPTH_MAX = 64
 _READABLE = "is_counted AND is_held AND document IS NULL"
 _HEX_ID = re.compile("[0-9a-f]{8,64}")
-_SHORTENED_ID = re.compile("[0-9a-f]{12,63}")
 _RIVALS = tuple(
     f"notes r {index} WHERE r.space = n.space AND {same} AND r.is_live AND r.row != n.row"
     for index, same in (
@@ -134,14 +133,14 @@ def _list_by_prefix(tables: Tables, space: HeldSpace, prefix: str, condition: st
 
 
 def complete_id(tables: Tables, space: HeldSpace, text: str) -> str:
-    """The whole id of the one note whose id begins with `text`. Any other text is returned as it
-    is, since it may be a key or a thread."""
-    if not _SHORTENED_ID.fullmatch(text):
+    """The whole id of the note whose id begins with `text`. A key, a thread, or a text that begins
+    no id is returned as it is. Raises Problem if it begins several."""
+    if not (_HEX_ID.fullmatch(text) and _list_by_prefix(tables, space, text, _READABLE)):
         return text
-    rows = _list_by_prefix(tables, space, text, _READABLE)
-    if len(rows) != 1:
+    named = "SELECT 1 FROM notes WHERE space = ?1 AND (key = ?2 OR thread = ?2) LIMIT 1"
+    if len(text) == 64 or tables.one(named, space.number, text):
         return text
-    whole: bytes = tables.one("SELECT id FROM notes WHERE row = ?", rows[0])
+    whole: bytes = tables.one("SELECT id FROM notes WHERE row = ?", find_row(tables, space, text))
     return whole.hex()
 
 

@@ -29,7 +29,10 @@ Regard = Literal["trusted", "distrusted", "muted", "neutral"]
 
 
 class NoteLink(Answer, frozen=True, forbid_unknown_fields=True):
-    """A typed link from a note. `to` is another note's whole id, or a name: a key or a thread."""
+    """A typed link from a note. `to` is another note's id, or a name: a key or a thread.
+
+    A writer may give the id's first 8 or more digits.
+    """
 
     to: Label
     kind: Word = "related"

@@ -315,9 +315,11 @@ def test_a_flood_of_links_crowds_out_no_trusted_note(make):
 def test_a_link_takes_an_id_as_searches_print_it(make):
     world, keeper = make()
     pump = keeper.remember("the pump")
-    keeper.remember("its valve", links=(Link("part-of", pump[:12]), Link("see", "0" * 12)))
+    keeper.remember("a key like an id", key=pump[:9])
+    links = tuple(Link("see", to) for to in (pump[:8], pump[:9], "0" * 12))
+    keeper.remember("its valve", links=links)
     (found,) = finder.list_related(keeper.tables, keeper.space, pump, 1, None, world.ms).notes
-    assert [link.to for link in found.links] == [pump, "0" * 12]
+    assert [link.to for link in found.links] == [pump, pump[:9], "0" * 12]
 
 
 def test_a_write_that_overlaps_leaving_is_refused(make):

@@ -294,3 +294,16 @@ def test_numpy_draws_from_the_calls_seed_wherever_it_is_imported(run, place):
         print(draw_with(1) == draw_with(1) != draw_with(2), "numpy.random" in sys.modules)
     """
     assert run(source) == (["True False"], "")
+
+
+def test_an_initializer_that_is_the_first_to_use_numpys_generator_seeds_it(run):
+    source = """
+        import numpy
+        def prepare(): numpy.random.seed(0)
+        def draw(): return numpy.random.rand()
+        with Executor(1, initializer=prepare) as pool:
+            drawn = pool.submit(draw).result()
+        prepare()
+        print(drawn == draw())
+    """
+    assert run(source)[0] == ["True"]

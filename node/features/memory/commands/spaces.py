@@ -168,7 +168,7 @@ def _allow(
     _ask("SET_ROLE", home, json, wanted, space=name)
     if _has_no_credits(home, account):
         hint(
-            f"warning: no account {account} has credits in this network. If the id is mistyped,"
+            f"warning: account {account} has no credits in this network. If the id is mistyped,"
             f" run `econode space remove {name} {account}`; `econode peers` shows your partners",
             json,
         )
