@@ -87,7 +87,8 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     """The settings that a buyer chooses for a task, such as time limits and how the result is
     checked.
 
-    Durations are agreed time; 0 is the network's default.
+    Durations are milliseconds on the committee's shared clock, not on any one node's. A duration of
+    0 selects the network's default.
 
     - `verification`: must be the one that agents offer the capability with. `or_judged`: if too few
       members could verify an `exact` task, it runs as `judged` instead of being refused.

@@ -71,7 +71,9 @@ def _read_info(home: Path) -> dict[str, Any]:
         info = json.loads((home / "node.json").read_bytes())
         return {key: info[key] for key in ("api_address", "api_port", "peer_id")}
     except FileNotFoundError:
-        remedy = "start one with `econode up`, or pass another home, or a url and a token"
+        has_network = (home / "genesis.json").exists()  # without one, `up` founds a new network
+        start = "`econode up`" if has_network else "`econode join` (`econode up` founds a network)"
+        remedy = f"start one with {start}; or pass another home, or a url and a token"
         raise NotRunning(
             "not-running", "no node runs in this home directory", str(home), remedy
         ) from None

@@ -12,7 +12,6 @@ import contextlib
 import logging
 import math
 from collections.abc import Callable, Iterable, Sequence
-from math import inf
 
 import trio
 
@@ -126,7 +125,12 @@ class Blobs:
             self._post(lambda: self._transfers.peer_away(peer, self._clock_ms()))
 
     async def push(
-        self, digest: bytes, size: int, peers: Iterable[bytes], enough: int, seconds: float = inf
+        self,
+        digest: bytes,
+        size: int,
+        peers: Iterable[bytes],
+        enough: int,
+        seconds: float = math.inf,
     ) -> set[bytes]:
         """Offer a stored blob to `peers`; return those that hold it, as soon as `enough` do, all
         have answered, or `seconds` have passed. The other offers continue."""

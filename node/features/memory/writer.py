@@ -165,7 +165,7 @@ class _Repeats:
 
 
 def _complete_links(tables: Tables, space: HeldSpace, note: Note) -> Note:
-    """Give links the whole id where they have a note's id as searches print it, shortened."""
+    """Replace each shortened id in the note's links with the whole id. Searches print short ids."""
     if not note.links:
         return note
     links = (replace(x, to=finder.complete_id(tables, space, x.to)) for x in note.links)
