@@ -9,6 +9,8 @@ import os
 import re
 from collections.abc import Collection, Mapping
 
+from econode.pool.secret_files import holds_secret, recode
+
 _NAME = re.compile(
     r"(KEY|TOKEN|SECRET|PASS|PASSWD|PASSWORD|PASSPHRASE|_PWD|CREDENTIAL|AUTH|DSN|COOKIE)S?(_|$)"
 )
@@ -46,8 +48,9 @@ def _list_secrets(name: str, value: str) -> list[str]:
 
 
 def holds_key(content: bytes, secrets: Secrets) -> bool:
-    """Whether a file holds a private key, or one of the secrets."""
-    return b"PRIVATE KEY-----" in content or bool(secrets.find(content))
+    """Whether a file holds a key, a token, a password, or one of the environment's `secrets`."""
+    readings = {content, recode(content)}  # A binary file may only seem to be UTF-16.
+    return any(secrets.find(text) or holds_secret(text) for text in readings)
 
 
 def explain_secret(name: str) -> str:

@@ -14,11 +14,19 @@ Given = Sequence[str | os.PathLike[str]] | str | os.PathLike[str]
 
 _PRIVATE = re.compile(
     r"^\.|\.(pem|key|p12|pfx|p8|ppk|jks|keystore|kdbx|gpg|env|token|tfstate|tfvars|ovpn)$"
+    r"|\.(keytab|keychain(-db)?|kdb|pkcs12|jceks|publishsettings|tfvars\.json|kubeconfig)$"
+    r"|^(_?netrc|htpasswd|pgpass(\.conf)?|rclone\.conf|s3cfg|logins\.json|key[34]\.db)$"
+    r"|access[-_]?keys?\.csv$|^rootkey\.csv$|\.env\.(local|dev|prod|production|staging)$"
     r"|^id_(rsa|dsa|ecdsa|ed25519)|^(kaggle\.json|kubeconfig|wallet\.dat)$"
     r"|(^|[-_.])(secrets?|credentials?|passwords?|api[-_]?keys?|service[-_]?account)([-_.]|$)"
-    r"|(^|[-_.])(key|token|cookies)\.(json|txt|pickle|ya?ml)$",
+    r"|(^|[-_.])(key|token|cookies)\.(json|txt|pickle|pkl|sqlite|ya?ml)$",
     re.IGNORECASE,
 )
+_BACKUP_ENDING = re.compile(
+    r"([-_. ](bak|backup|bkp|old|orig|save|copy|tmp|swp|gz)\d*|[-.~]\d+| \(\d+\)|[~#])$",
+    re.IGNORECASE,
+)
+_COPY_MARK = re.compile(r"^#|( \(\d+\)|( -)? copy( \d+)?)(?=\.)", re.IGNORECASE)
 _NO_DATA = ("__pycache__", "node_modules", "econode-results")
 _MARKS = ("pyvenv.cfg", "conda-meta", "node.key")
 """A folder that has one of these entries is a Python environment or a node's data directory."""
@@ -49,13 +57,23 @@ class OfferRules(NamedTuple):
         Private files and environments are not. A symbolic link must lead to an offered file.
         """
         name = os.path.basename(path)
-        if _PRIVATE.search(name) or name in _NO_DATA:
+        if _is_private(name) or name in _NO_DATA:
             return False
         if os.path.islink(path):
             real = self._replace(roots=tuple(map(os.path.realpath, self.roots)))
             target = os.path.realpath(path)
             return os.path.isfile(target) and real.covers(target)
         return not (os.path.isdir(path) and any(os.path.exists(f"{path}/{x}") for x in _MARKS))
+
+
+def _is_private(name: str) -> bool:
+    """Whether a name is that of a private file, or of a backup or copy of one."""
+    name = _COPY_MARK.sub("", name)
+    while not _PRIVATE.search(name):
+        name, endings = _BACKUP_ENDING.subn("", name)
+        if not endings:
+            return False
+    return True
 
 
 def read_rules(files: Given) -> OfferRules:

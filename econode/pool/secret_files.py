@@ -1,0 +1,259 @@
+"""Recognises secrets in the content of a file: private keys, tokens and passwords.
+
+Each search begins with a literal, which `re` finds quickly, and examines one word or a bounded
+number of bytes. The time is therefore linear. See docs/adr/0097-recognising-secrets.md.
+"""
+
+import codecs
+import csv
+import re
+from collections import Counter
+from collections.abc import Iterator
+
+_PREFIXES = b"""
+    AGE-SECRET-KEY- AIK_ AQ.Ab8 BBDC- CCDB1_ CCIPAT_ CCIPRJ_ CLOJARS_ FLWSECK GOCSPX- GR1348941
+    HRKU- KGAT_ NRAK- PMAK- PMAT- SG. SWMKEY- SWMTKN- aact_ api_live api_org_ apify_api_ apk_user_
+    bedrock-api-key- bkaa_ bkaj_ bkar_ bkct_ bkua_ cfat_ cfut_ cog_ csa_ csk- dckr_ ddo_ ddp_
+    doo_v1_ dop_v1_ dor_v1_ dp.pt. dp.st. dt0c01. duffel_ dvc_server_ essu_ eyJrIjoi eyJtaXJv figd_
+    fio-u- fm2_ fo1_ gcntfy- gho_ ghp_ ghr_ ghs_ ghu_ github_pat_ glagent- glc_ glcbt- gldt- glffct-
+    glft- glimt- gloas- glpat- glptt- glrt- glsa_ glsoat- gsk_ hf_ hvb. hvs. ico- ion_ lin_api_ lip_
+    llx- lsv2_ mdb_sa_sk_ mercury_production_ mergify_ mlsn. napi_ npm_ ntn_ nvapi- nyk_ ops_eyJ
+    os_v2_ p8e- pa- packagist_ pat. pcsk_ pdl_live_ persona_production_ phx_ pina_ pnu_ polar_at_
+    polar_oat_ polar_pat_ pplx- prf_ pscale_ pul- pypi-Ag r8_ ramp_sec_ rdme_ rk_live_ rk_prod_
+    rk_test_ rnd_ rootly_ rpa_ rubygems_ s-s4t2 samsara_api_ sat. sb_secret_ sbp_ sgp_ sha256~
+    shippo_ shpat_ shpca_ shppa_ shpss_ sk- sk_ sm_aat_ sm_pat_ sm_sat_ sntrys_ sntryu_ sq0atp-
+    sq0csp- tgp_v1_ tk-us- tskey- tss_ ucat_ unkey_ vca_ vci_ vck_ vcp_ vcr_ vtwn_ waka_ wandb_v1_
+    whsec_ xai- xapp- xkeysib- xnd_ xoxa- xoxb- xoxc- xoxd- xoxe- xoxe. xoxo- xoxp- xoxr- xoxs-
+    ya29. zpka_ ABSKQmVk ATATT3 cmVmdGtu ZXlKaGJH bkpt_ bkpat_ bkps_ wrka- wrkaeu- wrkaus-
+"""
+"""Beginnings of providers' tokens. The rest of the word must look random."""
+_FORMATS = (
+    rb"A[KSB]IA(?=[A-Z]*[2-7BJOUZ])[A-Z2-7]{16}",  # AWS, unless it spells a peptide
+    rb"A3-[A-Z0-9]{6}-[A-Z0-9-]{29,30}",  # 1Password
+    rb"(?:hf|api_org)_[A-Za-z]{34}",  # Hugging Face
+    rb"[0-9a-f]{32}\.[^\W_]{16}",  # Z.ai
+    rb".{6}_.{29}_mmk",  # MaxMind
+    rb"AIza[\w-]{35}",  # Google
+    rb"AKCp\w{68,70}",  # Artifactory
+    rb"API-[A-Z0-9]{26}",  # Octopus
+    rb"EAA[MC](?!\w*AAAA)[^\W_]{150,}",  # Facebook
+    rb"EZ[AT]K\w{54}",  # EasyPost
+    rb"LTAI\w{20}(?<![A-Z]{20})",  # Alibaba
+    rb"SK[0-9a-fA-F]{32}",  # Twilio
+    rb"cnvca[\w-]{51}",  # Canva
+    rb"dapi[0-9a-f]{32}(?:-\d)?",  # Databricks
+    rb"eyJ[\w-]{10,}+\.ey[\w-]{10,}+\.[\w-]{10,}",  # signed JSON Web Token
+    rb"glpat-.{20,}",  # GitLab
+    rb"pat\w{14}\.[0-9a-f]{64}",  # Airtable
+    rb"re_\w{8}_\w{24}",  # Resend
+    rb"v1\.0-[0-9a-f]{24}-[0-9a-f]{146}",  # Cloudflare
+    rb"[MNO]\w{23,25}\.[\w-]{6}\.[\w-]{27,38}",  # Discord
+    rb"(?<=\d{8}:)AA[\w-]{33}",  # Telegram
+    rb"...\dQ~.{31,34}",  # Azure
+    rb".{14}\.atlasv1\..{60,}",  # Terraform
+    rb".{32}-us\d\d?",  # Mailchimp
+)
+"""Whole tokens whose beginning alone would also match ordinary data."""
+_PREFIXED = re.compile(b"|".join(map(re.escape, _PREFIXES.split())))
+_FORMATTED = re.compile(rb"(?<![+/])(?:%b)" % b"|".join(_FORMATS))
+_ID_REPEATS = 100
+_WORD_MASK = b"".join(b"w" if re.match(rb"[\w.~-]", bytes([x])) else b" " for x in range(256))
+_LONG_WORD = re.compile(b"w" * 20 + b"w*")
+
+_KEY_MARKS = (
+    b"PRIVATE KEY-----",
+    b"PRIVATE KEY BLOCK-----",
+    b"PRIVATE KEY ----",
+    b"PuTTY-User-Key-File-",
+    b"BEGIN OpenVPN Static key",
+    # The first mark in base64, at each of the three alignments.
+    b"UFJJVkFURSBLRVktLS0t",
+    b"UklWQVRFIEtFWS0tLS0t",
+    b"SVZBVEUgS0VZLS0t",
+)
+
+# The patterns from here to `_PUBLIC_NAME` apply to text in lower case.
+_PASSWORD_PLACES = (
+    re.compile(rb"://[\w.%@+-]{0,80}+:([^\s/@\"'<>,]{1,200}+)@[\w\[]"),
+    re.compile(rb"curl [^\n]{0,120}-(?:u|-user)[ =][\"']?[\w.@-]{1,60}+:([^\s\"']{4,200})"),
+    re.compile(rb"machine [\w.-]{1,80}+\s{1,9}login \S{1,80}+\s{1,9}password (\S{1,200})"),
+)
+_TOKEN_PLACES = (
+    re.compile(rb"bearer ([\w.~+/-]{16,200})"),
+    re.compile(rb"authorization[\"':= \]]{1,6}+[a-z-]{3,10}+ ([\w.~+/-]{12,200})"),
+    re.compile(rb"hooks(?:\.slack\.com/[a-z]{8,9}|/\d{17,20})/([\w/+-]{40,200})"),
+    re.compile(rb"/incomingwebhook/(\w{32})"),
+    re.compile(rb"astracs:([\w:]{20,200})"),
+    re.compile(rb"_gitlab_session=(\w{32})"),
+    re.compile(rb"&sig=([\w%+/]{40,200})"),
+)
+_ASSIGNS = (
+    rb"(?P<operator>(?:[\"']\]?)?+(?:: str(?= =))?+[ \t]{0,40}+"
+    rb"(?::=|=>|[:=]|value=|</name>\s{0,40}+<value>|>(?=[^<>\s]{4,200}+</)))"
+    rb"[ \t]{0,40}+(?P<quote>[bru]?[\"'])?+"
+)
+_PASSWORD = rb"(?P<value>(?(quote)[^\n\"']{4,200}+|[^\s\"'<;]{4,200}+))"
+_TOKEN = rb"(?P<value>[\w.~+/=:!@#$%^*-]{16,200}+)(?![(\[])"
+_PASSWORD_SETTINGS = tuple(
+    re.compile(name + _ASSIGNS + _PASSWORD)
+    for name in (
+        rb"pass(?:word|wd|phrase|(?<=db_pass)|(?<=smtp_pass)|(?<=mail_pass))",
+        rb"pwd",
+        rb"secret(?:[_-]?key)?",
+    )
+)
+_TOKEN_SETTINGS = tuple(
+    re.compile(name + rb"(?:s|_?\d|[_-](?:base|data|dev|prod|value))?+" + _ASSIGNS + _TOKEN)
+    for name in (b"key", b"token", b"secret", b"pass", b"auth", b"credential")
+)
+_SECRET_NAME = re.compile(
+    rb"(?:pass(?:word|wd|phrase)|secret|(?:api|access|secret|private|auth|refresh)"
+    rb"[ _-]?(?:key|token))$"
+)
+_PUBLIC_NAME = re.compile(
+    rb"(?:pub|public|cache|primary|foreign|partition|sort|row|object|s3|idempotency|host|site"
+    rb"|page|next|continuation|csrf|sample|gpg)[_-]?(?:key|token)"
+)
+
+_PLACEHOLDER = re.compile(
+    rb"example|your|change.?me|placeholder|redacted|dummy|xxxxx|\*\*\*|\.\.\.|\{\{|\$\{"
+    rb"|^(?:[<{\[(]|%[(s]|[$%][a-z_(]+%?$|~?/[a-z.]+/|\W*$)"
+    rb"|^(?:none|null|true|false|string|bytes|bool|required|optional|incomplete|value|hidden|test)\W?$"
+    rb"|^[a-z_. :-]*(?:pass|pwd|secret|token|key)[a-z_. :-]*$",
+    re.IGNORECASE,
+)
+_SAMPLE = re.compile(rb"example|xxxxx", re.IGNORECASE)
+_EXPRESSION = re.compile(rb"[(\[]|[,):]$|^[A-Za-z_]+(?:[._][A-Za-z_]\w*)$|^(?:[A-Za-z_]+\.){2}")
+_CASE_OR_DIGIT_CHANGE = re.compile(rb"[a-z](?=[A-Z\d])|[A-Z](?=\d|[A-Z][a-z])|\d(?=[A-Za-z])")
+_UNBROKEN_RUN = re.compile(rb"[^_.:-]{11}")
+_DOTTED_NAME = re.compile(rb"[a-z_]\w{0,15}(?:\.[A-Za-z_]\w{0,23})+:?")
+_READABLE = re.compile(rb"[A-Z]?(?=[a-z]*[g-z])[a-z]{4,}|_[A-Z]{3,}(?![a-z])")
+_NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789_.-"
+_COLUMN_REPEATS = 5
+"""An ambiguous name, such as `token`, with this many long values is a field of a data set."""
+
+
+def recode(content: bytes) -> bytes:
+    """Convert UTF-16 and UTF-32 to UTF-8 and drop a byte order mark. Other content is unchanged."""
+    if content.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
+        encoding = "utf-32"
+    elif content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        encoding = "utf-16"
+    elif re.match(rb"\0?(?:[\t-~]\0){8}", content):
+        encoding = "utf-16-le" if content[0] else "utf-16-be"
+    else:
+        return content.removeprefix(codecs.BOM_UTF8)
+    return content.decode(encoding, "replace").encode()
+
+
+def holds_secret(text: bytes) -> bool:
+    """Whether a file's content, as `recode` returns it, appears to hold a secret."""
+    if b"\\" in text:  # Notebooks keep their code in JSON strings.
+        text = text.replace(b"\\n", b"\n").replace(b'\\"', b'"')
+    lower = text.lower()
+    return (
+        any(mark in text for mark in _KEY_MARKS)
+        or _has_provider_token(text)
+        or any(not _PLACEHOLDER.search(x[1]) for x in _find(_PASSWORD_PLACES, lower))
+        or any(_looks_random(text[x.start(1) : x.end(1)]) for x in _find(_TOKEN_PLACES, lower))
+        or any(_sets_password(text, x) for x in _find(_PASSWORD_SETTINGS, lower))
+        or _sets_token(text, lower)
+        or _has_secret_column(lower)
+    )
+
+
+def _find(patterns: tuple[re.Pattern[bytes], ...], text: bytes) -> Iterator[re.Match[bytes]]:
+    for pattern in patterns:
+        yield from pattern.finditer(text)
+
+
+def _looks_random(value: bytes) -> bool:
+    """Whether a value often changes between cases and digits, and is not made of words."""
+    value = value[:100]
+    if not _UNBROKEN_RUN.search(value) or _DOTTED_NAME.fullmatch(value):
+        return False
+    changes = len(_CASE_OR_DIGIT_CHANGE.findall(value))
+    if changes < 3 or _PLACEHOLDER.search(value):
+        return False
+    if value.isalnum() and (value.islower() or (len(value) >= 32 and changes >= 8)):
+        return True
+    return len(_READABLE.sub(b"", value)) > 0.4 * len(value)
+
+
+def _has_provider_token(text: bytes) -> bool:
+    mask = text.translate(_WORD_MASK)
+    suspect_lengths = set()
+    for word in _LONG_WORD.finditer(mask):
+        start, end = word.span()
+        if _FORMATTED.fullmatch(text, start, end) and not _SAMPLE.search(text, start, end):
+            return True
+        prefix = _PREFIXED.match(text, start)
+        if prefix and _looks_random(text[prefix.end() : end]):
+            suspect_lengths.add(end - start)
+    return bool(suspect_lengths and suspect_lengths - _find_id_lengths(text, mask))
+
+
+def _find_id_lengths(text: bytes, mask: bytes) -> set[int]:
+    """The lengths that many ids in URL-safe base64 have. Such ids may have a prefix by chance."""
+    words = {text[x.start() : x.end()] for x in _LONG_WORD.finditer(mask)}
+    ids = (x for x in words if not (x.isalnum() or x.islower() or _PREFIXED.match(x)))
+    counts = Counter(len(x) for x in ids if b"." not in x)
+    return {length for length, count in counts.items() if count >= _ID_REPEATS}
+
+
+def _read_line_before(setting: re.Match[bytes]) -> bytes:
+    """The end of the line before a setting's operator, in lower case."""
+    end = setting.start("operator")
+    return setting.string[max(end - 80, 0) : end].rpartition(b"\n")[2]
+
+
+def _sets_password(text: bytes, setting: re.Match[bytes]) -> bool:
+    """Whether a setting's value is a literal password, and not code, prose or a placeholder."""
+    value = text[setting.start("value") : setting.end()]
+    if _PLACEHOLDER.search(value):
+        return False
+    before = _read_line_before(setting).rstrip(_NAME_BYTES)
+    is_field = setting["operator"].startswith((b'"', b"'"))
+    has_digit = bool(re.search(rb"\d", value)) and b"\\u" not in value
+    if setting["quote"]:
+        is_prompt = not is_field and before.count(setting["quote"][-1:]) % 2 == 1
+        is_label = value[:1].isupper() and bool(re.fullmatch(rb".[a-z]*|.* .*", value))
+        is_text = is_prompt or is_label or not value.isascii() or b"\\u" in value
+        return (has_digit and b" " not in value) or not is_text
+    if is_field or _EXPRESSION.search(value) or not value.isascii() or b"\0" in value:
+        return False
+    if setting["operator"].endswith(b">") or before.endswith(b";"):
+        return True
+    after = text[setting.end() : setting.end() + 40].lstrip(b" \t")
+    is_whole_line = before.strip(b" \t-") in (b"", b"export", b"env") and after[:1] in b"\r\n#;"
+    return is_whole_line or (has_digit and not value.isdigit())
+
+
+def _sets_token(text: bytes, lower: bytes) -> bool:
+    """Whether a name such as `api_key` or `token` is set to a random value."""
+    counts: Counter[bytes] = Counter()
+    suspects = set()
+    for setting in _find(_TOKEN_SETTINGS, lower):
+        line = _read_line_before(setting)
+        name = line[len(line.rstrip(_NAME_BYTES)) :]
+        if counts[name] == _COLUMN_REPEATS:
+            continue
+        is_random = _looks_random(text[setting.start("value") : setting.end()])
+        if not _SECRET_NAME.search(name):
+            counts[name] += 1
+        if is_random and not _PUBLIC_NAME.search(name) and not line.endswith((b'"key', b"<key")):
+            suspects.add(name)
+    return any(counts[name] < _COLUMN_REPEATS for name in suspects)
+
+
+def _has_secret_column(lower: bytes) -> bool:
+    """Whether a table's first rows have a value under a heading such as `password`."""
+    lines = lower[:8192].splitlines()[:10]
+    if not lines or not re.fullmatch(rb"[\w \"'()/.,;\t-]+", lines[0]):
+        return False
+    delimiter = chr(max(b",;\t", key=lines[0].count))
+    headings, *rows = csv.reader((x.decode("latin-1") for x in lines), delimiter=delimiter)
+    columns = [i for i, x in enumerate(headings) if _SECRET_NAME.search(x.strip().encode())]
+    cells = (row[i].strip() for row in rows if len(row) == len(headings) > 1 for i in columns)
+    words = (x for x in cells if re.fullmatch(r"(?!-?\d+\.\d)\S{6,200}", x))
+    return any(not _PLACEHOLDER.search(x.encode()) for x in words)

@@ -1,0 +1,141 @@
+"""Files with secrets are recognised by name or content, and ordinary data is not."""
+
+import base64
+import json
+import random
+import string
+
+import pytest
+
+from econode.pool.environment_secrets import Secrets, holds_key
+from econode.pool.offer_rules import OfferRules
+
+HEX = "0123456789abcdef"
+
+
+def draw(length, letters=string.ascii_letters + string.digits, seed=0):
+    return "".join(random.Random(seed).choices(letters, k=length))
+
+
+def stays(text, encoding="utf-8"):
+    return holds_key(text.encode(encoding), Secrets({}))
+
+
+USUAL_FILES = {
+    "data.csv": "a,§",
+    ".env": "API_KEY=§",
+    "id_rsa": "§",
+    "config.yaml": "openai_api_key: sk-proj-§",
+    "database.ini": "url = postgresql://app:§@db/app",
+    "token": "hf_§",
+    "rclone.conf": "secret_access_key = §",
+    "prod.env.bak": "API_KEY=§",
+    "me_accessKeys.csv": "Access key ID,Secret access key\nX,§",
+    "terraform.tfstate.backup": '{"password": "§"}',
+    "signing.asc": "-----BEGIN PGP PRIVATE" + " KEY BLOCK-----\n§",
+}
+TOKEN_FORMS = [
+    *("ghp_§", "sk-ant-api03-§", "xoxb-1-§", "AIza§abc", "eyJ§.eyJ§.§", "123456789:AA§x"),
+    *("api_key: §", 'token = "§"', '{"accessToken": "§"}', "export WANDB_KEY=§", "pass = §"),
+    *('os.environ["API_KEY"] = "§"', 'API_KEY: str = "§"', "<apiKey>§</apiKey>", "/?apikey=§&a=1"),
+    *("Authorization: Basic §", "Bearer §", '{"auth": "§"}', "hooks.slack.com/services/§/§"),
+]
+PASSWORD_FORMS = [
+    *("[db]\npassword = §\n", "db:\n  password: §  # live\n", '{"password": "§"}', "DB_PASS=§"),
+    *('connect(password="§")', "<password>§</password>", '<add key="Password" value="§"/>'),
+    *("Server=db;Pwd=§;", "redis://:§@db", "curl -u ann:§ db", "machine db login ann password §"),
+    *("name,password\nann,§\n", '"password";"name"\r\n"§";"ann"', "SECRET_KEY = '§'"),
+]
+ORDINARY = [
+    *("", "\n", '{"password": 20786, "secret": 3595}', '{"eos_token": "<|end_of_sentence|>"}'),
+    *('{"token": "internationalisation"}', "token,tag\npassword,NOUN", "id,has_password\n1,false"),
+    *("password = args.password", "password: ${DB}", "password = read()", "password: null"),
+    *('input("Password: ") + other("x")', '{"password": "Mot de passe"}', "api_key: YOUR_KEY_HERE"),
+    *("Failed password for root", "postgres://ann:{word}@db", "hf_hub_download_with_retries"),
+    *('{"key": "§"}', "public_key = §", "sha256: §", "PWD=/home/ann", "Her secret: nobody knew."),
+    *("sk-SK-standard-voice-2024", "sat.2024-01-01T00_b1_v2.tif", "hf_llama3_8b_q4_k_m_v2"),
+]
+RECORDS = {
+    "hashes": lambda i: f"{i},{draw(40, HEX, i)}",
+    "ids": lambda i: json.dumps({"token": draw(32, HEX, i), "user_key": draw(22, seed=i)}),
+    "words": lambda i: json.dumps({"token": draw(i % 20, string.ascii_lowercase, i)}),
+    "peptides": lambda i: f">p{i}\nAKIA{draw(16, 'ACDEFGHIKLMNPQRSTVWY', i)}",
+    "base64": lambda i: base64.b64encode(random.Random(i).randbytes(57)).decode(),
+    "log": lambda i: f"12:00:01 INFO GET /a?page_token={draw(24, seed=i)} 200 tokens={i}",
+}
+
+
+@pytest.mark.parametrize("name", USUAL_FILES)
+def test_the_usual_secret_files_stay(name, tmp_path):
+    is_offered = OfferRules().admits(str(tmp_path / name))
+    for seed in range(100):
+        text = USUAL_FILES[name].replace("§", draw(34, HEX, seed))
+        assert (is_offered and not stays(text)) == (name == "data.csv")
+
+
+@pytest.mark.parametrize("form", ["§.bak", "§.backup", "§~", "§.orig", "§.17.OLD", "#§#", "§ (1)"])
+def test_a_backup_is_as_private_as_its_original(form, tmp_path):
+    names = ["prod.env", "server.pem", "kaggle (1).json", "data.csv"]
+    offered = [x for x in names if OfferRules().admits(str(tmp_path / form.replace("§", x)))]
+    assert offered == ["data.csv"]
+
+
+@pytest.mark.parametrize("form", TOKEN_FORMS)
+def test_tokens_stay_also_in_notebooks(form):
+    text = form.replace("§", draw(32))
+    assert stays(text)
+    assert stays(json.dumps({"cells": [{"source": f"import os\n{text}\n"}]}))
+    assert not stays(form.replace("§", "x" * 32))
+
+
+@pytest.mark.parametrize("form", PASSWORD_FORMS)
+def test_passwords_stay_in_each_encoding(form):
+    for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"):
+        for word in ("sunshine", "Winter24!", draw(12)):
+            assert stays(form.replace("§", word), encoding)
+        assert not stays(form.replace("§", "${WORD}"), encoding)
+
+
+@pytest.mark.parametrize("kind", ["", "RSA ", "OPENSSH "])
+def test_a_private_key_stays_also_in_base64(kind):
+    block = f"-----BEGIN {kind}PRIVATE" + " KEY-----\n"
+    assert stays(block)
+    assert stays(base64.b64encode(block.encode()).decode())
+    assert not stays(block.replace("PRIVATE", "PUBLIC"))
+
+
+def test_a_secret_of_the_environment_is_found_in_utf_16():
+    assert holds_key(draw(12).encode("utf-16"), Secrets({"API_KEY": draw(12)}))
+
+
+@pytest.mark.parametrize("form", ORDINARY)
+def test_ordinary_text_travels(form):
+    assert not stays(form.replace("§", draw(32)))
+
+
+@pytest.mark.parametrize("kind", RECORDS)
+def test_a_data_set_travels_unless_it_holds_a_secret(kind):
+    text = "\n".join(map(RECORDS[kind], range(2000)))
+    assert not stays(text)
+    assert stays(f"{text}\napi_key={draw(32)}")
+
+
+@pytest.mark.parametrize("head", [b"", b"\xff\xfe", b"\xff\xfe\0\0", b'a,"b\n'])
+def test_arbitrary_bytes_travel(head):
+    for size in range(300):
+        assert not holds_key(head + random.Random(size).randbytes(size), Secrets({}))
+
+
+@pytest.mark.parametrize("part", ["a", " ", "key=", "://a:", "eyJ", "sk-", "curl ", "pass"])
+def test_the_search_of_repetitive_content_ends(part):
+    assert not stays(part * 200_000)
+
+
+def test_a_prefix_among_many_like_ids_is_chance():
+    ids = "\n".join(
+        base64.urlsafe_b64encode(random.Random(i).randbytes(24)).decode() for i in range(500)
+    )
+    assert stays(f"sk-{draw(29)}")
+    assert not stays(f"{ids}\nsk-{draw(29)}")
+    assert stays(f"{ids}\nsk-{draw(48)}")
+    assert stays("\n".join(f"sk-{draw(29, seed=i)}" for i in range(500)))
