@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 from econode.errors import NotReproducible
 from econode.formats.file_list import NamedFile
 from econode.formats.folder_listing import Listing
+from econode.pool.packages import Packages, StoredLock
 from econode.pool.shared_copies import SharedCopy
 from econode.pool.states import State, Status
 from econode.pool.termination import masking
@@ -91,6 +92,8 @@ class OwnCall(NamedTuple):
     """The folders of the user's packages whose data files are sent to partners."""
     uses_numpy: bool = False
     """Whether the function's packages include numpy, whose generators then need the seed too."""
+    seeks_writes: bool = False
+    """Whether to look for files that compiled code writes (`unseen_writes.py`)."""
 
 
 @dataclass(slots=True, eq=False)
@@ -111,6 +114,18 @@ class Reads:
     listing: Listing = field(default_factory=dict)
     sent: list[str] = field(default_factory=list)
     """The files of `listing` whose content is included in the call's input."""
+    mentioned: tuple[str, ...] = ()
+    """The files that the cache key covers: `named`, and those within longer texts or patterns."""
+    lock: StoredLock | None = None
+    """The packages with which the call was last sent."""
+    submitted_ns: int = field(default_factory=time.time_ns)
+
+    def is_older(self, path: str | Path) -> bool:
+        """Whether a file exists, and has not changed since the call was submitted."""
+        try:
+            return os.stat(path).st_ctime_ns <= self.submitted_ns
+        except OSError:
+            return False
 
 
 @dataclass(slots=True, eq=False)
@@ -153,6 +168,8 @@ class Program:
     checked: int = 0
     check_seconds: float = 0.0
     """The number of partners' calls that this machine has run again, and their total run time."""
+    packages: Packages | None = None
+    """Adds to `lock` the installed packages that the function needs without naming them."""
 
     @property
     def stays_home(self) -> bool:

@@ -155,8 +155,9 @@ class Disputes:
     def _is_contradicted(self, call: Call, own: Outcome, output: bytes | None) -> bool:
         try:
             files, body = decode_with_files(output or b"")
-            if read_result(call, Outcome(body)).missing is not None:  # the seller lacked files
-                return False
+            reply = read_result(call, Outcome(body, [Path(each.name) for each in files]))
+            if reply.missing is not None or self._endings.placement.list_lacks(call, reply):
+                return False  # the seller lacked files, packages or programs
             sizes = [each.stat().st_size for each in own.files]
             has_other_files = not self._sealed and sizes != [each.size for each in files]
             return has_other_files or self._differ(own.body, body)

@@ -10,6 +10,7 @@ folder.
 
 import os
 import shutil
+import threading
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -47,6 +48,8 @@ class Endings:
         self.placement = placement or Placement(Queue(0), self._warn)
         self._queue = self.placement.queue
         self.checks = Counter[str]()
+        self._delivering = threading.Lock()
+        """Two calls that change one file must not both find it unchanged."""
 
     def make_path(self, name: str) -> Path:
         """Return a path for a downloaded file, in a new folder of its own."""
@@ -98,19 +101,20 @@ class Endings:
         """
         is_trusted, is_in_place = self.placement.trusts(outcome), is_new and outcome.checks == OWN
         reply = read_result(call, outcome, is_trusted=is_trusted)
-        is_final = self.placement.review(call, outcome, reply, is_new=is_new)
-        is_final = is_final and (is_in_place or self._admit_files(call, outcome, reply))
-        if self.cache is not None and is_new:
-            if is_final and _may_keep(call, reply):
-                self.cache.keep(call, outcome)
-            else:
+        paths = None
+        try:
+            is_final = self.placement.review(call, outcome, reply, is_new=is_new)
+            if is_final and is_in_place:
+                paths = self._arrivals.note_own(call, outcome, reply.notes)
+            elif is_final:
+                paths = self._deliver_files(call, outcome, reply)
+        finally:
+            if self.cache is not None and (paths is None or not _may_keep(call, reply)):
                 self.cache.forget(call)
-        if not is_final:
+            elif self.cache is not None and is_new:
+                self.cache.keep(call, outcome)
+        if paths is None:
             return None
-        if is_in_place:
-            paths = self._arrivals.note_own(call, outcome, reply.notes)
-        else:
-            paths = self._arrivals.deliver(call, outcome, reply.notes, is_trusted)
         if paths:
             reply = read_result(call, replace(outcome, files=paths), is_trusted=is_trusted)
         with self._queue.changed:
@@ -118,20 +122,23 @@ class Endings:
             self.checks[outcome.checks] += 1
         return reply
 
-    def _admit_files(self, call: Call, outcome: Outcome, reply: Reply) -> bool:
-        """Whether the files that a partner's run wrote may be saved in the user's folder.
+    def _deliver_files(self, call: Call, outcome: Outcome, reply: Reply) -> list[Path] | None:
+        """Save the files of a partner's run, and return the paths of those that its result names.
 
-        If they may not, this machine runs the call again and writes the files itself.
+        Returns None if this machine runs the call instead, and writes the files itself.
         """
-        if not (call.program.runs_here and (outcome.files or reply.notes.left)):
-            return True
-        if not self._queue.reserve(call):  # the own machine is writing the same files
-            return False
-        is_trusted = self.placement.trusts(outcome)
-        if why := self._arrivals.find_refusal(call, outcome, reply.notes, is_trusted):
-            self.placement.pin(call.origin or call.program, why)
-            self.placement.send_home(call)
-        return not why
+        if not (outcome.files or reply.notes.left or reply.notes.removed):
+            return []
+        runs_here = call.program.runs_here
+        if runs_here and not self._queue.reserve(call):  # this machine writes the same files
+            return None
+        delivery = call, outcome, reply.notes, self.placement.trusts(outcome)
+        with self._delivering:
+            if not (why := runs_here and self._arrivals.find_refusal(*delivery)):
+                return self._arrivals.deliver(*delivery)
+        self.placement.pin(call.origin or call.program, why)
+        self.placement.send_home(call)
+        return None
 
     def discard(self, files: Sequence[Path]) -> None:
         """Delete the files whose paths came from `make_path`, and leave the others."""
@@ -177,5 +184,6 @@ def _may_keep(call: Call, reply: Reply) -> bool:
     if reply.error is not None or (call.origin or call.program).reads_here:
         return False
     is_listing = any(kind == LISTED for kind, _ in reply.notes.read)
-    others = {*reply.notes.touched, *call.reads.sent}.difference(call.reads.named)
-    return not (is_listing or others or reply.notes.wrote)
+    others = {*reply.notes.touched, *call.reads.sent}.difference(call.reads.mentioned)
+    has_other_effects = reply.notes.wrote or reply.notes.wrote_unseen or reply.notes.removed
+    return not (is_listing or others or has_other_effects)

@@ -123,9 +123,12 @@ class Executor(concurrent.futures.Executor):
             `econode-results`.
         node: The node to buy through, from `econode.connect`. Default: `econode.connect()`.
         env: The names of the environment variables that travel with each call. Default: none.
-        trust: The PeerIds of partners whose pickled results are accepted, unchecked. **A pickle can
-            run any code on this machine.** Default: none.
+        trust: The PeerIds of partners whose pickled results are accepted, unchecked, and who may
+            change any file in the working folder. **They can run any code on this machine.**
+            Default: none.
         name: The job's name in `node.jobs` and on the dashboard. Default: the first function's.
+        outputs: A folder within the working folder, or a list of such, in which partners' calls may
+            write any kind of file except code, and replace or delete files. Default: none.
 
     Raises:
         NotRunning: Your own node is off.
@@ -160,13 +163,14 @@ class Executor(concurrent.futures.Executor):
         env: Sequence[str] = (),
         trust: Sequence[str] = (),
         name: str | None = None,
+        outputs: Sequence[str | os.PathLike[str]] | str | os.PathLike[str] = (),
     ) -> None:
         self._pid, terms = os.getpid(), setup.make_terms(checks, sealed)
         terms.update({"tolerance": tolerance, "seconds": seconds})
         terms.update({"needs": needs or {}, "avoid": avoid})
         packages, local = setup.read_workers(packages, max_workers, local)
         pool = setup.read_pool(mp_context, initializer, initargs, max_tasks_per_child)
-        self._rules = read_rules(files)
+        self._rules = read_rules(files, outputs)
         setup.check_counts(budget=budget, local=local)
         setup.check_names(env=env, trust=trust)
         with ExitStack() as stack:
@@ -182,9 +186,8 @@ class Executor(concurrent.futures.Executor):
         store = Store(partial(client.files.put, sealed=sealed), self._scratch)
         seeks_files, is_checked = cache or bool(self._rules.roots), checks != "none"
         options = Options(requirements, sorted(env), bool(trust), is_checked, seeks_files, pool)
-        self._prepare_calls(
-            options._replace(machine=self._market.machine), store, kept, trust, folder
-        )
+        options = options._replace(machine=self._market.machine, has_cache=cache)
+        self._prepare_calls(options, store, kept, trust, folder)
         count = self._own or min(self._checks_here, setup.count_own_workers(needs))
         record = Record(caller, name=name, kind="executor", budget=budget)
         intake = self._prepare_checks(caller, checks, tolerance, sealed, may_run=count > 0)

@@ -72,6 +72,17 @@ class Locker:
         is_installed = not differing & (self._named | packages)
         return Locked(lock, frozenset(locked), is_installed, frozenset(carried))
 
+    def extend(self, first: Locked, packages: set[str]) -> Locked | None:
+        """Lock more `packages` than `first` has. Returns None unless sellers can download them all
+        in the installed versions. A seller's report must not cause private packages to be sent."""
+        try:
+            lock, carried = self._resolve(packages)
+        except Error:
+            return None
+        if carried - first.carried or _compare(lock) & packages:
+            return None
+        return first._replace(lock=lock, packages=frozenset(_list_locked(lock)))
+
     def _resolve(self, packages: set[str]) -> tuple[bytes, set[str]]:
         """Return the lock, and the packages that must be sent as files. Raises Error.
 

@@ -16,8 +16,16 @@ _PARTS_MAX, _TEXT_CHARS_MAX, _MATCHES_MAX = 1_024, 4_096, 64
 _QUOTED = re.compile(r"""'([^'\n]+)'|"([^"\n]+)"|([^\s'"]+)""")
 
 
-def find_named(values: Iterable[Any]) -> dict[str, tuple[int, int]]:
-    """The existing files that strings and paths in `values` name, with their sizes and mtimes.
+def list_named(values: Iterable[Any]) -> list[str]:
+    """The existing files whose whole path is one of the strings or paths in `values`."""
+    folder = os.path.join(os.getcwd(), "")
+    paths = filter(os.path.isfile, dict.fromkeys(_list_texts(values)))
+    return [os.path.abspath(path).removeprefix(folder) for path in paths]
+
+
+def find_mentioned(values: Iterable[Any]) -> dict[str, tuple[int, int]]:
+    """The existing files that `values` name, also by a word within a text or by a pattern, with
+    their sizes and mtimes. This is a guess: it serves the cache key, and no file is sent for it.
 
     Files in the working folder are keyed by their relative paths.
     """

@@ -16,7 +16,9 @@ from itertools import islice
 from typing import Any, NamedTuple
 
 from econode.formats.file_list import FILES_MAX
+from econode.formats.folder_listing import ENTRIES_MAX
 from econode.pool.progress import erase_bars
+from econode.runtime.failures import FAILURES_MAX, PATH_BYTES_MAX, Failure
 from econode.runtime.output import FIELD_CHARS, OUTPUT_BYTES_MAX, OWN_FIELDS, Event
 from econode.runtime.surroundings import NOTES_MAX
 from econode.runtime.working_folder import LEFT_FILES_MAX
@@ -54,6 +56,14 @@ class Notes(NamedTuple):
     """For a call on this machine: the files of `Executor(files=...)` that it read."""
     wrote: tuple[str, ...] = ()
     """For a call on this machine: the files that it wrote and did not return."""
+    wrote_unseen: bool = False
+    """For a call on this machine: whether compiled code or programs may have written files."""
+    removed: tuple[str, ...] = ()
+    """The offered files and folders that the call deleted in a sandbox."""
+    failures: tuple[Failure, ...] = ()
+    """The imports, file accesses and program starts that failed in a sandbox."""
+    watched: bool = False
+    """Whether the seller could see all failures. Earlier releases report none."""
 
 
 def read_notes(told: Any = None) -> Notes:
@@ -72,7 +82,7 @@ def read_notes(told: Any = None) -> Notes:
     files = islice(get("left", dict).items(), LEFT_FILES_MAX + 1)
     return Notes(
         tuple(output),
-        tuple(each for each in get("read", list)[:NOTES_MAX] if _shape(each) == [str, str]),
+        tuple(each for each in get("read", list)[: 2 * NOTES_MAX] if _shape(each) == [str, str]),
         tuple(each for each in files if _shape(each) in ([str, bytes], [str, type(None)])),
         get("error", tuple) if _shape(get("error", tuple)) == [str, bytes] else ("", b""),
         get("drew", bool),
@@ -81,7 +91,15 @@ def read_notes(told: Any = None) -> Notes:
         tuple(each for each in get("attached", list)[:FILES_MAX] if _shape(each) == [str, bool]),
         tuple(each for each in get("touched", list) if type(each) is str),
         tuple(each for each in get("wrote", list) if type(each) is str),
+        get("wrote_unseen", bool),
+        tuple(each for each in get("removed", list)[:ENTRIES_MAX] if type(each) is str),
+        tuple(filter(_is_failure, get("failures", list)[: 2 * (FAILURES_MAX + 1)])),
+        get("watched", bool),
     )
+
+
+def _is_failure(parts: Any) -> bool:
+    return _shape(parts) == [str, str] and len(parts[1]) <= PATH_BYTES_MAX and "\0" not in parts[1]
 
 
 def _shape(parts: Any) -> list[type]:

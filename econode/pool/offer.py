@@ -11,6 +11,7 @@ import stat
 import time
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 
 from econode.errors import Error
@@ -23,10 +24,7 @@ from econode.pool.offer_rules import OfferRules
 from econode.pool.store import Store
 
 MISSES_MAX = 6
-"""The most times that a call is sent again because it missed files."""
-_NEIGHBOURS_FROM = 3
-"""After this many misses, a call also gets all files that have the same folder and suffix as a file
-that it missed."""
+"""The most times that a call is sent again because it missed files, if this machine can run it."""
 _SEARCHED_BYTES = 1 << 20
 
 
@@ -44,7 +42,7 @@ def read_entry(path: str) -> Entry | None:
 def list_offered(rules: OfferRules) -> Listing:
     """List the offered files and folders. Raises Error if there are too many."""
     listing, folders = dict[str, Entry](), 0
-    for path in walk_offered(rules):
+    for path in chain(walk_offered(rules), _walk_outputs(rules)):
         name = os.path.relpath(path, rules.folder)
         if name not in listing and folder_listing.is_listable(name) and (entry := read_entry(path)):
             listing[name] = entry
@@ -52,9 +50,9 @@ def list_offered(rules: OfferRules) -> Listing:
         if len(listing) > folder_listing.ENTRIES_MAX or folders > folder_listing.FOLDERS_MAX:
             raise Error(
                 "too-many-files",
-                f"`files` offers more than {folder_listing.ENTRIES_MAX} files or"
+                f"`files` and `outputs` hold more than {folder_listing.ENTRIES_MAX} files or"
                 f" {folder_listing.FOLDERS_MAX} folders",
-                remedy="name only the folders that the calls read",
+                remedy="name only the folders that the calls use",
             )
     return listing
 
@@ -72,6 +70,17 @@ def walk_offered(rules: OfferRules) -> Iterator[str]:
                 waiting += filter(rules.admits, inner)
 
 
+def _walk_outputs(rules: OfferRules) -> Iterator[str]:
+    """The existing output folders, and the folders above and within them. Compiled code fails to
+    write a file unless the sandbox has its folder."""
+    for root in rules.outputs:
+        above = Path(root).relative_to(rules.folder).parents
+        yield from (os.path.join(rules.folder, each) for each in reversed(above))
+        for path, inner, _ in os.walk(root):
+            inner[:] = [name for name in inner if rules.admits(os.path.join(path, name))]
+            yield path
+
+
 class Offer:
     """Supplies calls with files. `variables` names the environment variables that may be sent."""
 
@@ -82,10 +91,20 @@ class Offer:
         self._contents: dict[tuple[str, Entry], NamedFile | None] = {}
 
     def supply(self, call: Call) -> None:
-        """Add the listing and the needed files to a call's input. Raises Error."""
+        """Put the current lock, the listing and the needed files into a call's input.
+
+        Raises Error.
+        """
+        reads, packages = call.reads, call.program.packages
+        if packages is not None and (lock := packages.prepare()) != (reads.lock or packages.first):
+            files, body = decode_with_files(reads.bare)
+            call.data = reads.bare = encode_with_files([lock.file, *files[1:]], body)
+            reads.lock = lock
+        if (self.rules.roots or self.rules.outputs) and call.context.folder == self.rules.folder:
+            self._supply_files(call)
+
+    def _supply_files(self, call: Call) -> None:
         reads = call.reads
-        if not self.rules.roots or call.context.folder != self.rules.folder:
-            return
         listing, listed = self._list(reads.submitted_s)
         files, body = decode_with_files(reads.bare)
         if len(files) == FILES_MAX:  # files from `Executor.share` have used up the limit
@@ -93,9 +112,6 @@ class Offer:
         files.append(listed)
         common = (name for name, count in call.program.missed.items() if count > 1)
         wanted = dict.fromkeys([*sorted(reads.missed), *reads.named, *common])
-        if reads.misses >= _NEIGHBOURS_FROM:
-            kinds = set(map(_name_kind, reads.missed))
-            wanted |= dict.fromkeys(name for name in listing if _name_kind(name) in kinds)
         reads.listing, reads.sent = listing, []
         for name in (each for each in wanted if listing.get(each, FOLDER) != FOLDER):
             if len(files) < FILES_MAX and (content := self._get_content(name, call)):
@@ -146,14 +162,12 @@ def note_missing(call: Call, names: Collection[str]) -> str:
     reads.missed.update(new)
     call.program.missed.update(new)
     is_full = len(decode_with_files(call.data)[0]) == FILES_MAX
-    if new and reads.misses <= MISSES_MAX and len(reads.missed) < FILES_MAX:
+    if new and len(reads.missed) < FILES_MAX:
+        if reads.misses > MISSES_MAX and call.program.runs_here:
+            return f"opens more than {MISSES_MAX} files one by one; pass their paths as arguments"
         return ""
     if new or is_full or not known:
         return f"reads more files in one call than can travel with it ({FILES_MAX - 3})"
     return (
         f"reads {known[0]!r}, which holds a key or cannot be read; to send it, name it in `files`"
     )
-
-
-def _name_kind(name: str) -> tuple[str, str]:
-    return os.path.dirname(name), os.path.splitext(name)[1]

@@ -33,10 +33,21 @@ _MARKS = ("pyvenv.cfg", "conda-meta", "node.key")
 
 
 class OfferRules(NamedTuple):
-    """The program's working `folder`, and the paths in it that the user has offered (`roots`)."""
+    """The program's working `folder`, and the paths in it that the user has offered (`roots`).
+
+    In the folders of `outputs`, sellers may write more kinds of files, and replace files.
+    """
 
     folder: str = ""
     roots: tuple[str, ...] = ()
+    outputs: tuple[str, ...] = ()
+
+    def is_output(self, path: str) -> bool:
+        """Whether this absolute path lies within an output folder, and no link leads it out."""
+        return any(
+            os.path.realpath(path).startswith(os.path.join(os.path.realpath(each), ""))
+            for each in self.outputs
+        )
 
     def covers(self, path: str) -> bool:
         """Whether sellers may read the file or list the folder at this absolute path."""
@@ -76,17 +87,27 @@ def _is_private(name: str) -> bool:
     return True
 
 
-def read_rules(files: Given) -> OfferRules:
-    """Validate the option `files`. Raises FileNotFoundError or ValueError."""
+def read_rules(files: Given, outputs: Given = ()) -> OfferRules:
+    """Validate the options `files` and `outputs`. Raises FileNotFoundError or ValueError."""
     folder = os.getcwd()
-    roots = []
-    for given in [files] if isinstance(files, str | os.PathLike) else files:
-        root = os.path.abspath(os.path.expanduser(given))
-        if os.path.commonpath([folder, root]) != folder:
-            raise ValueError(
-                f"expected paths within the working folder {folder} as `files`, got {given!r};"
-                " link to it from there and name the link, or use `share`"
-            )
+    rules = OfferRules(folder, _read_paths("files", files), _read_paths("outputs", outputs))
+    for root in rules.roots:
         os.stat(root)
-        roots.append(root)
-    return OfferRules(folder, tuple(roots))
+    for path in filter(os.path.isfile, rules.outputs):
+        raise ValueError(f"expected folders as `outputs`, got the file {path!r}; name its folder")
+    return rules
+
+
+def _read_paths(option: str, paths: Given) -> tuple[str, ...]:
+    folder = os.getcwd()
+    found = []
+    for given in [paths] if isinstance(paths, str | os.PathLike) else paths:
+        path = os.path.abspath(os.path.expanduser(given))
+        if os.path.commonpath([folder, path]) != folder:
+            raise ValueError(
+                f"expected paths within the working folder {folder} as `{option}`, got {given!r};"
+                " link to it from there and name the link"
+                + (", or use `share`" if option == "files" else "")
+            )
+        found.append(path)
+    return tuple(found)

@@ -8,16 +8,19 @@ The script is the user's `__main__`. Workers inherit its definitions when they s
 records which. A call reaches a global if its code, or code that it calls, names the global.
 """
 
+import pickle
 import sys
 from collections.abc import Callable, Collection, Iterable
 from enum import Enum
 from functools import partial, reduce
+from multiprocessing.reduction import ForkingPickler
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
+from econode.errors import Error
 from econode.formats.file_list import NamedFile
-from econode.pool import sources
+from econode.pool import shared_state, sources
 from econode.pool.calls import Group
 from econode.pool.pickling import (
     Global,
@@ -47,6 +50,8 @@ class Heritage:
         """The methods of the script's classes, by object id."""
         self.specs: dict[str, object] = {}
         """The spec of each imported module, by name. A reload gives a module a new spec."""
+        self.avoids_fork = False
+        """Whether workers are not forked, although a process pool's would be."""
 
     def take(self, names: Iterable[str]) -> None:
         """Record the current state. `names` are the script's globals that workers will have."""
@@ -109,6 +114,22 @@ class _OwnPickler(Pickler):
             self._notes.classes.add(value)
         found = Later(loading.get_inherited, names[0])
         return loading.keep, (reduce(lambda x, name: Later(getattr, x, name), names[1:], found),)
+
+    def _reduce_shared(self, value: Any) -> Any:
+        """Raises PicklingError for a global that workers must keep as they have inherited it."""
+        if (memmap := shared_state.find_memmap(value)) is not None:
+            return shared_state.reduce_mapped(value, memmap)
+        if shared_state.is_named_handle(value):
+            return NotImplemented
+        detail = f"a {type(value).__name__} that is shared with other processes cannot be copied"
+        if self._is_inherited(value):
+            if self._packer.heritage.avoids_fork:
+                remedy = 'pass mp_context=multiprocessing.get_context("fork") to the Executor'
+                raise Error("cannot-travel", f"{detail}, and workers are spawned", remedy=remedy)
+        elif reduce_handle := vars(ForkingPickler)["_extra_reducers"].get(type(value)):
+            self._notes.is_single_use = True
+            return reduce_handle(value)
+        raise pickle.PicklingError(f"{detail}; make it a global, or pass it in `initargs`")
 
     def _reduce_function(self, function: FunctionType, home: Any) -> tuple[Any, ...]:
         """Pickle a function by value, so that it gets its module's real globals in the worker."""

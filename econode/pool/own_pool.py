@@ -9,18 +9,19 @@ import multiprocessing
 import os
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
+from itertools import chain, repeat
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from econode.formats.file_list import NamedFile
-from econode.pool import own_worker, script_source, starters
+from econode.pool import own_worker, script_source, shared_state, starters
 from econode.pool.calls import Context, OwnCall
 from econode.pool.offer_rules import OfferRules
 from econode.pool.own_pickling import MAIN, Heritage, OwnPacker, OwnReach
-from econode.pool.pickling import Pickled, Seen, Shared
+from econode.pool.pickling import Later, Pickled, Seen, Shared
 from econode.runtime import loading
 from econode.runtime.function_call import locate
 from econode.runtime.settings import Settings
@@ -39,11 +40,13 @@ class PoolOptions(NamedTuple):
 
 class OwnBound(NamedTuple):
     """A function prepared for local workers: its pickle (`code`), the global variables that it may
-    use (`reach`), and a template for its calls (`call`)."""
+    use (`reach`), and a template for its calls (`call`). `pickles` yields the function's pickle for
+    each call."""
 
     code: Pickled
     reach: OwnReach
     call: OwnCall
+    pickles: Iterator[bytes]
 
 
 class OwnPool:
@@ -92,6 +95,9 @@ class OwnPool:
             bound = self._bind(self._packer.pack(function, seen := dict(seen)), seen, settings)
             if self._start is None:
                 self._start = self._prepare(bound, seen, context)
+        if bound.code.is_single_use:
+            further = (self._packer.pack(each, seen).data for each in repeat(function))
+            return bound._replace(pickles=chain([bound.code.data], further))
         return bound
 
     def make_call(
@@ -108,11 +114,12 @@ class OwnPool:
             reach = reach.fork().add(given)
             call = self._describe(bound.code, reach, call.settings)
         needs = replace(reach.needs, paths=reach.needs.paths | given.paths)
-        return call._replace(arguments=given.data, shared=_locate_all(needs)), needs
+        function, shared = next(bound.pickles), _locate_all(needs)
+        return call._replace(function=function, arguments=given.data, shared=shared), needs
 
     def _bind(self, code: Pickled, seen: Seen, settings: Settings) -> OwnBound:
         reach = OwnReach(self._packer, seen).add(code)
-        return OwnBound(code, reach, self._describe(code, reach, settings))
+        return OwnBound(code, reach, self._describe(code, reach, settings), repeat(code.data))
 
     def _describe(self, code: Pickled, reach: OwnReach, settings: Settings) -> OwnCall:
         reloaded = {}
@@ -138,6 +145,9 @@ class OwnPool:
         if self._method == "fork":
             self.heritage.take(list(vars(sys.modules[MAIN])))
         else:
+            usual = multiprocessing.get_all_start_methods()[0]
+            usual = multiprocessing.get_start_method(allow_none=True) or usual
+            self.heritage.avoids_fork = self.options.context is None and usual == "fork"
             unguarded = script_source.list_unguarded()
             self._method = "" if unguarded is None else self._method
             self.heritage.take(unguarded or ())
@@ -152,11 +162,11 @@ class OwnPool:
             # The arguments may be locks, which only multiprocessing itself can pass on.
             code = self._packer.pack(initializer.func, seen)
             if self._method != "fork":
-                initializer = partial(
-                    _call_pickled, code.data, *initializer.args, **initializer.keywords
-                )
+                arguments = map(self._keep_mapped, initializer.args)
+                initializer = partial(_call_pickled, code.data, *arguments, **initializer.keywords)
         elif initializer is not None:
-            code, initializer = self._packer.pack(initializer, seen), None
+            code = self._packer.pack(initializer, seen, is_inherited=True)
+            initializer = None
         call = self._bind(code, seen, settings).call
         inherited = (*first.call.variables, *call.variables) if self._method == "fork" else None
         call = call._replace(function=b"") if initializer else call
@@ -169,6 +179,13 @@ class OwnPool:
         if self._method:
             return partial(starters.start_spawned, multiprocessing.get_context(self._method), work)
         return partial(starters.start_interpreter, work, own_worker.ONE_THREAD | dict(os.environ))
+
+    def _keep_mapped(self, argument: Any) -> Any:
+        """Keep the arrays in an initializer's argument shared, if a fork would have shared them."""
+        shared = shared_state.list_shared([argument]) if self.heritage.avoids_fork else ()
+        if not any(hasattr(each, "__array_interface__") for each in shared):
+            return argument
+        return Later(loading.load, self._packer.dump(argument, is_inherited=True))
 
 
 def _work_forked(start: own_worker.Start, heritage: Heritage, channel: Any) -> None:

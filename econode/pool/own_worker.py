@@ -26,7 +26,8 @@ from econode.pool import modules
 from econode.pool.calls import Context, OwnCall
 from econode.pool.offer_rules import OfferRules
 from econode.pool.own_globals import Globals
-from econode.pool.worker_loop import Reply, serve
+from econode.pool.unseen_writes import UnseenWrites
+from econode.pool.worker_loop import Reply, count_sent, serve
 from econode.runtime import loading, replies
 from econode.runtime.function_call import Attachments, describe_failure
 from econode.runtime.output import OUTPUT
@@ -70,7 +71,8 @@ class _AttachmentsAtHome(Attachments):
 
 class _Worker:
     def __init__(self, start: Start) -> None:
-        self._start, self._home = start, Home(modules.is_own, start.rules.covers)
+        self._start = start
+        self._home = Home(modules.is_own, start.rules.covers, start.rules.is_output)
         self._context: Context | None = None
         self._settings: Settings | None = None
         self._folder = ""
@@ -91,6 +93,7 @@ class _Worker:
         SURROUNDINGS.notes, SURROUNDINGS.protected = dict(self._lasting or {}), protected
         SURROUNDINGS.carried = call.carried
         attach, notes = _AttachmentsAtHome(SURROUNDINGS.has_written), dict[str, Any]()
+        unseen = UnseenWrites(count_sent) if call.seeks_writes else None
         try:
             value = self._call(call)
             head = replies.describe_value(
@@ -104,6 +107,9 @@ class _Worker:
                 notes["raised"] = self._dump(call, error, None)
         wrote = SURROUNDINGS.wrote.difference(map(str, attach.files))
         notes["wrote"] = [name for name in wrote if os.path.isfile(attach.folder / name)]
+        if unseen is not None:
+            seen = {attach.folder / name for name in (*notes["wrote"], *attach.files)}
+            notes["wrote_unseen"] = unseen.may_exist(attach.folder, seen)
         notes["touched"] = list(SURROUNDINGS.touched - SURROUNDINGS.wrote)
         # `has_drawn` draws a number, which would disturb a series that the initializer seeded.
         has_drawn = SEEDS.is_seeded_by_initializer or SEEDS.has_drawn()

@@ -10,7 +10,6 @@ import enum
 import functools
 import hashlib
 import io
-import mmap
 import pickle
 import sys
 import threading
@@ -22,7 +21,7 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any, Never
 
 from econode.formats.file_list import FILES_MAX, NamedFile
-from econode.pool import sources
+from econode.pool import shared_state, sources
 from econode.pool.calls import Source
 from econode.pool.environment_secrets import Secrets, explain_secret
 from econode.runtime import loading, own_modules, seeds
@@ -96,6 +95,8 @@ class Pickled:
     """Why the pickle must not leave this machine; empty if it may."""
     pickler: Any = None
     """For a global variable, the pickler that was used. Its memo lists the pickle's objects."""
+    is_single_use: bool = False
+    """Whether the pickle passes a descriptor on, and so can be loaded only once."""
 
     def add(self, other: "Pickled") -> None:
         """Add the dependencies of `other` to those of this pickle."""
@@ -106,6 +107,7 @@ class Pickled:
         self.named |= other.named
         self.classes |= other.classes
         self.has_main |= other.has_main
+        self.is_single_use |= other.is_single_use
         self.has_generators |= other.has_generators
         self.generators |= other.generators
         self.obstacle = self.obstacle or other.obstacle
@@ -144,16 +146,19 @@ class Packer:
         self._own: dict[str, bool] = {}
         self._modules_known, self._holders = 0, list[str]()
 
-    def pack(self, value: Any, seen: Seen) -> Pickled:
-        """Pickle a value. Its large parts, or a large pickle as a whole, become shared files."""
-        pickled = self._dump(value, seen)
+    def pack(self, value: Any, seen: Seen, *, is_inherited: bool = False) -> Pickled:
+        """Pickle a value. Its large parts, or a large pickle as a whole, become shared files.
+
+        `is_inherited` says that a process pool's workers would get the value through their fork.
+        """
+        pickled = self._dump(value, seen, is_inherited=is_inherited)
         if len(pickled.data) < LARGE_BYTES:
             return pickled
         return replace(self._dump(self._share_pickle(pickled), seen), pickler=pickled.pickler)
 
-    def dump(self, value: Any) -> bytes:
+    def dump(self, value: Any, *, is_inherited: bool = False) -> bytes:
         """Pickle a value entirely inline, without storing large parts as shared files."""
-        return self._dump(value, None).data
+        return self._dump(value, None, is_inherited=is_inherited).data
 
     def share(self, value: Any) -> Shared:
         """Pickle a value into a file."""
@@ -185,7 +190,12 @@ class Packer:
         return Shared(*self._store(b"".join(parts), "value.pickle"), pickled, tuple(spans))
 
     def _dump(
-        self, value: Any, seen: Seen | None, buffers: list[memoryview] | None = None
+        self,
+        value: Any,
+        seen: Seen | None,
+        buffers: list[memoryview] | None = None,
+        *,
+        is_inherited: bool = False,
     ) -> Pickled:
         def is_inline(buffer: pickle.PickleBuffer) -> bool:
             if buffers is None or len(buffer.raw()) < _MAPPED_BYTES:
@@ -195,9 +205,12 @@ class Packer:
 
         for kind in self._list_picklers():
             stream, pickled, found = io.BytesIO(), Pickled(), list[memoryview]()
-            (pickler := kind(stream, pickled, self, seen, is_inline)).dump(value)
+            pickler = kind(stream, pickled, self, seen, is_inline)
+            if is_inherited:
+                pickler.inherited.append(value)
+            pickler.dump(value)
             pickled.data = stream.getvalue()
-            if not any(mark in pickled.data for mark in _SETS):
+            if pickled.is_single_use or not any(mark in pickled.data for mark in _SETS):
                 break
         pickled.pickler = pickler if type(value) is Global else None
         if buffers is not None:
@@ -224,6 +237,10 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         self._notes, self._packer, self._seen = notes, packer, seen
         self._stand_ins: dict[int, tuple[Any, Any]] = {}
         self._varied: set[int] = set()
+        self.inherited: list[Any] = []
+        """The globals met so far. They are searched only if the pickle has any shared state."""
+        self._inherited_state: set[int] = set()
+        self._is_for_joblib = False
 
     def reducer_override(self, value: Any) -> Any:
         notes = self._notes
@@ -241,7 +258,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return self._reduce_definition(value)
         elif type(value) in _LOCKS:
             return loading.make_lock, (_LOCKS[type(value)],)
-        elif self._seen is not None and len(notes.paths) < _LARGE_MAX and _is_large(value):
+        elif self._must_stay_shared(value):
+            return self._reduce_shared(value)
+        elif self._seen is not None and self._becomes_file(value):
             if id(value) not in self._seen:
                 self._seen[id(value)] = value, self._packer.share(value)
             return self._refer(self._seen[id(value)][1])
@@ -251,6 +270,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return own_modules.choose_value, (places, Later(object))
         elif type(value) is not Later:
             self._note_name(type(value).__module__, type(value).__qualname__)
+            self._is_for_joblib |= type(value).__module__ == "joblib.parallel"
             if place := _find_singleton(value, self._packer):
                 return own_modules.read, place
             is_seed = type(value).__name__ == "SeedSequence"  # each generator of numpy holds one
@@ -260,6 +280,33 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 self._note_name(value.__module__, value.__qualname__)
                 return own_modules.read, (value.__module__, value.__qualname__)
         return super().reducer_override(value)
+
+    def _becomes_file(self, value: Any) -> bool:
+        if len(self._notes.paths) >= _LARGE_MAX or not _is_large(value):
+            return False
+        columns = shared_state.list_shared([value], with_object_arrays=False)
+        return not any(map(self._must_stay_shared, columns))
+
+    def _must_stay_shared(self, value: Any) -> bool:
+        if shared_state.is_handle(value):
+            return True
+        if shared_state.find_mapping(value) is None:
+            return False
+        is_mapped_again = self._is_for_joblib and shared_state.find_memmap(value) is not None
+        return is_mapped_again or self._is_inherited(value)
+
+    def _is_inherited(self, value: Any) -> bool:
+        """Whether a global holds this handle, or a view of the same shared memory."""
+        found = shared_state.list_shared(self.inherited)
+        self._inherited_state.update(map(shared_state.identify, found))
+        self.inherited.clear()
+        return shared_state.identify(value) in self._inherited_state
+
+    def _reduce_shared(self, value: Any) -> Any:
+        """Keep the pickle on this machine. Local workers get another one, which has the value."""
+        self._notes.obstacle = f"it shares state with other processes ({type(value).__name__})"
+        self._notes.has_main = True
+        return object, ()
 
     def _note_name(self, module: str, qualname: str) -> None:
         if not self._packer.is_own(module):
@@ -305,6 +352,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         make, (code, basics, *others), (state, slots), *rest = self._dynamic_function_reduce(
             function
         )
+        self.inherited.append(state)
         held, names = function.__globals__, sources.list_names(code)
         is_real = getattr(sys.modules.get(home), "__dict__", None) is held
         self._notes.codes[code] = home if is_real else ""
@@ -325,6 +373,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         return make, (code, basics, *others), (state, slots), *rest
 
     def _stand_in_defaults(self, slots: dict[str, Any]) -> None:
+        self.inherited.append(slots["__closure__"])
         if defaults := slots["__defaults__"]:
             slots["__defaults__"] = tuple(map(self._stand_in, defaults))
         if defaults := slots["__kwdefaults__"]:
@@ -343,12 +392,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         return self._stand_ins[id(value)][1]
 
     def _as_global(self, value: Any) -> Any:
-        """Wrap a global's value so that its random generators are reseeded for each call.
-
-        Raises PicklingError for an array whose changes other processes must see.
-        """
-        if _is_in_shared_memory(value):
-            raise pickle.PicklingError("a global array lies in shared memory or a writable file")
+        """Wrap a global's value so that its random generators are reseeded for each call."""
+        self.inherited.append(value)
         if isinstance(value, type | ModuleType):
             return value
         found = seeds.list_generators(value, lambda x: x == "__main__" or self._packer.is_own(x))
@@ -393,16 +438,6 @@ def _has_steady_text(value: Any) -> bool:
         "numpy",
     )
     return is_plain(value) or is_frozen or is_known or isinstance(value, enum.Enum | type)
-
-
-def _is_in_shared_memory(value: Any) -> bool:
-    array = getattr(sys.modules.get("numpy"), "ndarray", ())
-    if not isinstance(value, array) or not value.flags.writeable:
-        return False
-    is_private = getattr(value, "mode", "") == "c"
-    while isinstance(value, array | memoryview):
-        value = value.obj if isinstance(value, memoryview) else value.base
-    return not is_private and (isinstance(value, mmap.mmap) or hasattr(value, "_wrapper"))
 
 
 def _find_by_name(value: Any) -> bool:

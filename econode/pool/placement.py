@@ -13,13 +13,15 @@ import re
 import shutil
 import sys
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import replace
 
-from econode.errors import FunctionFailed
+from econode.errors import Error, FunctionFailed
 from econode.pool import offer
 from econode.pool.calls import OWN, Call, Outcome, Program
 from econode.pool.notes import clean
 from econode.pool.offer_rules import OfferRules
+from econode.pool.partner_failures import Lack, explain_missing, is_offered, list_lacks
 from econode.pool.progress import Warner
 from econode.pool.queue import Queue
 from econode.pool.results import Reply
@@ -63,10 +65,15 @@ class Placement:
         return outcome.checks == OWN or outcome.executor in self._trusted
 
     def review(self, call: Call, outcome: Outcome, reply: Reply, *, is_new: bool = True) -> bool:
-        """Whether the reply is final. If it is not, the call has been queued for another run."""
+        """Whether the reply is final. If it is not, the call has been queued for another run.
+
+        Raises FunctionFailed if the reply must not be used, and this machine runs no calls.
+        """
         program = call.origin or call.program
         if reply.missing is not None:
             return self._review_missing(call, reply)
+        if (lacks := self.list_lacks(call, reply)) and not self._review_lacks(call, reply, lacks):
+            return False
         if not program.reads_here and (found := self._explain_reads(call, reply)):
             self.tie(program, found)
         if reply.unsendable is not None and not self._trusted and program.runs_here:
@@ -77,7 +84,32 @@ class Placement:
         if outcome.checks == OWN and (is_new or not program.reads_here):
             self._review_own(call, program, reply)
             return True
+        if is_new and program.packages and reply.error is None and not reply.notes.watched:
+            self._warn(
+                f"worker {outcome.executor} cannot report all errors that a function catches or"
+                " ignores: it has an older Econode, or its system forbids watching the sandbox"
+            )
         return self._review_partners(call, program, outcome, reply)
+
+    def list_lacks(self, call: Call, reply: Reply) -> list[Lack]:
+        """List the things that a seller's run has failed to get, although this machine has them."""
+        return list(list_lacks(call, reply.notes, self._rules))
+
+    def _review_lacks(self, call: Call, reply: Reply, lacks: list[Lack]) -> bool:
+        """Send the call again with the missing packages, or else keep its program on this machine.
+        Returns False if the call has been queued."""
+        program = call.origin or call.program
+        if _add_packages(program, lacks):
+            self.queue.put(call)
+            return False
+        lack = max(lacks, key=lambda each: each.is_certain)
+        if lack.is_certain and reply.error is None and not program.runs_here:
+            error = FunctionFailed(f"{program.name} {lack.reason}, so its result is not used")
+            error.remedy = "or let this machine run such calls: leave out `local=0`"
+            raise error
+        if not program.reads_here:
+            self.tie(program, lack.reason)
+        return True
 
     def _review_missing(self, call: Call, reply: Reply) -> bool:
         if not (why := offer.note_missing(call, reply.missing or ())):
@@ -149,8 +181,9 @@ class Placement:
     def may_differ(self, call: Call, reply: Reply) -> bool:
         """Whether the reply shows a reason for which a sandbox and this machine may disagree."""
         program = call.program
-        is_local = program.reads_here or self._explain_reads(call, reply)
-        return bool(is_local) or reply.missing is not None or self._is_doubtful(program, reply)
+        if program.reads_here or self._explain_reads(call, reply) or self.list_lacks(call, reply):
+            return True
+        return reply.missing is not None or self._is_doubtful(program, reply)
 
     def tie(self, program: Program, why: str) -> None:
         """Record that a program's results depend on this machine, and keep its calls here."""
@@ -181,6 +214,8 @@ class Placement:
 
     def _explain_reads(self, call: Call, reply: Reply) -> str:
         for kind, name in sorted(reply.notes.read, key=lambda note: note[0] != WRITE):
+            if name in reply.notes.removed:  # `Arrivals` decides on those
+                continue
             if kind in (READ, LISTED, WRITE) and (why := self._explain_path(call, kind, name)):
                 return why
             shown = repr(name[:200])
@@ -200,19 +235,22 @@ class Placement:
 
     def _explain_path(self, call: Call, kind: str, name: str) -> str:
         folder, shown = call.context.folder, repr(name[:200])
-        path, is_relative = os.path.normpath(os.path.join(folder, name)), not os.path.isabs(name)
+        path = os.path.normpath(os.path.join(folder, name))
         if kind == WRITE:
             is_possible = os.path.isdir(os.path.dirname(path))
             return f"changes {shown}, which other machines cannot" if is_possible else ""
         if not os.path.exists(path) or path == sys.executable:
             return ""
-        is_offered = is_relative and folder == self._rules.folder and self._rules.covers(path)
-        if kind == LISTED and is_offered:
+        if kind == LISTED and is_offered(call, name, self._rules):
             return ""
-        if is_offered:
-            return f"uses {shown}, which was made after the call had left"
-        if name.endswith((".py", ".pyc")):
-            return f"needs {shown}; a module travels only if an import statement names it"
-        remedy = "`files` offers relative paths, without dotfiles and keys"
-        remedy = _OFFER if is_relative and not self._rules.roots else remedy
-        return f"reads {shown}, which other machines lack ({remedy})"
+        return explain_missing(call, name, self._rules)
+
+
+def _add_packages(program: Program, lacks: list[Lack]) -> bool:
+    """Add the missing packages to a program's lock, or at least those that it cannot do without.
+    Returns whether any will be there when the call is sent again."""
+    wanted = {name for lack in lacks for name in lack.packages}
+    needed = {name for lack in lacks if lack.is_certain for name in lack.packages}
+    with suppress(Error):  # the node is unreachable; the caller reports the missing package
+        return any(x and program.packages and program.packages.add(x) for x in (wanted, needed))
+    return False

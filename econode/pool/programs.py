@@ -28,10 +28,11 @@ from econode.machine.package_index import MACHINE
 from econode.pool import modules, travelling
 from econode.pool.calls import Call, Context, Program, Reads, read_context
 from econode.pool.environment_secrets import Secrets, explain_secret
-from econode.pool.locking import Locker
-from econode.pool.named_files import find_named
+from econode.pool.locking import Locked, Locker
+from econode.pool.named_files import find_mentioned, list_named
 from econode.pool.own_pool import OwnBound, OwnPool, PoolOptions
 from econode.pool.package_files import PackageData, PackageFiles, pack_files
+from econode.pool.packages import Packages, StoredLock
 from econode.pool.pickling import Packer, Pickled, Seen, Shared
 from econode.pool.progress import Warner
 from econode.pool.reach import Reach
@@ -63,6 +64,7 @@ class Options(NamedTuple):
     seeks_files: bool = False
     pool: PoolOptions = PoolOptions()
     machine: str = MACHINE
+    has_cache: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +83,7 @@ class _Known:
 
 
 class _Bound(NamedTuple):
-    """A function as it was at its submission. `named` are the files that its code names."""
+    """A function as it was at its submission. `named` and `mentioned` are files in its code."""
 
     identity: object
     name: str
@@ -91,7 +93,8 @@ class _Bound(NamedTuple):
     context: Context
     digest: bytes
     own: OwnBound | None
-    named: dict[str, tuple[int, int]]
+    named: list[str]
+    mentioned: dict[str, tuple[int, int]]
     data: dict[frozenset[str], PackageData]
     """The data files of the user's packages, keyed by the set of modules that a call reaches."""
 
@@ -156,8 +159,9 @@ class Programs:
             )
         digest = _digest(parcel, settings._replace(log_levels={}), initializer.data)
         own = self._own.bind(sent, seen, context, settings) if self._own else None
-        named = find_named(_list_constants(function, reach)) if self._options.seeks_files else {}
-        bound = _Bound(identity, name, parcel, reach, settings, context, digest, own, named, {})
+        constants = _list_constants(function, reach) if self._options.seeks_files else []
+        files = list_named(constants), find_mentioned(constants)
+        bound = _Bound(identity, name, parcel, reach, settings, context, digest, own, *files, {})
         return partial(self._make_call, bound, seen)
 
     def _read_settings(self, reach: Reach) -> Settings:
@@ -178,11 +182,11 @@ class Programs:
                 reach.needs.obstacle = told
         return settings._replace(libraries=sent)
 
-    def _pack(self, value: Any, seen: Seen) -> Pickled:
+    def _pack(self, value: Any, seen: Seen, *, is_inherited: bool = False) -> Pickled:
         """Pickle a value for other machines. If that fails, mark the value as usable only on this
         machine, whose workers may have inherited it. Without local workers the error is raised."""
         try:
-            return self._packer.pack(value, seen)
+            return self._packer.pack(value, seen, is_inherited=is_inherited)
         except Error:
             raise
         except Exception as error:  # the user's classes may raise anything
@@ -197,7 +201,8 @@ class Programs:
         with self._lock:
             if self._initializer is None:
                 initializer = self._options.pool.initializer
-                self._initializer = self._pack(initializer, {}) if initializer else Pickled()
+                packed = initializer and self._pack(initializer, {}, is_inherited=True)
+                self._initializer = packed or Pickled()
                 if obstacle := self._initializer.obstacle:
                     self._initializer.obstacle = f"its initializer{obstacle.removeprefix('it')}"
             return self._initializer
@@ -239,8 +244,12 @@ class Programs:
         settings = None if bound.settings == known.job.settings else bound.settings
         body = pickle.dumps((seed, number, function, settings, parcel))
         copies = {pair[0]: self._copies[pair] for pair in paths.items() if pair in self._copies}
-        named = find_named([args, kwargs]) | bound.named if self._options.seeks_files else {}
-        key, paths = _digest(known.digest, bound.digest, number, parcel, named), known.paths | paths
+        named, mentioned = bound.named, bound.mentioned
+        if self._options.seeks_files:
+            named = list_named([args, kwargs]) + named
+            mentioned = find_mentioned([args, kwargs]) | mentioned
+        key = _digest(known.digest, bound.digest, number, parcel, mentioned)
+        paths = known.paths | paths
         data = encode_with_files(list(paths), body)
         if own:
             own = own._replace(
@@ -249,8 +258,9 @@ class Programs:
                 number=number,
                 carried=known.job.carried.folders,
                 uses_numpy="numpy.random" in known.job.imports,
+                seeks_writes=self._options.has_cache,
             )
-        reads = Reads(data, tuple(named))
+        reads = Reads(data, tuple(named), mentioned=tuple(mentioned))
         return Call(known.program, data, paths, copies, bound.context, classes, key, own, reads)
 
     def _count(self, bound: _Bound) -> int:
@@ -304,11 +314,8 @@ class Programs:
         found = self._locker.lock(bound.name, packages, reach.needs.obstacle)
         lock, locked, is_installed, unlocked = found
         carried = pack_files(data, sources, unlocked, self._packer.secrets) if locked else Carried()
-        imports = [
-            x
-            for x in sorted(reach.needs.modules)
-            if x in sys.modules and modules.name_packages([x])
-        ]
+        installed = [x for x in sorted(reach.needs.modules) if modules.name_packages([x])]
+        imports = [name for name in installed if name in sys.modules]
         if "numpy" in locked:
             imports.append("numpy.random")
         parts = bound.parcel, bound.settings, sources, tuple(own), tuple(imports)
@@ -320,6 +327,9 @@ class Programs:
         runs_here = is_installed and self._own is not None
         program = Program(files[0][0], files[1][0], runs_here, places, bound.name, is_installed)
         program.is_pinned = program.reads_here = not locked
+        if locked and is_installed:
+            first = StoredLock(program.lock, locked | unlocked)
+            program.packages = Packages(first, installed, partial(self._extend, found, packages))
         if locked and (setting := _find_setting(reach, locked | unlocked)):
             program.is_pinned, program.reads_here = runs_here, True
             result = "its calls run on this machine alone" if runs_here else "results may differ"
@@ -330,6 +340,12 @@ class Programs:
             )
         digest = _digest(lock, sources, hashlib.sha256(carried.archive).digest())
         return _Known(job, digest, frozenset(packages), program, dict(files))
+
+    def _extend(self, first: Locked, packages: set[str], more: set[str]) -> StoredLock | None:
+        if (found := self._locker.extend(first, packages | more)) is None:
+            return None
+        file, _ = self._store.give(found.lock, "lock.json")
+        return StoredLock(file, found.packages | found.carried)
 
 
 def _find_setting(reach: Reach, locked: frozenset[str]) -> Setting | None:

@@ -36,6 +36,7 @@ each function, provided that the call took less than this."""
 _OTHER_KERNELS = 1e-5
 """The tolerance for comparing floats from the local process pool with floats from a sandbox. The
 two may use different numeric routines."""
+_OTHER_FILES = "their files differ"
 _REMEDY = (
     "if the result depends on the machine or the time, wrap that part in econode.Unchecked, or use"
     ' Executor(checks="none")'
@@ -167,9 +168,12 @@ class Sampler:
             return True
         own, output, is_checked, began_s = None, list[Event](), True, time.monotonic()
         try:
-            if program.doubt or placement.may_differ(call, read_result(call, theirs)):
+            reply = read_result(call, theirs)
+            if program.doubt or placement.may_differ(call, reply):
                 self._deliver(call, _lower(checks), theirs)
                 return not program.reads_here
+            if call.own is not None and not reply.notes.watched:
+                call.own = call.own._replace(seeks_writes=True)
             own = worker.run(call, output.append) if program.runs_here else None
             if own is not None and not _compare(call, own, theirs, self._tolerance):
                 self._confirmed.add((program, theirs.executor))
@@ -215,8 +219,13 @@ class Sampler:
         if own is None and left != their_left:
             self._warn(f"{program.name} writes files that differ from run to run, or by machine")
         if own is not None and (found := _compare(call, own, theirs, _OTHER_KERNELS)):
-            why = f"gives another result in this program's processes than in new ones ({found})"
-            self._placement.tie(program, f"{why}; set up its state in an `initializer`")
+            why = (
+                f"gives another result in this program's processes than in new ones ({found});"
+                " set up its state in an `initializer`"
+            )
+            if found == _OTHER_FILES:
+                why = "writes other files on a partner than on this machine"
+            self._placement.tie(program, why)
 
     def _note_difference(self, program: Program, theirs: Outcome, difference: str) -> None:
         seller, count = theirs.executor, self._delivered[program]
@@ -247,7 +256,12 @@ def _compare(call: Call, own: Outcome, theirs: Outcome, tolerance: float) -> str
     or in the written files. Returns an empty string if they agree."""
     if difference := find_difference(own.body, theirs.body, tolerance):
         return clean(difference)
-    written = list_written(theirs, read_result(call, theirs).notes)
-    is_complete = written.keys() >= set(read_result(call, own).notes.wrote)
+    own_notes, their_notes = (read_result(call, each).notes for each in (own, theirs))
+    written = list_written(theirs, their_notes)
+    if own_notes.wrote_unseen and not their_notes.watched:
+        seen = {*own_notes.wrote, *dict(own_notes.attached)}
+        if all(name in seen or name.endswith("/") for name in written):
+            return _OTHER_FILES
+    is_complete = written.keys() >= set(own_notes.wrote)
     is_equal = is_complete and have_same_files(call.context.folder, written)
-    return "" if is_equal else "their files differ"
+    return "" if is_equal else _OTHER_FILES

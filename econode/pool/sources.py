@@ -49,6 +49,11 @@ def is_own(name: str) -> bool:
     return spec is not None and _is_own(spec)
 
 
+def exists(name: str) -> bool:
+    """Whether this machine has a module. It is not imported."""
+    return _find_spec(name) is not None
+
+
 def _is_own(spec: ModuleSpec) -> bool:
     paths = [spec.origin] if spec.has_location else [*(spec.submodule_search_locations or ())]
     return any(path and modules.is_own(path) for path in paths)

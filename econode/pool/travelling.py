@@ -20,6 +20,7 @@ from typing import Any
 
 from econode.formats.file_list import FILES_MAX
 from econode.pool.script_process import run_main
+from econode.runtime.failures import FAILURES
 from econode.runtime.surroundings import LISTED, READ, SURROUNDINGS
 from econode.runtime.working_folder import list_files
 from econode.values import Unchecked
@@ -59,6 +60,7 @@ def run_script(
     SURROUNDINGS.notes.clear()
     code = run_main(source, folder / name, (given, spool / "output", spool / "errors"))
     read = dict(SURROUNDINGS.notes)
+    FAILURES.clear()  # a script is meant to have only the packages and files that it names
     os.chdir(folder)
     output, errors = (_read_stream(spool / each, folder) for each in ("output", "errors"))
     written = _take_written(folder, files)

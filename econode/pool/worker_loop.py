@@ -6,6 +6,7 @@
 
 import atexit
 import os
+import pickle
 import signal
 import sys
 import threading
@@ -19,12 +20,15 @@ from econode.runtime.function_call import Shortage
 from econode.runtime.output import OUTPUT
 
 Reply = tuple[Any, ...]
+_HEADER_BYTES = 4
 HAS_SHOWN = ("has shown?",)
 """A message that asks the program to respond once it has printed all output sent so far."""
 
 
 class _Relay:
     """Sends this process's replies and output to the program."""
+
+    sent_bytes = 0
 
     def __init__(self, channel: Connection) -> None:
         self._channel, self._lock, self._pid = channel, threading.RLock(), os.getpid()
@@ -39,7 +43,9 @@ class _Relay:
     def send(self, reply: Reply) -> None:
         if self._is_connected():
             with self._lock:
-                self._channel.send(reply)
+                data = pickle.dumps(reply)
+                self._channel.send_bytes(data)
+                _Relay.sent_bytes += _HEADER_BYTES + len(data)
         else:
             text = reply[1] if isinstance(reply[1], bytes) else f"{reply[1]}\n".encode()
             os.write(1 if reply[0] == "stdout" else 2, text)
@@ -60,6 +66,11 @@ class _Relay:
             self._has_output_under_way = False
             self.send(HAS_SHOWN)
             self._channel.recv()
+
+
+def count_sent() -> int:
+    """The number of bytes that this process has sent to the program."""
+    return _Relay.sent_bytes
 
 
 def serve(channel: Connection, answer: Callable[..., Reply]) -> None:

@@ -14,8 +14,8 @@ import os
 import pickle
 import tempfile
 import threading
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 from econode import values
 from econode.runtime import replies
 from econode.runtime.carried_files import Carried
+from econode.runtime.failures import FAILURES
 from econode.runtime.function_call import Attachments, Runner, describe_failure
 from econode.runtime.loading import load
 from econode.runtime.output import OUTPUT
@@ -94,7 +95,7 @@ class Job(Runner):
         with OUTPUT.collect():
             lasting = self._begin(settings, variables)
             try:
-                with SURROUNDINGS.watch(self.own):
+                with _watch(self.own, folder, notes):
                     MODULES.apply(variables)
                     self._prepare(settings)
                     called, (args, kwargs) = load(function.data), load(given.data)
@@ -154,10 +155,24 @@ class Job(Runner):
             os.chdir(_PROCESS.folder)
 
 
+@contextmanager
+def _watch(own: tuple[str, ...], folder: WorkingFolder, notes: dict[str, Any]) -> Iterator[None]:
+    """Watch a call, and add its failures to `notes`. Encoding its reply may cause further failures,
+    which do not count."""
+    FAILURES.begin()
+    try:
+        with SURROUNDINGS.watch(own):
+            yield
+    finally:
+        notes["failures"] = SURROUNDINGS.list_failures(str(folder.path))
+        notes["watched"] = FAILURES.is_complete
+
+
 def _take_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -> dict[str, Any]:
     """Collect the notes on an ended call. `returned` is its encoded value; empty if it raised."""
     written, removed = folder.compare()
-    read, has_drawn = [(WRITE, name) for name in removed], SEEDS.has_drawn()
+    read = [(WRITE, name) for name in removed[:1]]  # for buyers that do not know `removed`
+    has_drawn = SEEDS.has_drawn()
     if has_drawn and SEEDS.is_seeded_by_initializer:
         read.append((OTHER, "the seed that its initializer sets"))
     if _PROCESS.folder != ".":
@@ -169,7 +184,13 @@ def _take_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -> d
     parts = map(bytes, filter(None, [*(split_tree(returned) if returned else ()), *left.values()]))
     if any(place in part for part in parts for place in places):
         read.insert(0, (OTHER, "absolute paths in its result or its files"))
-    return {"output": OUTPUT.events, "read": read, "drew": has_drawn, "left": left}
+    return {
+        "output": OUTPUT.events,
+        "read": read,
+        "drew": has_drawn,
+        "left": left,
+        "removed": removed,
+    }
 
 
 def _count_lasting() -> tuple[int, int]:

@@ -4,7 +4,7 @@ and the network.
 Each record is a note, a pair of a kind and a name. From the notes the buyer decides whether a
 result may depend on the machine. The code runs in sellers' sandboxes, and on the buyer's machine
 ("home"). It is no security boundary: it sees what Python's own functions do, and not what compiled
-libraries open.
+libraries open. `failures.py` covers those in a sandbox.
 
 A call is one run of a buyer's function. Offered files are those that the user lets sellers read.
 Carried packages are the user's own packages that were sent along with their data files.
@@ -25,6 +25,7 @@ from types import FrameType
 from typing import Any, NamedTuple
 
 from econode.runtime.commands import read_command
+from econode.runtime.failures import FAILURES, START, Failure
 from econode.runtime.function_call import SHARED_FOLDER
 from econode.runtime.output import OUTPUT
 
@@ -40,13 +41,14 @@ _WRITES = os.O_WRONLY | os.O_RDWR
 _CHANGES = {"os.remove": 1, "os.rename": 2, "os.truncate": 1, "os.chmod": 1, "os.rmdir": 1}
 """Audit events that change files, each with its number of path arguments."""
 _ATTRIBUTES = ("os.chmod", "os.utime")
+_LINKS = ("os.link", "os.symlink")
 _NETWORK = ("socket.__new__", "socket.getaddrinfo")
 _COMMANDS = ("subprocess.Popen", "os.system")
 _LISTS = ("os.listdir", "os.scandir")
 _TEMPORARY = ("tempfile.mkstemp", "tempfile.mkdtemp")
 _EVENTS = frozenset(
     {"open", "sqlite3.connect", "os.mkdir", *_LISTS, *_TEMPORARY, *_CHANGES, *_NETWORK, *_COMMANDS}
-    | {*_ATTRIBUTES}
+    | {*_ATTRIBUTES, *_LINKS}
 )
 _UNWATCHED = frozenset({"linecache", "tokenize", "inspect", "zoneinfo", "gettext", "zipimport"})
 _PASSING = frozenset({"os", "posixpath", "pathlib", "getpass", "collections", "_collections_abc"})
@@ -61,14 +63,15 @@ _stat, _access, _which, _system = os.stat, os.access, shutil.which, os.system
 
 
 class Home(NamedTuple):
-    """Two predicates on paths, which are available only when a call runs on the buyer's machine.
+    """Predicates on paths, which are available only when a call runs on the buyer's machine.
 
-    `is_own` says whether a path is one of the user's files, and `is_offered` whether sellers may
-    read it.
+    `is_own` says whether a path is one of the user's files, `is_offered` whether sellers may read
+    it, and `is_output` whether they may replace it.
     """
 
     is_own: Callable[[str], bool]
     is_offered: Callable[[str], bool]
+    is_output: Callable[[str], bool]
 
 
 class Surroundings:
@@ -118,6 +121,9 @@ class Surroundings:
             yield
         finally:
             self._folder = ""
+            outside = (path for path in list(self._written) if not path.startswith(folder))
+            if any(map(os.path.isfile, outside)):
+                self._note(OTHER, "files that it leaves in the temporary folder")
             # Note the paths that the call looked for and did not find. A cached result of the call
             # is valid only while they stay absent.
             for path in sorted(self._absent):
@@ -143,6 +149,21 @@ class Surroundings:
         """Drop the notes on these paths."""
         self.notes = {note: None for note in self.notes if note[1] not in names}
 
+    def list_failures(self, folder: str) -> list[Failure]:
+        """List the failures of the last call in a sandbox, with the paths that the buyer knows."""
+        found = []
+        for kind, name in FAILURES.list_all(folder):
+            if self.mirror and name.startswith(f"{self.mirror}/"):
+                name = name.removeprefix(self.mirror)
+            elif name.startswith(self._temporary):
+                continue
+            if "__pycache__" in name:
+                continue
+            found.append((kind, name))
+            if kind in (READ, WRITE):
+                self._note(kind, name)
+        return found
+
     def has_written(self, path: str) -> bool:
         """Whether the last call has made or changed the file at this absolute path."""
         with suppress(OSError):
@@ -158,7 +179,24 @@ class Surroundings:
         for name in ("__getitem__", "__iter__"):
             setattr(environ, name, self._wrap(getattr(environ, name), self._on_variable))
         shutil.which = self._wrap(_which, self._on_program)
+        os.path.expanduser = self._wrap(os.path.expanduser, self._on_home_folder)
+        self._watch_starts()
         self._watch_exit_codes()
+
+    def _watch_starts(self) -> None:
+        popen: Any = subprocess.Popen
+        execute = popen._execute_child
+
+        def execute_and_look(process: Any, *more: Any, **options: Any) -> None:
+            process._is_starting = True
+            try:
+                execute(process, *more, **options)
+            except OSError as error:
+                self._look(self._on_failed_start, process.args, error)
+                raise
+            process._is_starting = False
+
+        popen._execute_child = execute_and_look
 
     def _watch_exit_codes(self) -> None:
         popen: Any = subprocess.Popen
@@ -166,7 +204,8 @@ class Surroundings:
 
         def handle_and_look(process: Any, *more: Any, **options: Any) -> None:
             handle_status(process, *more, **options)
-            self._look(self._on_exit, process.args, process.returncode)
+            if not getattr(process, "_is_starting", False):
+                self._look(self._on_exit, process.args, process.returncode)
 
         @wraps(_system)
         def system(command: Any) -> int:
@@ -199,6 +238,7 @@ class Surroundings:
                 self._busy.is_set = False
 
     def _note(self, kind: str, name: str) -> None:
+        self._busy.has_noted = True
         if len(self.notes) < NOTES_MAX:
             self.notes[kind, name] = None
 
@@ -209,6 +249,22 @@ class Surroundings:
     def _on_variable(self, _: object, name: str | bytes = "*") -> None:
         if self._is_own(_find_caller(_PASSING)) and isinstance(name, str | bytes):
             self._note(VARIABLE, os.fsdecode(name))
+
+    def _on_home_folder(self, path: Any) -> None:
+        """Note a path such as `~/out.csv` that a library expands, since a sandbox's home folder is
+        temporary. Hidden names there are the libraries' own."""
+        text = str(path)
+        is_visible = text.startswith("~/") and not text.startswith("~/.")
+        if self._home is None and is_visible and not _is_for_an_import():
+            self._note(OTHER, "your home folder")
+
+    def _on_failed_start(self, command: Any, error: OSError) -> None:
+        first = command if isinstance(command, str | bytes | os.PathLike) else command[0]
+        name = os.fsdecode(first)
+        if error.filename is None and first is command:  # the fork failed; it may be a shell's line
+            name = name.partition(" ")[0]
+        if not _is_for_an_import():
+            FAILURES.add(START, "python3" if name == sys.executable else name)
 
     def _on_lookup(self, path: Any, *_: object) -> None:
         self._on_path(path, READ)
@@ -255,7 +311,11 @@ class Surroundings:
     def _on_event(self, event: str, args: tuple[Any, ...]) -> None:
         if event in _ATTRIBUTES:
             self._on_attributes(event, args)
-        if event in _TEMPORARY:
+        if event in _LINKS:
+            if self._home is None and isinstance(args[1], str | bytes | os.PathLike):
+                path = os.path.abspath(os.fsdecode(args[1]))
+                FAILURES.add(WRITE, path.removeprefix(self._folder))  # a sandbox makes no links
+        elif event in _TEMPORARY:
             self._made.add(os.path.basename(os.fsdecode(args[0])))
         elif event in _NETWORK:
             is_lookup, is_pair = event.endswith("info"), event.endswith("new__") and args[1] == 1
@@ -274,12 +334,26 @@ class Surroundings:
             for path in args[: _CHANGES[event]] if has_paths else ():
                 self._on_path(path, READ)
                 self._on_path(path, WRITE)
-        elif event == "open" and args[2] & _WRITES:
-            if not args[2] & (os.O_TRUNC | os.O_EXCL):
-                self._on_path(args[0], READ)
-            self._on_path(args[0], WRITE)
+        elif event == "open":
+            self._on_open(args[0], args[2])
         elif event not in _ATTRIBUTES:
             self._on_path("." if args[0] is None else args[0], LISTED if event in _LISTS else READ)
+
+    def _on_open(self, given: Any, flags: int) -> None:
+        if not isinstance(given, str | bytes | os.PathLike):
+            return
+        self._busy.has_noted = False
+        path = os.path.abspath(os.fsdecode(given))
+        if flags & os.O_TRUNC and self._home is not None and self._home.is_output(path):
+            self._written.add(path)  # a seller may replace this file, too
+        if not flags & (os.O_TRUNC | os.O_EXCL):
+            self._on_path(given, READ)
+        if flags & _WRITES:
+            self._on_path(given, WRITE)
+        if self._busy.has_noted:
+            FAILURES.receive()  # so that many missing files do not fill the pipe
+        elif not path.startswith(self._folder):
+            FAILURES.excuse(path)
 
     def _on_path(self, given: Any, kind: str) -> None:
         if not isinstance(given, str | bytes | os.PathLike) or "\0" in (text := os.fsdecode(given)):
@@ -307,6 +381,9 @@ class Surroundings:
             self._on_home_path(home, path, kind)
         else:
             self._note(kind, path)
+            is_temporary = home is None and path.startswith(self._temporary)
+            if kind == WRITE and is_temporary and self._is_own(caller):
+                self._written.add(path)
 
     def _is_settled_as_carried(self, path: str, kind: str) -> bool:
         """Handle a path that belongs to a carried package, or lies next to one in the mirror

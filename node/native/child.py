@@ -30,6 +30,7 @@ if __name__ == "__main__":
     sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 
 from econode import values
+from econode.runtime.failures import FAILURES
 from econode.runtime.function_call import (
     DISK_SPACE,
     OPEN_FILES,
@@ -41,6 +42,7 @@ from econode.runtime.function_call import (
 )
 from node.machine.priority import Priority, apply_priority
 from node.native import confinement, older_landlock, substitutes
+from node.native.system_calls import UNWATCHED_READ
 
 COUNT = struct.Struct(">Q")
 REPLY = struct.Struct(">c?IQ")
@@ -107,6 +109,7 @@ def _load(config: dict[str, Any]) -> Function:
     os.environ["PATH"] = os.pathsep.join((*paths, *confinement.PROGRAM_FOLDERS))
     os.environ["PYTHONPATH"] = config["packages"]
     site.addsitedir(config["packages"])
+    FAILURES.install(_renumber(config["failures"]))
     with open(config["function"], "rb") as file:
         return Function(file.read())
 
@@ -189,7 +192,8 @@ def _keep_bytecode(packages: str, folder: str) -> None:
 
     class Loader(machinery.SourceFileLoader):
         def get_data(self, path: str) -> bytes:
-            return super().get_data(redirect(path))
+            with open(os.open(redirect(path), UNWATCHED_READ), "rb") as file:
+                return file.read()
 
         def set_data(self, path: str, data: Any, *, _mode: int = 0o666) -> None:
             super().set_data(redirect(path), data, _mode=_mode)

@@ -20,7 +20,7 @@ from contextlib import suppress
 import econode
 from econode.selling import rlimits
 from node.native.control_groups import list_limit_files
-from node.native.system_calls import build_filter, build_signal_filter, find_number
+from node.native.system_calls import build_asking_filter, build_filter, find_number
 
 LANDLOCK_ABI_MIN = 1
 """The oldest usable version of Landlock, which came with Linux 5.13."""
@@ -88,9 +88,10 @@ def confine(
     """Restrict this process to the given rights on `folders`, and to reading Python's and the
     system's libraries. The process is killed when the thread that started it ends.
 
-    `tether` is empty, or holds the descriptors of a `Tether` (`tether.py`), which ties child
-    processes to the node. With them the process may also start children and the system's programs,
-    provided that their signals can be confined. Returns whether starting programs is allowed.
+    `tether` is empty, or holds the descriptors of a `Tether` (`tether.py`): a socket to the node,
+    and perhaps a pipe that ties child processes to the node. With the pipe the process may also
+    start children and the system's programs, provided that their signals can be confined. Returns
+    whether starting programs is allowed.
     Raises OSError.
     """
     if abi < LANDLOCK_ABI_MIN:
@@ -106,11 +107,12 @@ def confine(
     rlimits.limit_process(limits, bounds_addresses=True)
     call_libc("give up new privileges", "prctl", _SET_NO_NEW_PRIVS, 1, 0, 0, 0)
     rules = dict(_list_libraries())
-    if tether:
-        _tie_group_to_node(tether[:2])
+    if pipe := tether[1:]:
+        _tie_group_to_node(pipe)
         rules |= _list_programs()
     has_scope = _restrict_files({**rules, os.devnull: _OF_FILES, **folders}, abi)
-    programs = bool(tether) and (has_scope or _hand_over_signals(tether[2]))
+    has_listener = bool(tether) and _hand_over_listener(tether[0], signals=not has_scope)
+    programs = bool(pipe) and (has_scope or has_listener)
     for descriptor in tether:
         os.close(descriptor)
     options = {"guards_truncation": abi < TRUNCATION_SINCE, "programs": programs}
@@ -138,16 +140,18 @@ def _tie_group_to_node(pipe: Sequence[int]) -> None:
     call_libc("adopt orphans", "prctl", _SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
-def _hand_over_signals(channel: int) -> bool:
-    """Send the node a seccomp listener, through which it approves each signal that is sent here.
+def _hand_over_listener(channel: int, *, signals: bool) -> bool:
+    """Send the node a seccomp listener, through which it watches file accesses, and with `signals`
+    approves each signal that is sent here.
 
     A static filter cannot do that, because it does not know the ids of future children. Returns
     False if a container's manager already holds the one listener that a process can have.
     """
     import socket
 
+    built = build_asking_filter(platform.machine(), os.getpid(), signals=signals)
     try:
-        listener = _add_filter(build_signal_filter(platform.machine(), os.getpid()), _NEW_LISTENER)
+        listener = _add_filter(built, _NEW_LISTENER)
     except OSError as error:
         if error.errno != errno.EBUSY:
             raise

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple, cast
 
 import trio
 
+import econode
 from econode import values
 from econode.formats.file_list import FILES_MAX, InvalidFileList, check_name
 from econode.machine.numeric_profile import NUMERIC_PROFILE, POOL_SIZES
@@ -33,6 +34,7 @@ from econode.selling.rlimits import name_signal
 from node.machine.priority import NORMAL, Priority
 from node.machine.turn import OVERRUN, Turn
 from node.native import child, confinement, folders
+from node.native.access_watch import AccessWatch
 from node.native.deleted_files import DeletedFiles
 from node.native.group import ProcessGroup
 from node.native.tether import Tether
@@ -175,6 +177,14 @@ def _make_variables(bounds: Bounds, temporary: Path) -> dict[str, str]:
     }
 
 
+def _list_python_folders(executable: str) -> list[Path]:
+    """The folders of a Python, of the installation that it links to, and of Econode's code."""
+    prefixes = [each.parent.parent for each in (Path(executable), Path(executable).resolve())]
+    parts = ("bin", "lib", "lib64", "ssl", "pyvenv.cfg")
+    folders = [prefix / part for prefix in prefixes for part in parts]
+    return [*folders, Path(econode.__file__).parent, Path(child.__file__).parent]
+
+
 def _choose_nap(taken_s: float, done: int, left: int, size: int) -> float:
     """How long to sleep while replies collect in their pipe, in seconds.
 
@@ -233,13 +243,15 @@ class Sandbox:
                 path.mkdir(mode=0o700, parents=True, exist_ok=True)
             (self._work / SHARED_FOLDER).symlink_to(shared)
             self._reserve = folders.Reserve(folder)
+            self._tether = Tether(bounds.programs)
             if bounds.programs:
-                self._tether = Tether()
                 for name in ("python", "python3"):  # the folder is first on the PATH
                     self.function_path.with_name(name).symlink_to(executable)
             self._process = self._start(rights, ours, packages=packages, bytecode=bytecode)
             self._group = ProcessGroup(self._process.pid, may_grow=bounds.programs)
             self._begin_watching(ours[0])
+            installed = (packages, bytecode, *_list_python_folders(executable))
+            self._tether.attach(self.pid, AccessWatch(self._work, installed, ours.pop()))
         except OSError:
             if self._tether is not None:
                 self._tether.close()
@@ -259,18 +271,21 @@ class Sandbox:
             "file_bytes_max": bounds.file_bytes_max,
         }
         try:
-            for our_end in (1, 0, 0):
+            for our_end in (1, 0, 0, 1):
                 ends = os.pipe()
                 ours.append(ends[our_end])
                 theirs.append(ends[1 - our_end])
+            for end in ends:  # the last pipe carries the reports of `AccessWatch`
+                os.set_blocking(end, False)
             given: dict[str, Any] = {"requests": theirs[0], "replies": theirs[1], "tether": tether}
             given |= {"function": self.function_path, "priority": bounds.priority, **more}
+            given["failures"] = theirs[3]
             return subprocess.Popen(
                 make_command(rights, limits, self._executable, **given),
                 stdin=subprocess.DEVNULL,
                 stdout=theirs[2],
                 stderr=theirs[2],
-                pass_fds=(*theirs[:2], *tether),
+                pass_fds=(*theirs[:2], theirs[3], *tether),
                 cwd=self._work,
                 env=_make_variables(bounds, self._written[1]),
                 start_new_session=True,
@@ -287,8 +302,6 @@ class Sandbox:
             self._process.wait()
             self._group.close()
             raise
-        if self._tether is not None:
-            self._tether.attach(self._process.pid)
         with suppress(BrokenPipeError):  # it has exited: the first call reports why
             os.write(requests, b"\0")
 

@@ -7,8 +7,13 @@ standard library.
 """
 
 import errno
+import os
 import signal
 import struct
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from econode.runtime.failures import READ, START, WRITE
 
 MACHINES = {"x86_64": (1, 0xC000003E), "aarch64": (2, 0xC00000B7)}
 """By architecture: its column in the tables, and the kernel's name for its calling convention."""
@@ -34,10 +39,10 @@ _ALLOWED = """
     getrusage:98:165 getrlimit:97:163 getpid:39:172 getppid:110:173 gettid:186:178
     getuid:102:174 geteuid:107:175 getgid:104:176 getegid:108:177 getgroups:115:158 uname:63:160
     sysinfo:99:179 getrandom:318:278 exit:60:93 exit_group:231:94
-    getresuid:118:148 getresgid:120:150 wait4:61:260 waitid:247:95
+    getresuid:118:148 getresgid:120:150 wait4:61:260 waitid:247:95 creat:85:
 """
 _FOR_PROGRAMS = """
-    fork:57: vfork:58: execve:59:221 creat:85: close_range:436:436 getpgid:121:155 getpgrp:111:
+    fork:57: vfork:58: execve:59:221 close_range:436:436 getpgid:121:155 getpgrp:111:
     getsid:124:156 getpriority:140:141
 """
 _IGNORED = """
@@ -59,6 +64,37 @@ _TRUNCATE_BY_PATH = "truncate:76:45"
 _UNSUPPORTED = """
     fallocate:285:47 listxattr:194:11 llistxattr:195:12 flistxattr:196:13
 """
+
+
+class Watched(NamedTuple):
+    """A system call that the node watches for failures (`access_watch.py`).
+
+    `paths` maps the index of each path argument to the kind of its access. With `is_at` a folder's
+    descriptor precedes each path. With `is_open` flags follow the path, and decide its kind.
+    """
+
+    paths: dict[int, str]
+    is_at: bool = False
+    is_open: bool = False
+
+
+WATCHED = {
+    "open:2:": Watched({0: READ}, is_open=True),
+    "openat:257:56": Watched({1: READ}, is_at=True, is_open=True),
+    "creat:85:": Watched({0: WRITE}),
+    "mkdir:83:": Watched({0: WRITE}),
+    "mkdirat:258:34": Watched({1: WRITE}, is_at=True),
+    "unlink:87:": Watched({0: READ}),
+    "unlinkat:263:35": Watched({1: READ}, is_at=True),
+    "rename:82:": Watched({0: READ, 1: WRITE}),
+    "renameat:264:38": Watched({1: READ, 3: WRITE}, is_at=True),
+    "execve:59:221": Watched({0: START}),
+    "exit_group:231:94": Watched({}),
+}
+UNWATCHED_READ = os.O_RDONLY | os.O_DSYNC
+"""Flags for reading a file without a round trip to the node. O_DSYNC has no effect on reads."""
+_SHELL_FAILURES = (126, 127)
+"""The exit codes of a shell that could not start a program."""
 
 _LOAD, _AND, _IF_EQUAL, _RETURN = 0x20, 0x54, 0x15, 0x06
 _ALLOW, _ASK, _ERROR, _END = 0x7FFF0000, 0x7FC00000, 0x00050000, 0x80000000
@@ -119,6 +155,12 @@ def find_number(call: str, machine: str) -> int:
     return int(call.split(":")[MACHINES[machine][0]])
 
 
+def number_calls(calls: Iterable[str], machine: str) -> dict[int, str]:
+    """Those of the system `calls` that the architecture `machine` has, by their numbers."""
+    column = MACHINES[machine][0]
+    return {find_number(call, machine): call for call in calls if call.split(":")[column]}
+
+
 def build_filter(machine: str, pid: int, *, guards_truncation: bool, programs: bool) -> bytes:
     """Build the BPF program of the filter for the process `pid`.
 
@@ -127,7 +169,7 @@ def build_filter(machine: str, pid: int, *, guards_truncation: bool, programs: b
     version of Landlock checks.
 
     With `programs` the process may start others, and signal any single process. Landlock's scope or
-    `build_signal_filter` must then keep its signals inside the sandbox.
+    `build_asking_filter` must then keep its signals inside the sandbox.
     """
     column, convention = MACHINES[machine]
     steps = [(_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, convention), _answer(_END), (_LOAD, 0, 0, 0)]
@@ -153,16 +195,30 @@ def build_filter(machine: str, pid: int, *, guards_truncation: bool, programs: b
     return _pack(steps)
 
 
-def build_signal_filter(machine: str, pid: int) -> bytes:
-    """A second BPF program, which has the node approve each signal to a process other than `pid`.
+def build_asking_filter(machine: str, pid: int, *, signals: bool) -> bytes:
+    """A second BPF program, which shows the node the calls in `WATCHED`.
 
-    The refusals of `build_filter` take precedence.
+    With `signals`, the node also approves each signal to a process other than `pid`. The refusals
+    of `build_filter` take precedence.
     """
-    body = _choose([(0, _ALL, (pid,))], _ALLOW, _ASK)
+    bodies = {call: _ask_about(watched) for call, watched in WATCHED.items()}
+    if signals:
+        bodies |= dict.fromkeys((KILL, _KILL_THREAD), _choose([(0, _ALL, (pid,))], _ALLOW, _ASK))
     steps = [(_LOAD, 0, 0, 0)]
-    for call in (KILL, _KILL_THREAD):
-        steps += [(_IF_EQUAL, 0, len(body), find_number(call, machine)), *body]
+    for number, call in number_calls(bodies, machine).items():
+        steps += [(_IF_EQUAL, 0, len(bodies[call]), number), *bodies[call]]
     return _pack([*steps, _answer(_ALLOW)])
+
+
+def _ask_about(call: Watched) -> list[_Step]:
+    if not call.paths:
+        return _choose([(0, _ALL, _SHELL_FAILURES)], _ASK, _ALLOW)
+    if not call.is_open:
+        return [_answer(_ASK)]
+    # Opening a folder is not watched: the sandbox itself lists its folder around each call.
+    flags_word = 2 * (min(call.paths) + 1)
+    mask = _ACCESS | UNWATCHED_READ | os.O_DIRECTORY
+    return _choose([(flags_word, mask, (UNWATCHED_READ, os.O_DIRECTORY))], _ALLOW, _ASK)
 
 
 def _guard_signal(signal_word: int, pid: int, programs: bool) -> list[_Step]:

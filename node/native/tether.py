@@ -1,8 +1,10 @@
 """Controls a sandbox's child processes: they die with the node, and can signal only each other.
 
-This is the node's side of both mechanisms; `confinement.py` has the sandbox's side.
+This is the node's side of both mechanisms; `confinement.py` has the sandbox's side. A process can
+have only one seccomp listener, so the one for signals also serves `access_watch.py`.
 """
 
+import ctypes
 import errno
 import fcntl
 import os
@@ -11,41 +13,46 @@ import socket
 import struct
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Self
 
+from node.native.access_watch import AccessWatch
 from node.native.group import hold_member
-from node.native.system_calls import KILL, find_number
+from node.native.system_calls import KILL, WATCHED, find_number, number_calls
 
 _RECEIVE, _RESPOND = 0xC0502100, 0xC0182101  # SECCOMP_IOCTL_NOTIF_RECV and _SEND
-_REQUEST = struct.Struct("=QI4xi12xi4xi36x")
-"""A notification's id, the calling thread, the system call, and its first two arguments."""
+_IS_VALID = 0x40082102  # SECCOMP_IOCTL_NOTIF_ID_VALID
+_REQUEST = struct.Struct("=QI4xi12x6Q")
+"""A notification's id, the calling thread, the system call, and its arguments."""
 _RESPONSE = struct.Struct("=QqiI")
 _CONTINUE = 1
-_REQUEST_PAUSE_S = 0.001
+_SIGNAL_PAUSE_S = 0.001
+_BURST_REQUESTS, _BURST_PAUSE_S = 256, 0.005
+"""The node pauses after so many requests, so that a flood slows the function and not the node."""
 
 
 class Tether:
-    """The descriptors that a sandbox inherits in order to start processes. Raises OSError.
+    """The descriptors that a sandbox inherits. Raises OSError.
 
-    Two are the ends of a pipe, which the sandbox configures and then leaves to the node: once
-    either end closes, the kernel kills the sandbox's process group. The third is a socket, over
-    which the sandbox sends the node a seccomp listener for its signals, if Landlock cannot confine
-    them.
+    The first is a socket, over which the sandbox sends the node a seccomp listener. If it may start
+    `programs`, the ends of a pipe follow. The sandbox configures them and then leaves them to the
+    node: once either end closes, the kernel kills the sandbox's process group.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, programs: bool = True) -> None:
         self._ours, self._theirs = socket.socketpair()
-        self._pipe = os.pipe()
-        self.descriptors = (*self._pipe, self._theirs.fileno())
+        self._pipe = os.pipe() if programs else ()
+        self.descriptors = (self._theirs.fileno(), *self._pipe)
 
-    def attach(self, leader: int) -> None:
-        """Start approving the signals sent within the process group of `leader`, the sandbox's
-        first process. Call this after that process has been started.
+    def attach(self, leader: int, watch: AccessWatch | None = None) -> None:
+        """Start answering the listener of the process group of `leader`, the sandbox's first
+        process. Call this after that process has been started. `watch` is closed at its end.
         """
         self._theirs.close()
         channel = socket.socket(fileno=self._ours.detach())
-        threading.Thread(target=_pass_signals, args=(channel, leader), daemon=True).start()
+        threading.Thread(target=_serve, args=(channel, leader, watch), daemon=True).start()
 
     def close(self) -> None:
         self._ours.close()
@@ -60,31 +67,61 @@ class Tether:
         self.close()
 
 
-def _pass_signals(channel: socket.socket, group: int) -> None:
-    """Allow or deny each signal that a process group sends, until its last process has exited."""
-    with channel:
-        _, listeners, _, _ = socket.recv_fds(channel, 1, 1)
-    if not listeners:
-        return
-    with open(listeners[0], "rb", buffering=0) as listener:
-        os.set_inheritable(listener.fileno(), False)
-        poller = select.poll()
-        poller.register(listener, select.POLLIN)
-        while not poller.poll()[0][1] & select.POLLHUP:
-            with suppress(OSError):  # the caller was interrupted, or the target has ended
-                _decide(listener.fileno(), group)
-            time.sleep(_REQUEST_PAUSE_S)  # many signals slow the function, not the node
+def _serve(channel: socket.socket, group: int, watch: AccessWatch | None) -> None:
+    try:
+        with channel:
+            _, listeners, _, _ = socket.recv_fds(channel, 1, 1)
+        for descriptor in listeners:
+            with open(descriptor, "rb", buffering=0):
+                os.set_inheritable(descriptor, False)
+                _answer_requests(descriptor, group, watch)
+    finally:
+        if watch is not None:
+            watch.close()
 
 
-def _decide(listener: int, group: int) -> None:
-    """Allow or deny one `kill` or `tgkill` that the seccomp listener reports."""
-    request = bytearray(_REQUEST.size)
-    fcntl.ioctl(listener, _RECEIVE, request)
-    ticket, caller, call, target, number = _REQUEST.unpack(request)
+def _answer_requests(listener: int, group: int, watch: AccessWatch | None) -> None:
+    """Answer a process group's requests, until its last process has exited."""
+    watched = number_calls(WATCHED, os.uname().machine)
+    poller = select.poll()
+    poller.register(listener, select.POLLIN)
+    count = 0
+    while not poller.poll()[0][1] & select.POLLHUP:
+        with suppress(OSError):  # the caller was interrupted, or the target has ended
+            request = bytearray(_REQUEST.size)
+            fcntl.ioctl(listener, _RECEIVE, request)
+            ticket, caller, call, *arguments = _REQUEST.unpack(request)
+            respond = partial(_respond, listener, ticket)
+            if call not in watched:
+                _decide_signal(respond, group, caller, call, arguments)
+                time.sleep(_SIGNAL_PAUSE_S)
+                continue
+            if watch is not None:
+                is_waiting = partial(_is_waiting, listener, ticket)
+                watch.inspect(caller, watched[call], arguments, is_waiting)
+            respond(flags=_CONTINUE)
+        count += 1
+        if count % _BURST_REQUESTS == 0:
+            time.sleep(_BURST_PAUSE_S)
 
-    def respond(error: int = 0, flags: int = 0) -> None:
-        fcntl.ioctl(listener, _RESPOND, _RESPONSE.pack(ticket, 0, -error, flags))
 
+def _respond(listener: int, ticket: int, error: int = 0, flags: int = 0) -> None:
+    fcntl.ioctl(listener, _RESPOND, _RESPONSE.pack(ticket, 0, -error, flags))
+
+
+def _is_waiting(listener: int, ticket: int) -> bool:
+    try:
+        fcntl.ioctl(listener, _IS_VALID, struct.pack("=Q", ticket))
+    except OSError:
+        return False
+    return True
+
+
+def _decide_signal(
+    respond: Callable[..., None], group: int, caller: int, call: int, arguments: list[int]
+) -> None:
+    """Allow or deny one `kill` or `tgkill`."""
+    target, number = (ctypes.c_int(each).value for each in arguments[:2])
     if os.path.exists(f"/proc/{target}/task/{caller}"):
         respond(flags=_CONTINUE)  # it signals itself: its id cannot be reused meanwhile
         return

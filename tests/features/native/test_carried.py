@@ -11,6 +11,7 @@ import pytest
 from econode.errors import Error
 from econode.formats.file_list import decode_with_files
 from econode.pool.calls import Outcome
+from econode.pool.packages import Packages, StoredLock
 from econode.pool.programs import Options, Programs
 from econode.pool.progress import Warner
 from econode.pool.results import read_result
@@ -86,3 +87,11 @@ def f():
     reply, _ = await call(tmp_path, "lab")
     assert reply.value == ("3.1", "7", ["__init__.py", "t"], False)
     assert reply.notes.read == (("read", str(Path(tmp_path, "site-packages/beside.txt"))),)
+
+
+def test_a_package_that_a_library_tries_at_its_import_is_added_before_any_call():
+    def extend(packages):
+        return StoredLock(None, frozenset(packages))
+
+    packages = Packages(StoredLock(None, frozenset({"joblib"})), ["joblib"], extend)
+    assert "numpy" in packages.prepare().packages

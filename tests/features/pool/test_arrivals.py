@@ -7,11 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from econode import values
+from econode import FunctionFailed, values
 from econode.pool.arrivals import Arrivals
 from econode.pool.calls import Outcome
 from econode.pool.endings import Endings
+from econode.pool.offer import list_offered
 from econode.pool.offer_rules import read_rules
+from econode.pool.placement import Placement
+from econode.pool.progress import Warner
+from econode.pool.queue import Queue
 from econode.runtime.function_call import RETURNED
 from tests.features.pool.test_faults import make_call
 
@@ -26,6 +30,7 @@ def folder(tmp_path, monkeypatch):
     for name, target in {"away": "../outside", "hooks": ".git/hooks", "dangling": "../new"}.items():
         Path(name).symlink_to(target)
     monkeypatch.setenv("PATH", f"{Path.cwd()}/tools")
+    monkeypatch.setenv("ECONODE_CACHE", str(tmp_path / "cache"))
     monkeypatch.syspath_prepend(Path.cwd() / "library.zip")
     return tmp_path
 
@@ -35,17 +40,21 @@ def list_files(folder):
     return {str(x.relative_to(folder)): x.read_bytes() for x in paths if x.is_file()}
 
 
-def end(folder, left=None, returned=None, *, runs_here=False, **options):
+def end(folder, left=None, returned=None, *, runs_here=False, trusted=(), told=None, **options):
     """Ends a call by a stranger's reply, which returns the paths of the `returned` files."""
     call, returned = make_call(folder / "scratch"), returned or {}
     call.program.runs_here = runs_here
+    call.reads.listing = list_offered(options.get("rules", read_rules(())))
     call.begin()
     arrivals = Arrivals(Path("econode-results").absolute(), **options)
-    endings = Endings(folder / "scratch", None, None, arrivals)
+    endings = Endings(
+        folder / "scratch", None, Placement(Queue(0), Warner(), (), trusted), arrivals
+    )
     files = [endings.make_path("file") for _ in returned]
     for path, content in zip(files, returned.values(), strict=True):
         path.write_bytes(content)
     notes = {"left": left or {}, "attached": [(name, False) for name in returned]}
+    notes |= {"watched": True, **(told or {})}
     body = values.encode((RETURNED, files, notes), files.index)
     endings.end(call, lambda: Outcome(body, files, "spot", "ab", "worker"))
     return call
@@ -93,16 +102,66 @@ def test_a_file_that_could_do_harm_goes_to_the_results(folder, name, is_returned
 )
 def test_a_name_outside_the_folder_is_written_nowhere(folder, name):
     before = list_files(folder)
-    with pytest.warns(UserWarning, match="lost"):
-        end(folder, {name: b"x"})
+    with pytest.raises(FunctionFailed, match="cannot be saved"):
+        end(folder, {name: b"x"}).future.result(0)
     assert {x for x in list_files(folder) if not x.startswith("scratch/")} == before.keys()
 
 
 def test_the_own_machine_writes_what_a_partner_may_not(folder):
     before = list_files(Path())
-    with pytest.warns(UserWarning, match="may not replace; its calls run on this machine alone"):
+    with pytest.warns(UserWarning, match="may not replace.*; its calls run on this machine alone"):
         call = end(folder, {"new.txt": b"new", "old.txt": b"new"}, runs_here=True)
     assert (call.future.done(), call.program.is_pinned, list_files(Path())) == (False, True, before)
+
+
+ARRIVES_FROM = {
+    "anybody": ["a.csv", "a.PNG", "a.jsonl.gz", "runs/a.json", "runs/report.md"],
+    "outputs": ["a.xyz1", "plain", "a.json", "a.yaml", "a.toml", "README.md", "old.txt"],
+    "trusted": [
+        *("a.py", "a.pkl", "a.ipynb", "runs/AGENTS.md", "runs/compose.override.yaml"),
+        *("runs/package.json", "runs/build.rs", "dev-requirements.txt", "test_a.txt", ".envrc"),
+    ],
+    "nobody": [".git/config", "hooks/a.txt", "away/a.txt", "dangling"],
+}
+
+
+@pytest.mark.parametrize("level", range(3))
+@pytest.mark.parametrize("group", ARRIVES_FROM)
+@pytest.mark.filterwarnings("ignore:.*such files go below")
+def test_more_arrives_in_outputs_and_from_a_trusted_partner(folder, level, group):
+    options = [{}, {"rules": read_rules((), ".")}, {"trusted": ["worker"]}][level]
+    names = ARRIVES_FROM[group]
+    end(folder, dict.fromkeys(names, b">>> 1"), **options).future.result(0)
+    arrived = [x for x in names if Path(x).exists() and Path(x).read_bytes() == b">>> 1"]
+    assert arrived == (names if level >= list(ARRIVES_FROM).index(group) else [])
+    assert len(list_files(Path("econode-results"))) == len(names) - len(arrived)
+
+
+def test_replaced_and_deleted_files_are_kept_for_a_week(folder):
+    Path("gone.txt").write_text("gone")
+    end(folder, {"old.txt": b"new"}, told={"removed": ["gone.txt"]}, rules=read_rules(".", "."))
+    assert not Path("gone.txt").exists()
+    end(folder)
+    (kept,) = (folder / "cache/replaced").iterdir()
+    assert list_files(Path(f"{kept}{Path.cwd()}")) == {"old.txt": b"old", "gone.txt": b"gone"}
+    os.utime(kept, (0, kept.stat().st_mtime - 8 * 86_400))
+    end(folder)
+    assert not kept.exists()
+
+
+@pytest.mark.parametrize("name", ["old.txt", "tools/a.py", "../outside/a.txt", "tools/../old.txt"])
+def test_a_partner_deletes_only_data_in_outputs(folder, name):
+    Path(name).touch()
+    with pytest.warns(UserWarning, match="deleted"):
+        end(folder, told={"removed": [name]}, rules=read_rules(".", "tools"))
+    assert Path(name).exists()
+
+
+@pytest.mark.parametrize("told", [{"failures": [("update", "old.txt")]}, {"watched": False}])
+def test_a_file_that_the_partner_may_have_appended_to_is_not_replaced(folder, told, recwarn):
+    end(folder, {"old.txt": b"more"}, told=told, rules=read_rules((), "."))
+    assert Path("old.txt").read_text() == "old"
+    assert "without having seen it" in str(recwarn[-1].message)
 
 
 def test_a_link_that_the_user_has_named_takes_files(folder):

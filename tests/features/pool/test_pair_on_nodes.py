@@ -85,14 +85,14 @@ def make_work(lab, away):
 
 def test_the_buyer_checks_a_sample_and_the_results_say_so(open_pool):
     def write(number):
-        Path("out").write_text(str(number))
-        return Path("out")
+        Path("out.txt").write_text(str(number))
+        return Path("out.txt")
 
     with open_pool() as pool:
         assert list(pool.map(abs, range(-300, 0))) == list(range(300, 0, -1))
         future = pool.submit(write, 7)
     assert (future.checks, pool.checks) == ("spot_by_buyer", {"spot_by_buyer": 301})
-    assert (future.result(), Path("out").read_text()) == (Path("out"), "7")
+    assert (future.result(), Path("out.txt").read_text()) == (Path("out.txt"), "7")
     assert not Path("econode-results").exists()
 
 

@@ -1,0 +1,121 @@
+"""Programs have the effects of a process pool, although a known partner is seldom checked."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+import econode
+from devnet.bench.jobs.lab import Lab
+from tests.features.native.seller import needs_landlock
+from tests.system.network import make_environment
+
+pytestmark = needs_landlock
+
+HERE = Path(__file__).parent
+PARTS = re.split(r"(?m)^=== (\S+)\n", (HERE / "effects.txt").read_text())
+PROGRAMS = dict(zip(PARTS[1::2], PARTS[2::2], strict=True))
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    with closing(Lab(tmp_path_factory.mktemp("effects"), ["seller", "buyer"])) as lab:
+        lab.pair()
+        with econode.Executor(local=0, node=lab.connect("buyer")) as pool:
+            list(pool.map(abs, range(400)))
+        yield lab
+
+
+def run(lab, folder, name, way):
+    folder = folder / way
+    folder.mkdir()
+    (folder / "main.py").write_text(PROGRAMS[name])
+    places = {"ECONODE_HOME": lab.folder / "buyer", "ECONODE_CACHE": lab.folder / "cache"}
+    command = [sys.executable, "-B", HERE / "effects_driver.py", way]
+    output = subprocess.check_output(command, cwd=folder, env=make_environment() | places)
+    files = {
+        str(path.relative_to(folder)): path.is_file() and path.read_bytes()
+        for path in folder.rglob("*")
+        if "__pycache__" not in path.parts
+    }
+    return SimpleNamespace(files=files, **json.loads(output))
+
+
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_results_and_files_are_those_of_a_process_pool(lab, tmp_path, name):
+    expected = run(lab, tmp_path, name, "plain")
+    found = run(lab, tmp_path, name, "both")
+    assert found.result == expected.result
+    assert found.files == expected.files
+    assert found.checks["own"] >= 2
+    assert (found.spent == 0) == found.stays
+    if found.warns:
+        (warning,) = found.warnings
+        assert found.warns in warning
+    else:
+        assert not found.warnings
+        assert found.checks["spot_by_buyer"]
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "compiled_write",
+        "compiled_read",
+        "more_files_than_travel",
+        "caught_import_of_an_own_module",
+        "caught_program_start",
+        "joblib_maps_views_again",
+    ],
+)
+def test_without_own_processes_the_call_fails_with_the_reason(lab, tmp_path, name):
+    found = run(lab, tmp_path, name, "partner")
+    assert found.result.startswith("failed: ")
+    assert found.warns in found.result
+
+
+@pytest.mark.parametrize("is_direct", [True, False])
+def test_a_missed_package_is_sent(lab, monkeypatch, is_direct):
+    monkeypatch.setattr(econode.Executor, "_goes_direct", is_direct)
+    with econode.Executor(local=0, node=lab.connect("buyer")) as pool:
+        assert pool.submit(eval, "__import__('packaging').__name__").result() == "packaging"
+
+
+def test_no_file_is_sent_on_a_guess(lab, tmp_path, monkeypatch):
+    def follow(name, pattern="*.json"):
+        """Unlike payroll.json each page names the next."""
+        while following := Path(name).read_text().strip():
+            name = following
+        return name
+
+    monkeypatch.chdir(tmp_path)
+    mark = os.urandom(16).hex()
+    Path("payroll.json").write_text(mark)
+    for number in range(10):
+        Path(f"{number}.json").write_text(f"{number + 1}.json" if number < 9 else " ")
+    with econode.Executor(local=0, files=".", node=lab.connect("buyer")) as pool:
+        assert pool.submit(follow, "0.json").result() == "9.json"
+    assert not subprocess.run(["grep", "-rls", mark, lab.folder], capture_output=True).stdout
+
+
+def test_a_call_whose_program_wrote_files_at_home_is_not_cached(lab, tmp_path, monkeypatch):
+    def work(script):
+        subprocess.run(["sh"], input=script, capture_output=True, check=True)
+        return os.getpid()
+
+    def run_all():
+        with econode.Executor(1, cache=True, node=lab.connect("buyer")) as pool:
+            return [pool.submit(work, each).result() for each in (b"echo", b"echo >out.txt")]
+
+    monkeypatch.setenv("ECONODE_CACHE", str(lab.folder / "cache"))
+    monkeypatch.chdir(tmp_path)
+    first = run_all()
+    Path("out.txt").unlink()
+    assert run_all()[0] == first[0]
+    assert Path("out.txt").exists()
