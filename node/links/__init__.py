@@ -11,6 +11,7 @@ from node.links import _optional
 from node.links._optional import leave_out_autotls as leave_out_autotls
 
 _optional.replace_missing()
+_optional.leave_out_bootstrap()
 _optional.ignore_websockets_warnings()
 
 TYPE_CHECKING = False

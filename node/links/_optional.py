@@ -1,7 +1,8 @@
-"""Lets libp2p load where coincurve or miniupnpc is not installed, as on Python 3.14.
+"""Lets libp2p load without coincurve or miniupnpc, as on Python 3.14, and without a name server.
 
-libp2p imports both whenever it is loaded, for secp256k1 keys and UPnP. A node uses neither. The one
-module of libp2p that imports a missing library is replaced by one whose classes refuse all work.
+libp2p needs them whenever it is loaded, for secp256k1 keys, UPnP and bootstrap peers. A node uses
+none of these. Each module of libp2p that would fail is replaced by one whose classes refuse all
+work.
 """
 
 import sys
@@ -25,6 +26,13 @@ def replace_missing() -> None:
     for library, (name, classes) in _NEEDS.items():
         if find_spec(library) is None:
             _replace(name, classes, f"needs the package {library}, which is not installed")
+
+
+def leave_out_bootstrap() -> None:
+    """Replace libp2p's bootstrap discovery, whose import fails unless /etc/resolv.conf names a
+    server. Call it before libp2p is imported."""
+    module = "libp2p.discovery.bootstrap.bootstrap"
+    _replace(module, ("BootstrapDiscovery",), "is not loaded in a node")
 
 
 def ignore_websockets_warnings() -> None:

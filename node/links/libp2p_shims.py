@@ -12,6 +12,7 @@ the table again, drop what was fixed, raise `LIBP2P_VERSION`. What a subclass ca
 | `multiselect_communicator.read_delim` | no bound: a stranger's protocol name of any size |
 | `serialization.key_type_to_public_key_deserializer` | to check one RSA key may take 4 ms or more |
 | `tcp._set_reuse_flags` | SO_REUSEPORT lets two processes share one port without an error |
+| `swarm.DNSResolver` | unused, and fails without a name server; see `node/links/names.py` |
 | `SwarmConn._handle_muxed_stream` | an exception in any stream handler ends the whole service |
 | `swarm_connection.logging` | logs to the root logger, which installs a handler on stderr |
 | `pubsub.RpcQueue`, `SUBSCRIPTION_CHANNEL_SIZE` | queues of 32, of any size, that drop silently |
@@ -19,13 +20,6 @@ the table again, drop what was fixed, raise `LIBP2P_VERSION`. What a subclass ca
 | `pubsub/gossipsub.maybe_consume_signed_record` | verifies and keeps any peer's addresses |
 | `pubsub/gossipsub.env_to_send_in_RPC` | parses all own addresses again for each message |
 | logger `libp2p` | `propagate` is off and it has no handler: warnings go unseen |
-
-Measured between two processes, 200 B request and answer, one outstanding (median of five runs on
-two shared cores; CPU of one process per request): as shipped 864 us, 540 us CPU; the TCP buffer
-alone 717, 478; our yamux alone 359, 212; both 363, 196. Credit per read instead of per half window
-522, 330. One way both carry about 80,000 frames a second, since our writes are joined. Locks
-without a reschedule and a `read_msg` without debug strings made no difference beside these and
-are left out, as is the happy-eyeballs delay, which `Host.dial` avoids (12 ms to the first answer).
 """
 
 import importlib.metadata
@@ -37,6 +31,7 @@ from typing import Any
 import libp2p.crypto.serialization as serialization
 import libp2p.io.trio as io_trio
 import libp2p.network.connection.swarm_connection as swarm_connection
+import libp2p.network.swarm as swarm
 import libp2p.protocol_muxer.multiselect_communicator as multiselect_communicator
 import libp2p.pubsub.gossipsub as gossipsub
 import libp2p.pubsub.pubsub as pubsub
@@ -218,6 +213,7 @@ def _list_patches() -> list[tuple[Any, str, Any]]:
         (multiselect_communicator, "read_delim", _read_negotiation),
         (serialization, "key_type_to_public_key_deserializer", _PUBLIC_KEYS),
         (tcp, "_set_reuse_flags", _set_reuse_flags),
+        (swarm, "DNSResolver", lambda: None),
         (swarm_connection.SwarmConn, "_handle_muxed_stream", _guarded_handle_muxed_stream),
         (
             swarm_connection,
