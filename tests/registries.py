@@ -15,7 +15,10 @@ REMEDIES: dict[str, dict[str, str]] = {
         "declares": 'write TIER = "core" or "extra" in the __init__.py of the feature',
         "imports_no_extra": "look the service up by its class, or move it into the core",
     },
-    "test_suite.py": {"each_registry": "update the name in tests/registries.py"},
+    "test_suite.py": {
+        "each_registry": "update the name in tests/registries.py",
+        "every_skip": "begin the reason with a text that tests/skips.py lists, or add it there",
+    },
     "api/test_api.py": {
         "openapi_describes": _ROUTE,
         "every_method_for": _ROUTE,

@@ -10,6 +10,7 @@ import pytest
 
 from tests.placing import TESTS
 from tests.registries import REMEDIES
+from tests.skips import find_unlisted
 from tests.system.network import RealNode
 
 SKIPPING = {
@@ -22,7 +23,11 @@ SKIPPING = {
 
 @pytest.mark.parametrize(
     ("flags", "summary"),
-    [((), "4 skipped in"), (("--strict-skips",), "1 failed, 1 skipped, 2 errors in")],
+    [
+        ((), "4 skipped in"),
+        (("--strict-skips",), "1 failed, 1 skipped, 2 errors in"),
+        (("--require-root",), "1 failed, 3 skipped in"),
+    ],
 )
 def test_an_unlisted_skip_fails_only_with_the_option(tmp_path, flags, summary):
     for name, text in SKIPPING.items():
@@ -36,6 +41,34 @@ def test_an_unlisted_skip_fails_only_with_the_option(tmp_path, flags, summary):
         timeout=120,
     )
     assert f"= {summary}" in done.stdout
+
+
+def test_every_skip_in_the_source_has_a_listed_reason():
+    sources = {path: path.read_text() for path in TESTS.rglob("*.py")}
+    unlisted = [
+        f"{path}:{call.lineno}"
+        for path, source in sources.items()
+        if "skip" in source
+        for call in find_unlisted(source)
+    ]
+    assert unlisted == []
+
+
+@pytest.mark.parametrize(
+    ("source", "count"),
+    [
+        ("pytest.skip('only root makes devices')", 0),
+        ("pytest.mark.skipif(is_user, reason=f'only root makes {things}')", 0),
+        ("pytest.mark.skipif(is_user, reason=f'{who} makes devices')", 1),
+        ("pytest.skip(reason)", 1),
+        ("fail_or_skip('later')", 1),
+        (SKIPPING["test_in_call.py"], 1),
+        (SKIPPING["test_by_mark.py"], 1),
+        (SKIPPING["test_on_import.py"], 1),
+    ],
+)
+def test_an_unlisted_skip_is_found_without_running_it(source, count):
+    assert len(list(find_unlisted(source))) == count
 
 
 @pytest.mark.parametrize("place", REMEDIES)

@@ -1,4 +1,4 @@
-# Runs the tests marked `full`, which .ci/run leaves out: long runs, benchmarks and all jobs.
+# Runs all tests as root, with those marked `full`: long runs, extras, benchmarks and all jobs.
 name: Nightly
 
 on:
@@ -12,6 +12,13 @@ permissions:
 jobs:
   full:
     runs-on: ubuntu-24.04
+    # Network namespaces and mounts need privileges. The tests of the installation act as other
+    # users, who need the tests' version of Python in /usr/bin, as Debian 12 has it.
+    container:
+      image: python:3.11-bookworm
+      options: --privileged --init --shm-size=2g
+    env:
+      UV_PYTHON_INSTALL_DIR: /opt/pythons
     timeout-minutes: 360
     strategy:
       fail-fast: false
@@ -27,13 +34,17 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-node@v4
         with:
-          python-version: "3.11"
-      - run: sudo REQUIRE_ALL=1 .ci/programs
-      - run: sudo apt-get install -y --no-install-recommends qemu-user
+          node-version: 22
+      # git and pip distrust folders of another user.
+      - run: chown -R root:root . "$HOME"
+      - run: REQUIRE_ALL=1 .ci/programs
+      - run: apt-get install -y --no-install-recommends qemu-user
       - run: make setup-all
-      - run: make test-full ARGS="-m full --strict-skips --durations=25 ${{ matrix.part }}"
+      # Some tests need a second version of Python.
+      - run: .venv/bin/uv python install 3.12
+      - run: make test-full ARGS="--strict-skips --require-root --durations=25 ${{ matrix.part }}"
 
   image:
     runs-on: ubuntu-24.04

@@ -34,7 +34,7 @@ PLAIN = {"bash": ["--norc", "-c"], "zsh": ["-f", "-c"], "fish": ["--no-config", 
 @pytest.fixture(scope="module", params=list(ASK))
 def shell(request):
     if shutil.which(request.param) is None:
-        pytest.skip(f"there is no {request.param} on this machine")
+        pytest.skip(f"there is no shell {request.param} on this machine")
     return request.param
 
 

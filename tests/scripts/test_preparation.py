@@ -137,7 +137,7 @@ def test_a_verifier_on_another_processor_gets_the_same_bytes_and_fuel(run, tmp_p
     would take minutes; the emulator would end at any instruction that Nehalem lacks."""
     qemu = shutil.which("qemu-x86_64")
     if qemu is None or platform.machine() != "x86_64":
-        pytest.skip("needs an x86-64 machine with qemu-x86_64 (Debian: the package qemu-user)")
+        pytest.skip("there is no qemu-x86_64 (Debian: the package qemu-user), or this is no x86_64")
     from node.scripts import sandbox
 
     there = os.environ | {prepare.CACHE_VARIABLE: str(tmp_path)}

@@ -119,7 +119,7 @@ def give_agents_a_memory(ann, bob):
 
 @pytest.mark.full
 @pytest.mark.timeout(1_200)
-@pytest.mark.skipif(not os.path.exists(PYTHON), reason=f"no {PYTHON} for other users")
+@pytest.mark.skipif(not os.path.exists(PYTHON), reason=f"there is no system Python at {PYTHON}")
 def test_two_commands_each_then_the_three_tutorials():
     namespaces.require()
     _, up, *_ = list_shown(ROOT / "docs" / "pool.md")

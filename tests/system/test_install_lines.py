@@ -46,7 +46,7 @@ def paste(owner, line, folder, **more):
 
 @pytest.mark.full
 @pytest.mark.timeout(1_500)
-@pytest.mark.skipif(not os.path.exists(PYTHON), reason=f"no {PYTHON} for other users")
+@pytest.mark.skipif(not os.path.exists(PYTHON), reason=f"there is no system Python at {PYTHON}")
 def test_two_owners_paste_the_lines_and_run_the_readmes_program():
     namespaces.require()
     from_clone, from_url, client, uninstall, _ = list_blocks(ROOT / "docs" / "install.md")

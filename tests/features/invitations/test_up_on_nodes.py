@@ -17,7 +17,7 @@ def _sandbox(tmp_path):
     try:
         check_fitness(tmp_path)
     except Problem as problem:
-        pytest.skip(problem.detail)
+        pytest.skip(f"no native sandbox: {problem.detail}")
 
 
 @pytest.fixture

@@ -119,7 +119,7 @@ def test_a_request_gives_what_it_gives_directly(ways, case):
     responses, seen = [], []
     if server is None:
         if case in SCRIPTED_ONLY:
-            pytest.skip(SCRIPTED_ONLY[case])
+            pytest.skip(f"only with a scripted model server: {SCRIPTED_ONLY[case]}")
         clients[0].post(path, json=asked)  # a model computes a little differently from its cache
     for client in clients:
         if server is not None:
@@ -190,7 +190,7 @@ def test_the_anthropic_client_streams_a_tool_call_and_counts_tokens(ways):
             message = stream.get_final_message()
         counted = client.messages.with_raw_response.count_tokens(**asked)
         if server is None and model.endswith(":latest") and message.stop_reason != "tool_use":
-            pytest.skip("Ollama ignores tool_choice, and this model has called no tool")
+            pytest.skip("only with a scripted model server: Ollama has ignored tool_choice")
         call = message.content[-1]
         assert (message.stop_reason, call.name, call.input) == (
             "tool_use",
@@ -260,7 +260,7 @@ def test_a_page_in_chromium_gets_a_chat(lab, ways):
 def test_codex_finishes_a_turn(ways, tmp_path):
     server, model, _, shared = ways
     if server or not shutil.which("codex") or [x for _, x in socket.if_nameindex()] != ["lo"]:
-        pytest.skip("it needs MODEL_SERVERS, codex on PATH, and a namespace with only loopback")
+        pytest.skip("only with a real model server, codex on PATH, and no interface but loopback")
     (brief := tmp_path / "brief.md").write_text("Be brief.")  # its own take a small machine minutes
     (tmp_path / "config.toml").write_text(
         f'model_instructions_file = "{brief}"\n'
