@@ -339,7 +339,6 @@ def cheating(network, node, role, folder):
         restart(usual)
 
 
-@pytest.mark.full
 def test_a_seller_that_bills_above_the_bytes_gets_nothing(network, sell, tmp_path):
     buyer = network.nodes[3]
     with cheating(network, network.nodes[2], "seller", tmp_path):
@@ -351,7 +350,6 @@ def test_a_seller_that_bills_above_the_bytes_gets_nothing(network, sell, tmp_pat
         assert (read_total(buyer, network.nodes[2]), server.counts.tokens) == (0, 3)
 
 
-@pytest.mark.full
 def test_a_buyer_that_stops_signing_gets_two_windows(network, sell, tmp_path):
     server, answers = sell(1, "--jobs", "1"), []
     with (
