@@ -53,6 +53,7 @@ def test_a_task(network, scene, open_page, tmp_path):
     assert check_elsewhere(page, network, tmp_path)["facts"][-1]["kind"] == "task_ended"
 
 
+@pytest.mark.full
 def test_a_pack(network, scene, open_page):
     node = network.nodes[0]
     (digest,) = node.client.put_blobs([encode_items([b"a", b"bb", b"ccc"])], False)
@@ -72,6 +73,7 @@ def test_a_pack(network, scene, open_page):
     assert f"econode task result {task[:8]}.0" in page.locator("main").inner_text()
 
 
+@pytest.mark.full
 def test_auctions_and_their_bids(network, scene, open_page, tmp_path):
     page = open_page()
     go(page, f"auction/{scene.english}")
@@ -112,6 +114,7 @@ def test_an_account(network, scene, open_page, tmp_path):
     assert any(node.peer_id in json.dumps(fact) for fact in facts)
 
 
+@pytest.mark.full
 def test_an_entry(network, scene, open_page, tmp_path):
     page = open_page()
     position = network.nodes[0].client.status().certified_position
@@ -126,6 +129,7 @@ def test_an_entry(network, scene, open_page, tmp_path):
     )
 
 
+@pytest.mark.full
 def test_a_variable(network, scene, open_page):
     page = open_page()
     go(page, f"variable/{scene.variable}")
@@ -134,6 +138,7 @@ def test_a_variable(network, scene, open_page):
     shoot(page, "variable")
 
 
+@pytest.mark.full
 def test_an_offence(network, scene, open_page, tmp_path):
     page = open_page()
     go(page, f"evidence/{scene.offence}")
@@ -143,6 +148,7 @@ def test_an_offence(network, scene, open_page, tmp_path):
     assert (document["proven"], document["id"]) == (True, scene.offence)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("text", "heading"),
     [
@@ -185,6 +191,7 @@ def test_what_is_not_there_is_said_without_an_error(open_page, scene):
     assert "does not exist yet" in page.locator("main").inner_text()
 
 
+@pytest.mark.full
 def test_an_actor_is_shown_with_its_host_and_its_rate(network, open_page):
     node, page = network.nodes[0], open_page()
     show(page, "Actors")

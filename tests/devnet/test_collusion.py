@@ -24,6 +24,8 @@ from devnet.experiments.baselines import Rating, average, compute_local_trust, e
 from devnet.experiments.collusion import Run, run_scenario, spread, summarize
 from devnet.experiments.schemes import History, count_wins
 
+pytestmark = pytest.mark.full
+
 A, B, C = b"a", b"b", b"c"
 HONEST = 20
 """One for each capability, so that an auction has three bids."""
@@ -180,7 +182,6 @@ def test_results_compare_with_the_control_of_the_same_seed(runs: dict[str, Run])
         assert found.gained_per_bonded.median == pytest.approx(each, rel=1e-4, abs=1e-6)
 
 
-@pytest.mark.full
 def test_the_plot_is_the_same_each_time(
     tmp_path: Path, runs: dict[str, Run], capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -60,6 +60,7 @@ def make_job(folder: Path, files: int = 8) -> Path:
     return folder
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_while_the_nodes_start_leaves_nobody(tmp_path, number):
     folder = tmp_path / "net"

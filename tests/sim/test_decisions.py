@@ -12,6 +12,7 @@ from protocols.economy.books import Books
 from protocols.economy.model import Task
 
 
+@pytest.mark.full
 def test_ten_thousand_ballots_count_with_a_third_of_the_representatives_silent():
     verdict = run_poll(0, 10_000, "silent")
     assert (verdict.counted, verdict.is_right) == (10_000, True)
@@ -25,6 +26,7 @@ def test_no_representative_changes_a_result_or_gains(cheat):
     assert verdict.cheats_gain <= 0
 
 
+@pytest.mark.full
 def test_an_allowance_keeps_a_pure_buyer_going():
     assert run_pure_buyer(has_allowance=False) == 400
     assert run_pure_buyer(has_allowance=True) >= 0.95 * 1_400
@@ -43,6 +45,7 @@ def test_receipts_without_the_files_earn_nothing(monkeypatch):
     assert "has its files" in str(MarketWorld(plan).run(to_the_end=False).referee.violations)
 
 
+@pytest.mark.full
 def test_the_market_balances_only_since_tasks_keep_their_rates(monkeypatch):
     plans = [plan for seed in range(40) if (plan := make_plan(seed, None)).amendments][:4]
     worlds = [MarketWorld(plan).run() for plan in plans]

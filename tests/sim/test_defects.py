@@ -36,6 +36,7 @@ def test_a_defect_that_does_not_fit_is_an_error():
         pass
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", QUICK)
 def test_a_defect_is_found(name):
     defect = next(d for d in DEFECTS if d.name == name)

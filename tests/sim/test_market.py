@@ -1,6 +1,6 @@
 """The market on trial: worlds hold every invariant, attacks do not pay, mistakes are found.
 
-`make test-networks` runs a few seeds, each attack once and the quick defects, and
+`make test-networks` runs a few seeds, most attacks once and the quick defects, and
 `make test-full` 1,000 seeds and every defect.
 """
 
@@ -64,6 +64,22 @@ OTHER_SEEDS |= {"crying_executor": 7, "hostile_buyer": 1}
 """Where the attack costs next to nothing in that one, so that the luck of the draws decides."""
 DUTCH_SEED = 2
 LASTING = ("staller", "slow_executor", "copying_verifier")
+ON_EXTRAS = (
+    "careless_holder",
+    "censored_buyers",
+    "censored_english",
+    "copying_voter",
+    "idle_holder",
+    "kept_goods",
+    "late_dutch_leader",
+    "lazy_voter",
+    "picky_sellers_shills",
+    "rubbish_goods",
+    "sniping_english",
+    "stingy_opener",
+    "undelivered_goods",
+)
+"""Attacks on general auctions, variables and votes that CI leaves out. It keeps some on each."""
 QUICK = {
     "deposit_returned_twice": (22, "A5"),
     "price_off_by_one": (22, "A2"),
@@ -138,7 +154,15 @@ def make_former(seed, attack=None, *, version=4, usual=False):
     return make_plan(seed, attack, usual=usual, setting=Setting(version, is_plain=True))
 
 
-@pytest.mark.parametrize("name", sorted(n for n, a in ATTACKS.items() if a.is_tried))
+def list_attacks():
+    for name, attack in sorted(ATTACKS.items()):
+        if name in ON_EXTRAS:
+            yield pytest.param(name, marks=pytest.mark.full)
+        elif attack.is_tried:
+            yield name
+
+
+@pytest.mark.parametrize("name", list(list_attacks()))
 @pytest.mark.networks
 def test_an_attack_does_not_pay(name):
     """One world of each attack, beside the same one with the attackers honest."""
@@ -151,6 +175,7 @@ def test_an_attack_does_not_pay(name):
         assert len(list_facts(each, TaskEnded)) >= 10
 
 
+@pytest.mark.full
 @pytest.mark.networks
 def test_holding_back_dutch_acceptances_pays_only_before_version_5():
     gains = {}
@@ -294,6 +319,7 @@ def test_what_ordered_code_raises_breaks_an_invariant(monkeypatch):
     ]
 
 
+@pytest.mark.full
 @pytest.mark.networks
 def test_a_seed_gives_the_same_verdict_again():
     assert run_market_seed(9) == run_market_seed(9)

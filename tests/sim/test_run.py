@@ -87,6 +87,7 @@ def test_a_failure_prints_its_seed_and_how_to_see_it_again():
     assert "pre_prepare(0, 1" in again.stdout
 
 
+@pytest.mark.full
 def test_two_processes_do_what_one_does():
     reports = [run_seeds(40, 4, 4, jobs, lambda _: None) for jobs in (1, 2)]
     assert reports[0].trace_hash_all == reports[1].trace_hash_all

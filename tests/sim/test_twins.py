@@ -87,6 +87,7 @@ def test_a_bad_file_is_refused(text, reason):
         load_scenarios(text)
 
 
+@pytest.mark.full
 def test_the_command_writes_and_reads(tmp_path):
     path = tmp_path / "twins.json"
     first = CliRunner().invoke(app, ["twins", "--scenarios", "3", "--write", str(path), "--json"])

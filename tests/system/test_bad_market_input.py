@@ -9,6 +9,8 @@ from node.home.config import Capability
 from tests.system.network import FREE, read_place, wait_until
 from tests.system.trading import do, list_awards, make_traders, open_auction, run, wait_known
 
+pytestmark = pytest.mark.full
+
 HUGE, BEYOND, UNKNOWN = str(FREE * 2), str(1 << 63), "ffff0000ffff"
 SELL = ("auction", "open", "vickrey", "--sell")
 VARIABLE = ("variable", "open", "speed", "--initial", "1", "--high", "5")

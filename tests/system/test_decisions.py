@@ -83,6 +83,7 @@ def test_the_opener_withdraws_a_poll_before_its_first_ballot(town):
     wait_until(lambda: light.python.polls.get(poll)["state"] == "ended", "the end")
 
 
+@pytest.mark.full
 def test_a_representative_carries_the_ballot_of_a_voter_that_has_gone(town):
     (light,), first = town.outside, town.nodes[0]
     others = [compute_peer_id(PrivateKey.generate().public) for _ in range(2_600)]
@@ -116,6 +117,7 @@ def test_two_members_and_a_standing_consent_change_the_fee_for_all(town):
     assert do(first, "ledger", "verify")["valid"]
 
 
+@pytest.mark.full
 def test_a_change_of_an_allowance_keeps_the_terms_that_it_omits(town):
     payer, to = town.nodes[3], town.nodes[1].peer_id
 

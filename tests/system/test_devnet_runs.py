@@ -116,6 +116,7 @@ def test_a_node_killed_during_the_job_catches_up(job, victim, homes):
         assert sound.code == 0, sound.out
 
 
+@pytest.mark.full
 def test_ctrl_c_in_the_middle_leaves_no_process(job, tmp_path):
     folder = tmp_path / "net"
     command = [sys.executable, "-m", "node.cli", "devnet", "--json", "--job", str(job)]

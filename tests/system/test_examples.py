@@ -55,6 +55,7 @@ def test_federated():
     assert plain < 50 < 80 < trimmed
 
 
+@pytest.mark.full
 def test_map_reduce(tmp_path):
     folder = tmp_path / "my texts"
     (folder / "more").mkdir(parents=True)
@@ -65,6 +66,7 @@ def test_map_reduce(tmp_path):
     assert run("map_reduce", folder).splitlines() == ["3 tea", "2 café", "1 and"]
 
 
+@pytest.mark.full
 def test_shared_counter():
     assert run("shared_counter").startswith("visit 1\nonly I write the report now")
 

@@ -50,6 +50,7 @@ def list_states(node):
     return [task["state"] for task in found["tasks"]]
 
 
+@pytest.mark.full
 def test_more_runs_wait_than_a_token_has_streams(node):
     async def main():
         async with econode.connect(node.home.path) as client:

@@ -123,6 +123,7 @@ def test_actors_call_each_other_hear_topics_and_keep_timers(town, node):
     assert read(town, "probe/clock").state["count"] == 3
 
 
+@pytest.mark.full
 def test_one_that_blocks_or_dies_keeps_no_other_waiting(town, node, tmp_path):
     deploy(town, "solo", PROBE)
     node.actor("solo/slow").block.send(str(tmp_path / "held"))
@@ -148,6 +149,7 @@ class Newer(econode.Actor):
 """
 
 
+@pytest.mark.full
 def test_an_upgrade_migrates_the_state_or_keeps_the_old_program(town, node):
     deploy(town, "aging", PROBE)
     assert [node.actor(f"aging/{n}").add(n) for n in (0, 4)] == [0, 4]
@@ -223,6 +225,7 @@ class Summing(BaseHTTPRequestHandler):
         self.wfile.write(json.dumps(answer).encode())
 
 
+@pytest.mark.full
 def test_a_url_is_a_program_too(town, node):
     with HTTPServer(("127.0.0.1", 0), Summing) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -232,6 +235,7 @@ def test_a_url_is_a_program_too(town, node):
     wait_until(lambda: read(town, "probe/told").state.get("count") == 6, "what it sent")
 
 
+@pytest.mark.full
 def test_nothing_is_lost_with_a_holder_and_its_disk(town, node):
     counter = node.actor("probe/lasting")
     assert counter.add() == 1

@@ -48,6 +48,7 @@ def test_a_sale_by_hand(running):
     running.fail("no-agreement", "auction", "deliver", auction, "--note", "here")
 
 
+@pytest.mark.full
 def test_english_and_dutch_terms(running):
     opened = running.do("auction", "open", "english", "--sell", "--lot", "a:5", "--cap", 50)
     terms = running.do("auction", "show", opened["auction"])["terms"]
@@ -74,6 +75,7 @@ def test_bundles(running):
     assert [bundle["lots"] for bundle in shown["bids"][0]["bundles"]] == [["cpu", "gpu"], ["gpu"]]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     "arguments",
     [

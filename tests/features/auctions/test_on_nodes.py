@@ -90,6 +90,7 @@ def test_english_by_hand(market):
     assert list_awards(found) == [(second.peer_id, ("hand",), 40)]
 
 
+@pytest.mark.full
 def test_dutch_by_hand(market):
     opener, first, second, _ = market.nodes
     terms = ("--lot", "hand:10", "--cap", 100, "--start", 100, "--step", 10, "--step-time", "500ms")
@@ -159,6 +160,7 @@ def test_a_delivered_file_comes_to_the_payer_by_itself(market, tmp_path, directi
     assert payer.client.auctions.result(auction[:8], bidder.peer_id) == goods
 
 
+@pytest.mark.full
 def test_a_bid_by_hand_survives_kill_9(market):
     opener, bidder, late, _ = market.nodes
     listed = ("--bidder", bidder.peer_id, "--bidder", late.peer_id)
@@ -176,6 +178,7 @@ def test_a_bid_by_hand_survives_kill_9(market):
     market.wait_linked()
 
 
+@pytest.mark.full
 def test_an_auction_without_a_bid_is_cancelled_or_unsold(market):
     opener = market.nodes[0]
     terms = ("--lot", "hand:10", "--cap", 100)
@@ -191,6 +194,7 @@ def test_an_auction_without_a_bid_is_cancelled_or_unsold(market):
 # --- by agents ------------------------------------------------------------------------------------
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("kind", "side", "winner", "low", "high"),
     [
@@ -276,6 +280,7 @@ def test_agents_bid_for_several_lots(market, kind, lots):
     assert {bid.bidder for bid in found.bids} == {node.peer_id for node in others}
 
 
+@pytest.mark.full
 def test_hands_and_agents_mix(market):
     opener, *others = market.nodes
     auction = open_auction(opener, "vickrey", "--sell", "--lot", "gpu-mixed:10", "--cap", 1_000,

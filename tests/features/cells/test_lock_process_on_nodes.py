@@ -16,6 +16,8 @@ from node.features.cells.commands.lock import LOST
 from tests.features.cells.test_lock_kills_on_nodes import lives
 from tests.system.network import make_environment, run_alone, wait_until
 
+pytestmark = pytest.mark.full
+
 ENTRY = (sys.executable, "-c", "from node.entry import main; main()")
 COUNTING = """
 import os, signal, sys, time

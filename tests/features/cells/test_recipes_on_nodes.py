@@ -10,6 +10,8 @@ import pytest
 import econode
 from tests.system.network import ROOT, start_process, wait_until
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture(scope="module")
 def nodes(own_network):
@@ -86,7 +88,6 @@ def test_a_job_is_repeated_until_it_succeeds(nodes, tmp_path):
     assert 0 < failed < done
 
 
-@pytest.mark.full
 def test_a_leader_that_is_stopped_loses_its_service_and_stands_by(nodes, tmp_path):
     log, name = tmp_path / "log", f"{nodes[0].peer_id}/chief"
     words = ("--lasts", "5s", *occupy(log, "wait"))

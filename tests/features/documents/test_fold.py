@@ -89,6 +89,7 @@ NUMBER = st.integers(0, 1000)
 VERBS = st.sampled_from(["splice", "splice", "splice", "count", "put", "meet"])
 
 
+@pytest.mark.full
 @pytest.mark.usefixtures("small_blocks")
 @settings(max_examples=150, deadline=None, derandomize=True)
 @given(st.lists(st.tuples(st.integers(0, 3), VERBS, NUMBER, NUMBER), min_size=15, max_size=50))

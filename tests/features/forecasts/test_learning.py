@@ -15,12 +15,14 @@ ME, TERMS = bytes(32), TaskTerms(run_us=10**6, mechanism="first_price")
 ALONE = Awarded(ME, 1, ME, 500, 500, 0, 10**6, ME, (TaskBid(ME, 500, 1),))
 
 
+@pytest.mark.full
 def test_a_slow_seller_loses_less_by_learning():
     learnt, fixed = (sell([own, None, None], 300, SLOW).gain for own in (None, "rate"))
     assert fixed < 0
     assert learnt > fixed + 0.1
 
 
+@pytest.mark.full
 def test_a_learner_gains_by_its_markup_where_winners_get_their_bid():
     learnt, fixed = (
         sell([own, FLAT, FLAT], 150, EQUAL, "first_price").gain for own in (None, "rate")
@@ -28,6 +30,7 @@ def test_a_learner_gains_by_its_markup_where_winners_get_their_bid():
     assert learnt > fixed + 0.1
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("way", ["vickrey", "first_price"])
 def test_three_learners_raise_prices_little(way):
     three = sell([None] * 3, 300, EQUAL, way)

@@ -58,6 +58,7 @@ class _Watched(MarketWorld):
             self.star.add(left[0])
 
 
+@pytest.mark.full
 def test_in_brawls_each_light_node_has_the_duties_and_credits_of_the_whole_state():
     kinds = set()
     for seed in range(3):

@@ -185,6 +185,7 @@ def test_a_light_node_has_private_notes_and_no_shared_space(town):
             node.memory("lab").create()
 
 
+@pytest.mark.full
 def test_a_killed_buyer_finds_its_results_after_a_change_of_members(town, newcomer):
     with econode.connect(town.buyer.home.path) as node:
         tasks = [node.submit("shout", b"slow %d" % number) for number in range(3)]

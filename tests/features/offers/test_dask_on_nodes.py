@@ -14,6 +14,8 @@ from tests.features.offers.test_serve_on_nodes import Serving, list_offered
 from tests.system.dask_cluster import Dask
 from tests.system.network import Network, wait_until
 
+pytestmark = pytest.mark.full
+
 WORK = '''
 import os, sys, time
 from pathlib import Path
@@ -99,7 +101,6 @@ class _Trap:
         return Path.touch, (self._path,)
 
 
-@pytest.mark.full
 def test_the_room_follows_the_workers_that_pass_the_sample(town, dask, tmp_path):
     first = dask.start_worker(1, "--nanny")
     with _serve(town, tmp_path, dask, "shout", "work:shout") as serving:
