@@ -54,9 +54,19 @@ def _get_summary(operation: dict[str, Any]) -> str:
     return text.split(". ")[0].split("; ")[0].rstrip(".").replace("|", "\\|")
 
 
+def _render_description(described: dict[str, Any]) -> str:
+    """Render an operation's or a schema's description, one line for each paragraph or list item."""
+    blocks = []
+    for paragraph in re.split(r"\n\s*\n", described.get("description", "")):
+        text, *items = re.split(r"(?m)^ *(?=- )", paragraph)
+        blocks.append(" ".join(text.split()))
+        blocks.append("\n".join(" ".join(item.split()) for item in items))
+    return "\n\n".join(filter(None, blocks)) + "\n"
+
+
 def _render_operation(method: str, path: str, operation: dict[str, Any]) -> Iterator[str]:
     yield f"### {method} {path}\n"
-    yield " ".join(operation.get("description", "").split()) + "\n"
+    yield _render_description(operation)
     yield f"{_RIGHTS[operation['x-right']]}\n"
     parameters = [each for each in operation.get("parameters", ()) if each["in"] != "header"]
     if parameters:
@@ -131,7 +141,7 @@ def _render_structs(schemas: dict[str, Any]) -> Iterator[str]:
     for name in [*sorted(set(schemas) - facts), *sorted(facts)]:
         schema = schemas[name]
         yield f"### {name}\n"
-        yield " ".join(schema.get("description", "").split()) + "\n"
+        yield _render_description(schema)
         if "oneOf" in schema:
             kinds = schema["discriminator"]["mapping"]
             yield ", ".join(

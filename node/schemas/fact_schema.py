@@ -5,6 +5,7 @@ The schemas are made from the facts' structs, and match `node.schemas.facts.desc
 """
 
 from collections.abc import Iterator
+from inspect import cleandoc
 from typing import Any, get_args
 
 import msgspec
@@ -54,7 +55,7 @@ def _add(kind: type, schemas: dict[str, Any], tag: str = "") -> str:
             properties[field.name] = _describe(field.type, schemas, is_key=is_key)
         schemas[name] = {
             "type": "object",
-            "description": " ".join((kind.__doc__ or "").split()),
+            "description": cleandoc(kind.__doc__ or ""),
             "properties": properties,
             "required": [*(("kind",) if tag else ()), *(f.name for f in list_always(info))],
             "additionalProperties": False,
