@@ -28,7 +28,7 @@ from devnet.experiments.selection import (
     Course,
     imitate,
 )
-from econode.pool.check_rate import ONE_IN_MAX, find_one_in
+from econode.pool.scheduling.check_rate import ONE_IN_MAX, find_one_in
 from protocols.genesis import Parameters
 
 PATIENT = "lies once trusted"

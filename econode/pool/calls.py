@@ -22,8 +22,8 @@ from typing import Any, NamedTuple
 from econode.errors import NotReproducible
 from econode.formats.file_list import NamedFile
 from econode.formats.folder_listing import Listing
-from econode.pool.packages import Packages, StoredLock
-from econode.pool.shared_copies import SharedCopy
+from econode.pool.capture.packages import Packages, StoredLock
+from econode.pool.local.shared_copies import SharedCopy
 from econode.pool.states import State, Status
 from econode.pool.termination import masking
 from econode.runtime import own_modules

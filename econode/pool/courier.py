@@ -26,12 +26,12 @@ from econode.formats.direct_packs import (
 from econode.formats.pack_format import InvalidPack
 from econode.pool.calls import Delivery, Program
 from econode.pool.intake import Intake
-from econode.pool.line import Ending, Line
-from econode.pool.packs import Failed, Pack, read_given
-from econode.pool.partners import Partner, Partners
 from econode.pool.progress import Warner
-from econode.pool.purse import Purse
-from econode.pool.timing import Timing
+from econode.pool.remote.line import Ending, Line
+from econode.pool.remote.packs import Failed, Pack, read_given
+from econode.pool.remote.partners import Partner, Partners
+from econode.pool.remote.purse import Purse
+from econode.pool.scheduling.timing import Timing
 
 REFUSED_SECONDS = 30.0
 """After the node has refused to buy from a seller, the seller gets no packs for this long."""

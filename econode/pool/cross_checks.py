@@ -15,11 +15,11 @@ from econode.formats import failure_codes
 from econode.formats.file_list import encode_with_files
 from econode.pool.calls import Call, Delivery, Program
 from econode.pool.intake import ACCEPTED, Intake
-from econode.pool.notes import clean
-from econode.pool.packs import Pack
-from econode.pool.partners import Partner
 from econode.pool.queue import ALONE_SECONDS
-from econode.pool.records import Records
+from econode.pool.remote.packs import Pack
+from econode.pool.remote.partners import Partner
+from econode.pool.results.notes import clean
+from econode.pool.scheduling.records import Records
 from econode.pool.states import Event
 from econode.values import find_difference
 

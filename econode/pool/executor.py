@@ -33,32 +33,32 @@ from econode.jobs.record import Placed, Record
 from econode.machine.cache_folder import find_cache
 from econode.node import Node
 from econode.pool import mapping, setup, termination, travelling
-from econode.pool.arrivals import Arrivals
-from econode.pool.cache import Cache
 from econode.pool.calls import OWN, Call, Outcome, Program
-from econode.pool.direct import Direct
-from econode.pool.disputes import Disputes
-from econode.pool.downloads import Downloads
-from econode.pool.endings import Endings
+from econode.pool.capture.offer import Offer
+from econode.pool.capture.offer_rules import read_rules
+from econode.pool.capture.programs import Options, Programs
+from econode.pool.capture.store import Store
 from econode.pool.intake import Intake
-from econode.pool.market import Market
-from econode.pool.network import Network
-from econode.pool.offer import Offer
-from econode.pool.offer_rules import read_rules
-from econode.pool.own_machine import OwnWorker
-from econode.pool.own_pool import OwnPool
+from econode.pool.local.own_machine import OwnWorker
+from econode.pool.local.own_pool import OwnPool
 from econode.pool.pickling import Seen, Shared
-from econode.pool.placement import Placement
-from econode.pool.programs import Options, Programs
 from econode.pool.progress import Progress, Warner, is_watched
-from econode.pool.purse import Purse
 from econode.pool.queue import Queue
-from econode.pool.records import Records
-from econode.pool.results import read_result
+from econode.pool.remote.direct import Direct
+from econode.pool.remote.downloads import Downloads
+from econode.pool.remote.market import Market
+from econode.pool.remote.purse import Purse
+from econode.pool.remote.tasks import Network
+from econode.pool.remote.traffic import Traffic
+from econode.pool.results.arrivals import Arrivals
+from econode.pool.results.cache import Cache
+from econode.pool.results.decoding import read_result
+from econode.pool.results.disputes import Disputes
+from econode.pool.results.endings import Endings
+from econode.pool.results.review import Placement
 from econode.pool.sampling import Sampler
+from econode.pool.scheduling.records import Records
 from econode.pool.states import State
-from econode.pool.store import Store
-from econode.pool.traffic import Traffic
 from econode.runtime.function_call import TOLERANCE
 from econode.runtime.output import Event
 

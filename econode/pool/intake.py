@@ -10,9 +10,9 @@ from collections.abc import Iterable
 
 from econode.errors import Error, NotReproducible
 from econode.pool.calls import Call, Delivery
-from econode.pool.disputes import Disputes, Rivals
-from econode.pool.downloads import Downloads
-from econode.pool.endings import Endings
+from econode.pool.remote.downloads import Downloads
+from econode.pool.results.disputes import Disputes, Rivals
+from econode.pool.results.endings import Endings
 from econode.pool.sampling import Sampler
 
 ACCEPTED = "accepted"

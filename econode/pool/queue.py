@@ -16,7 +16,7 @@ from collections.abc import Callable
 from math import inf
 
 from econode.pool.calls import Call, Program
-from econode.pool.own_machine import OwnWorker
+from econode.pool.local.own_machine import OwnWorker
 from econode.pool.states import Event, State, advance
 
 ALONE_SECONDS = 2.0

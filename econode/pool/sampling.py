@@ -17,16 +17,16 @@ from dataclasses import replace
 from functools import partial
 
 from econode.errors import NotReproducible
-from econode.pool.arrivals import have_same_files, list_written
 from econode.pool.calls import BY_BUYER, OWN, UNCHECKED, Call, Delivery, Outcome, Program
-from econode.pool.disputes import have_equal_files
-from econode.pool.downloads import Downloads
-from econode.pool.endings import Endings
-from econode.pool.notes import clean
-from econode.pool.own_machine import OwnWorker
+from econode.pool.local.own_machine import OwnWorker
 from econode.pool.progress import Warner
-from econode.pool.records import Records
-from econode.pool.results import read_result
+from econode.pool.remote.downloads import Downloads
+from econode.pool.results.arrivals import have_same_files, list_written
+from econode.pool.results.decoding import read_result
+from econode.pool.results.disputes import have_equal_files
+from econode.pool.results.endings import Endings
+from econode.pool.results.notes import clean
+from econode.pool.scheduling.records import Records
 from econode.runtime.output import Event
 from econode.values import find_difference
 

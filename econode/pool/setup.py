@@ -15,8 +15,8 @@ from typing import Any, Literal, SupportsIndex
 from econode.errors import Error
 from econode.machine import environments
 from econode.machine.machine_size import count_cores, read_memory_bytes
-from econode.pool.market import COMMITTEE_AWAY, NO_SELLER, Market
-from econode.pool.own_pool import PoolOptions
+from econode.pool.local.own_pool import PoolOptions
+from econode.pool.remote.market import COMMITTEE_AWAY, NO_SELLER, Market
 from econode.work import Terms
 
 Packages = Sequence[str] | str | os.PathLike[str]

@@ -474,7 +474,10 @@ def _is_for_an_import(folder: str = "packages/") -> bool:
     while frame is not None:
         if frame.f_code.co_name == "<module>" and folder in frame.f_code.co_filename:
             return True
-        if frame.f_globals.get("__name__") in ("econode.runtime.job", "econode.pool.own_worker"):
+        if frame.f_globals.get("__name__") in (
+            "econode.runtime.job",
+            "econode.pool.local.own_worker",
+        ):
             return False
         frame = frame.f_back
     return False

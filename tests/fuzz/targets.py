@@ -39,7 +39,7 @@ from econode.formats.file_list import (
 )
 from econode.formats.folder_listing import FOLDER, Entry, decode_listing, encode_listing
 from econode.machine import environments
-from econode.pool.packs import read_given
+from econode.pool.remote.packs import read_given
 from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal

@@ -2,7 +2,7 @@
 
 from fastapi import Response
 
-from econode.pool.check_rate import find_one_in
+from econode.pool.scheduling.check_rate import find_one_in
 from identity.keys import compute_peer_id, parse_peer_id
 from node.api.bodies import answer
 from node.api.checks import check_peer

@@ -1,6 +1,6 @@
 """Keeps, across jobs and restarts, how many checks each seller has passed for this node.
 
-`econode/pool/check_rate.py` turns a record into a rate of checks. A seller is outvoted, or "loses a
+The pool's `check_rate.py` turns a record into a rate of checks. A seller is outvoted, or "loses a
 vote", when the majority in a check gets another result. That resets its count and the counts of the
 accounts that it invited. `outvoted.py` stores the outvoted sellers, and `inviters.py` finds each
 seller's inviters.

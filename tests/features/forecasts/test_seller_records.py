@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from crdt import facts
-from econode.pool.check_rate import ONE_IN_MAX, find_one_in
+from econode.pool.scheduling.check_rate import ONE_IN_MAX, find_one_in
 from identity.keys import PrivateKey, compute_peer_id
 from identity.schema import U63_MAX
 from node.features.forecasts import inviters, outvoted, seller_records

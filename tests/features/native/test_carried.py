@@ -11,11 +11,11 @@ import pytest
 from econode.errors import Error
 from econode.formats.file_list import decode_with_files
 from econode.pool.calls import Outcome
-from econode.pool.packages import Packages, StoredLock
-from econode.pool.programs import Options, Programs
+from econode.pool.capture.packages import Packages, StoredLock
+from econode.pool.capture.programs import Options, Programs
+from econode.pool.capture.store import Store
 from econode.pool.progress import Warner
-from econode.pool.results import read_result
-from econode.pool.store import Store
+from econode.pool.results.decoding import read_result
 from tests.features.native.seller import needs_landlock, selling
 from tests.features.native.wheels import write_wheel
 

@@ -7,8 +7,8 @@ import pytest
 from econode.errors import Error, Refused
 from econode.machine.environments import name_version
 from econode.machine.package_index import MACHINE, PYTHON, PYTHONS
-from econode.pool import market
-from econode.pool.market import NO_SELLER, Market
+from econode.pool.remote import market
+from econode.pool.remote.market import NO_SELLER, Market
 
 FOREIGN = "aarch64" if MACHINE == "x86_64" else "x86_64"
 OTHER = next(each for each in PYTHONS if each != PYTHON)

@@ -6,7 +6,7 @@ import pytest
 
 from econode.errors import Error, Refused
 from econode.machine.environments import CAPABILITY_VERSION
-from econode.pool.market import Market
+from econode.pool.remote.market import Market
 
 PLATFORM = CAPABILITY_VERSION.rpartition("-")[0]
 TOLD = r"older Econode .*\(bob\): their owners must upgrade"

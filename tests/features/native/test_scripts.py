@@ -10,12 +10,12 @@ import pytest
 
 from econode.formats.file_list import decode_with_files
 from econode.pool.calls import Outcome
-from econode.pool.placement import Placement
-from econode.pool.programs import Options, Programs
+from econode.pool.capture.programs import Options, Programs
+from econode.pool.capture.store import Store
 from econode.pool.progress import Warner
 from econode.pool.queue import Queue
-from econode.pool.results import read_result
-from econode.pool.store import Store
+from econode.pool.results.decoding import read_result
+from econode.pool.results.review import Placement
 from econode.pool.travelling import run_script
 from node.features.tasks.commands.run_native import _reword_warnings
 from tests.features.native.seller import needs_landlock, selling

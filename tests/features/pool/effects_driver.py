@@ -14,7 +14,7 @@ from types import ModuleType
 
 import econode
 from econode.pool.queue import Queue
-from econode.pool.records import Records
+from econode.pool.scheduling.records import Records
 
 PRELUDE = """
 import ctypes, os, shutil, subprocess, sys, numpy as np

@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 from econode import FunctionFailed, values
-from econode.pool.arrivals import Arrivals
 from econode.pool.calls import Outcome
-from econode.pool.endings import Endings
-from econode.pool.offer import list_offered
-from econode.pool.offer_rules import read_rules
-from econode.pool.placement import Placement
+from econode.pool.capture.offer import list_offered
+from econode.pool.capture.offer_rules import read_rules
 from econode.pool.progress import Warner
 from econode.pool.queue import Queue
+from econode.pool.results.arrivals import Arrivals
+from econode.pool.results.endings import Endings
+from econode.pool.results.review import Placement
 from econode.runtime.function_call import RETURNED
 from tests.features.pool.test_faults import make_call
 

@@ -16,19 +16,19 @@ from econode.formats.file_list import NamedFile, encode_with_files
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED, encode_results
 from econode.jobs.record import Record
 from econode.pool.calls import Call, Program
-from econode.pool.direct import Direct
-from econode.pool.disputes import Disputes
-from econode.pool.downloads import Downloads
-from econode.pool.endings import Endings
+from econode.pool.capture.offer import Offer
+from econode.pool.capture.offer_rules import OfferRules
+from econode.pool.capture.store import Store
 from econode.pool.intake import Intake
-from econode.pool.line import Ending
-from econode.pool.market import Market
-from econode.pool.offer import Offer
-from econode.pool.offer_rules import OfferRules
-from econode.pool.purse import Purse
-from econode.pool.records import Records
+from econode.pool.remote.direct import Direct
+from econode.pool.remote.downloads import Downloads
+from econode.pool.remote.line import Ending
+from econode.pool.remote.market import Market
+from econode.pool.remote.purse import Purse
+from econode.pool.results.disputes import Disputes
+from econode.pool.results.endings import Endings
 from econode.pool.sampling import Sampler
-from econode.pool.store import Store
+from econode.pool.scheduling.records import Records
 from econode.runtime.function_call import RETURNED
 
 CODE = NamedFile(bytes(32), 1, "function")

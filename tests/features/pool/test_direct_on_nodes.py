@@ -16,8 +16,8 @@ import pytest
 import econode
 from econode.client.transport import finish
 from econode.formats.direct_packs import SUBPROTOCOL
-from econode.pool.own_machine import OwnWorker
-from econode.pool.partners import PATH
+from econode.pool.local.own_machine import OwnWorker
+from econode.pool.remote.partners import PATH
 from tests.features.native.seller import needs_landlock
 from tests.features.pool.test_pair_on_nodes import lab, make_work, node  # noqa: F401
 from tests.system.page_steps import make_address
@@ -217,8 +217,8 @@ def test_the_cache_keeps_direct_results(open_pool):
 
 
 def test_a_call_that_outlasts_its_allowance_becomes_a_task(node, open_pool, monkeypatch):
-    monkeypatch.setattr("econode.pool.timing.FIRST_ALLOWANCE_SECONDS", 1)
-    monkeypatch.setattr("econode.pool.timing.LONG_SECONDS", 0.9)
+    monkeypatch.setattr("econode.pool.scheduling.timing.FIRST_ALLOWANCE_SECONDS", 1)
+    monkeypatch.setattr("econode.pool.scheduling.timing.LONG_SECONDS", 0.9)
     with open_pool(checks="none") as pool:
         assert pool.submit(time.sleep, 2).result(90) is None
     job = read_job(node)

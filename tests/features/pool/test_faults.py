@@ -28,32 +28,32 @@ from econode.client.transport import finish
 from econode.errors import Error, FunctionFailed, NotReproducible, NotRunning
 from econode.formats.file_list import NamedFile, encode_with_files
 from econode.jobs.record import Record
-from econode.pool.cache import Cache, Placed
 from econode.pool.calls import Call, Delivery, Outcome, Program
-from econode.pool.direct import Direct
-from econode.pool.disputes import Disputes
-from econode.pool.downloads import Downloads
-from econode.pool.endings import Endings
+from econode.pool.capture.offer_rules import OfferRules
+from econode.pool.capture.programs import Options, Programs
+from econode.pool.capture.store import Store
 from econode.pool.intake import Intake
+from econode.pool.local.own_machine import OwnWorker
+from econode.pool.local.own_pool import OwnPool, PoolOptions
+from econode.pool.local.shared_copies import SharedCopy
 from econode.pool.mapping import zip_arguments
-from econode.pool.market import Market
-from econode.pool.network import Network
-from econode.pool.notes import Notes, Speaker
-from econode.pool.offer_rules import OfferRules
-from econode.pool.own_machine import OwnWorker
-from econode.pool.own_pool import OwnPool, PoolOptions
 from econode.pool.pickling import Packer
-from econode.pool.placement import Placement
-from econode.pool.programs import Options, Programs
 from econode.pool.progress import Warner
-from econode.pool.purse import Purse
 from econode.pool.queue import Queue
-from econode.pool.records import Records
-from econode.pool.results import read_result
+from econode.pool.remote.direct import Direct
+from econode.pool.remote.downloads import Downloads
+from econode.pool.remote.market import Market
+from econode.pool.remote.purse import Purse
+from econode.pool.remote.tasks import Network
+from econode.pool.remote.watcher import Watcher
+from econode.pool.results.cache import Cache, Placed
+from econode.pool.results.decoding import read_result
+from econode.pool.results.disputes import Disputes
+from econode.pool.results.endings import Endings
+from econode.pool.results.notes import Notes, Speaker
+from econode.pool.results.review import Placement
 from econode.pool.sampling import Sampler
-from econode.pool.shared_copies import SharedCopy
-from econode.pool.store import Store
-from econode.pool.watcher import Watcher
+from econode.pool.scheduling.records import Records
 from econode.runtime.function_call import RAISED, RETURNED, TEXT_CHARS_MAX
 from tests.waiting import wait_until
 
@@ -90,7 +90,7 @@ def doubt(call, output=None):
 
 
 def test_a_call_of_an_earlier_run_fails_if_the_node_stays_away(tmp_path, monkeypatch):
-    monkeypatch.setattr("econode.pool.network.AWAY_SECONDS_MAX", 0)
+    monkeypatch.setattr("econode.pool.remote.tasks.AWAY_SECONDS_MAX", 0)
     endings, purse, call = Endings(tmp_path, None), Purse(), make_call(tmp_path)
     market, record = Market(Gone(), {}), Record(Gone())
     intake = Intake(endings, make_disputes(tmp_path), Downloads(Gone(), endings), None, True)
@@ -122,8 +122,8 @@ def test_a_slow_file_delays_only_its_call_which_then_runs_again(tmp_path, monkey
         result = Delivery(files, SEVEN, "spot", "ab", "worker")
         downloads.fetch(send(call, endings.placement.queue), result, got.append)
     assert [each.body for each in got] == [SEVEN]
-    monkeypatch.setattr("econode.pool.downloads.warn", got.append)
-    monkeypatch.setattr("econode.pool.downloads.WAIT_SECONDS", 0)
+    monkeypatch.setattr("econode.pool.remote.downloads.warn", got.append)
+    monkeypatch.setattr("econode.pool.remote.downloads.WAIT_SECONDS", 0)
     wait_until(lambda: got[-1] is None, "the end of the wait", 10)
     assert "did not deliver a file" in got[1]
     assert (endings.placement.queue.take_all(), downloads.withholding) == (calls[:1], ["worker"])

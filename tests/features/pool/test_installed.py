@@ -6,7 +6,7 @@ import zipfile
 
 import pytest
 
-from econode.pool import modules
+from econode.pool.capture import modules
 from tests.features.native.wheels import write_wheel
 
 

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from econode.errors import Error
-from econode.pool.environment_secrets import Secrets
-from econode.pool.offer import list_offered
-from econode.pool.offer_rules import read_rules
+from econode.pool.capture.environment_secrets import Secrets
+from econode.pool.capture.offer import list_offered
+from econode.pool.capture.offer_rules import read_rules
 
 OFFERED = ["data", "data/a.csv", "data/tokens.txt", "keywords.txt", "same.csv"]
 PRIVATE = [

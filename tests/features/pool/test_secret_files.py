@@ -7,8 +7,8 @@ import string
 
 import pytest
 
-from econode.pool.environment_secrets import Secrets, holds_key
-from econode.pool.offer_rules import OfferRules
+from econode.pool.capture.environment_secrets import Secrets, holds_key
+from econode.pool.capture.offer_rules import OfferRules
 
 HEX = "0123456789abcdef"
 

@@ -1,0 +1,1 @@
+"""Captures a function at its submission, with its modules, packages and files."""

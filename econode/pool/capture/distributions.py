@@ -1,0 +1,65 @@
+"""Reads the metadata of installed Python packages: their dependencies and their files.
+
+An Executor uses this to send a function's packages to sellers, the machines that run it.
+"""
+
+import json
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from importlib import metadata
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+from econode.pool.capture import modules
+
+_COMPILED = (".so", ".pyd", ".dylib", ".dll")
+_DESCRIBING = ("METADATA", "entry_points.txt", "top_level.txt")
+
+
+def list_needed(names: Iterable[str]) -> set[str]:
+    """The installed packages among `names`, with their transitive dependencies on this machine."""
+    from packaging.requirements import InvalidRequirement, Requirement
+
+    installed, found = modules.list_versions(), set[tuple[str, str]]()
+    waiting = [(name, "") for name in names]
+    while waiting:
+        name, extra = pair = waiting.pop()
+        if name not in installed or pair in found:
+            continue
+        found.add(pair)
+        for line in metadata.requires(name) or ():
+            with suppress(InvalidRequirement):
+                needed = Requirement(line)
+                if needed.marker is None or needed.marker.evaluate({"extra": extra}):
+                    waiting += [(modules.normalize(needed.name), x) for x in ("", *needed.extras)]
+    return {name for name, _ in found}
+
+
+def is_pure(name: str) -> bool:
+    """Whether an installed package lists its files, and none of them is compiled code."""
+    files = metadata.files(name)
+    return bool(files) and not any(x in _COMPILED for path in files or () for x in path.suffixes)
+
+
+def list_files(name: str) -> Iterator[tuple[str, Path]]:
+    """Yield the files of an installed package, as pairs of the path relative to site-packages and
+    the absolute path."""
+    for path in metadata.files(name) or ():
+        if ".." not in path.parts and path.suffix != ".pyc" and path.name != "direct_url.json":
+            yield str(path), Path(path.locate())
+
+
+def list_metadata(module_paths: Iterable[str]) -> Iterator[tuple[str, Path]]:
+    """Yield the metadata files of those packages that the user installed from a folder or a
+    repository, and that contain one of `module_paths`. Each comes with its relative name."""
+    paths = [Path(each) for each in module_paths]
+    for folder in modules.list_own_metadata() if paths else ():
+        with suppress(OSError, ValueError, KeyError):
+            origin = json.loads((folder / "direct_url.json").read_text())
+            record = (folder / "RECORD").read_text().splitlines()
+            places = {folder.parent / line.partition(",")[0] for line in record}
+            if origin.get("dir_info", {}).get("editable"):
+                places.add(Path(unquote(urlsplit(origin["url"]).path)))
+            if not places.isdisjoint(x for path in paths for x in (path, *path.parents)):
+                described = (folder / each for each in _DESCRIBING)
+                yield from ((f"{folder.name}/{x.name}", x) for x in described if x.is_file())

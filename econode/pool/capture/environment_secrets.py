@@ -1,0 +1,57 @@
+"""Finds the values of secret environment variables in data that is about to leave this machine.
+
+An Executor pickles the user's functions and sends them to other machines, and a pickle may hold a
+password or an API key by accident. A variable counts as secret if its name suggests so, its value
+looks random, or it holds a URL with a password.
+"""
+
+import os
+import re
+from collections.abc import Collection, Mapping
+
+from econode.pool.capture.secret_files import holds_secret, recode
+
+_NAME = re.compile(
+    r"(KEY|TOKEN|SECRET|PASS|PASSWD|PASSWORD|PASSPHRASE|_PWD|CREDENTIAL|AUTH|DSN|COOKIE)S?(_|$)"
+)
+_URL_PASSWORD = re.compile(r"://[^/:@\s]*:([^/@\s]+)@")
+_RANDOM = re.compile(r"(?=.*[A-Za-z])(?=.*[0-9])[A-Za-z0-9+]{20,}")
+"""A long run of letters and digits, as in most keys."""
+_CHARS_MIN = 8
+"""Shorter values are not treated as secrets, since they may occur in a pickle by chance."""
+
+
+class Secrets:
+    """The secret values among the environment `variables`. The variables in `named` are left out,
+    because the user has allowed sending them with `Executor(env=...)`."""
+
+    def __init__(self, variables: Mapping[str, str], named: Collection[str] = ()) -> None:
+        allowed = {variables[name] for name in named if name in variables}
+        self._names: dict[bytes, str] = {}
+        for name, value in variables.items():
+            for secret in _list_secrets(name, value):
+                if not any(secret in each for each in allowed):
+                    self._names.setdefault(os.fsencode(secret), name)
+
+    def find(self, data: bytes) -> str:
+        """The name of a variable whose secret occurs in the data; empty if there is none."""
+        return next((name for secret, name in self._names.items() if secret in data), "")
+
+
+def _list_secrets(name: str, value: str) -> list[str]:
+    if url := _URL_PASSWORD.search(value):
+        in_url, password = url[0], url[1]
+        return [in_url, password] if len(password) >= _CHARS_MIN else [in_url]
+    is_path = value.startswith(("/", "~")) and os.path.exists(os.path.dirname(value))
+    is_secret = _NAME.search(name.upper()) or _RANDOM.search(value)
+    return [value] if is_secret and not is_path and len(value) >= _CHARS_MIN else []
+
+
+def holds_key(content: bytes, secrets: Secrets) -> bool:
+    """Whether a file holds a key, a token, a password, or one of the environment's `secrets`."""
+    readings = {content, recode(content)}  # A binary file may only seem to be UTF-16.
+    return any(secrets.find(text) or holds_secret(text) for text in readings)
+
+
+def explain_secret(name: str) -> str:
+    return f"it holds the value of {name}, which travels only with `env=[{name!r}]`"

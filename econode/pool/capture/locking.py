@@ -1,0 +1,147 @@
+"""Resolves a function's packages to exact versions (a lock), and checks which are installed.
+
+An Executor sends the lock with the function, so that every seller installs the same wheels. The
+buyer's own machine can run the function too only if it has the locked versions.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import NamedTuple
+
+from econode.errors import Error
+from econode.machine import environments
+from econode.machine.environments import NoWheel
+from econode.pool.capture import distributions, modules
+from econode.pool.progress import Warner
+
+
+class Locked(NamedTuple):
+    """A lock, and the names of the `packages` in it. There are none if only this machine can run
+    the function.
+
+    `is_installed` is True if this machine has the locked versions. `carried` are further packages,
+    which have no wheel and are sent as files.
+    """
+
+    lock: bytes
+    packages: frozenset[str]
+    is_installed: bool = True
+    carried: frozenset[str] = frozenset()
+
+
+_ONLY_HERE = Locked(b"{}", frozenset())
+
+
+class Locker:
+    """Makes the locks of one Executor.
+
+    `asked` are the user's requirements. `works_along` is True if this machine runs calls too.
+    `machine` is the sellers' processor architecture.
+    """
+
+    def __init__(self, asked: Sequence[str], works_along: bool, warn: Warner, machine: str) -> None:
+        self._make_lock = partial(environments.make_lock, machine=machine)
+        self._asked, self._works_along, self._warn = asked, works_along, warn
+        self._named = set(map(modules.read_name, asked))
+
+    def lock(self, name: str, packages: set[str], obstacle: str) -> Locked:
+        """Lock the `packages` that the function `name` uses. Raises Error.
+
+        `obstacle` is the reason why the function must not leave this machine, or empty.
+        """
+        try:
+            if obstacle:
+                remedy = "let this machine work: leave out `local`"
+                raise Error("cannot-travel", obstacle, name, remedy)
+            lock, carried = self._resolve(packages)
+        except Error as error:
+            if not self._works_along or (self._asked and not obstacle):
+                raise
+            self._warn(f"{name} runs on this machine alone: {error.detail}")
+            return _ONLY_HERE
+        locked, installed, differing = _list_locked(lock), modules.list_versions(), _compare(lock)
+        told = [
+            f"{x} {locked[x]} (here {installed[x]})" for x in sorted(differing) if x in installed
+        ]
+        if self._works_along and differing & packages and not differing & self._named:
+            self._warn(f"{name} runs on this machine alone: workers would get {', '.join(told)}")
+            return _ONLY_HERE
+        if told:
+            self._warn(f"workers get other versions than this program has: {', '.join(told)}")
+        is_installed = not differing & (self._named | packages)
+        return Locked(lock, frozenset(locked), is_installed, frozenset(carried))
+
+    def extend(self, first: Locked, packages: set[str]) -> Locked | None:
+        """Lock more `packages` than `first` has. Returns None unless sellers can download them all
+        in the installed versions. A seller's report must not cause private packages to be sent."""
+        try:
+            lock, carried = self._resolve(packages)
+        except Error:
+            return None
+        if carried - first.carried or _compare(lock) & packages:
+            return None
+        return first._replace(lock=lock, packages=frozenset(_list_locked(lock)))
+
+    def _resolve(self, packages: set[str]) -> tuple[bytes, set[str]]:
+        """Return the lock, and the packages that must be sent as files. Raises Error.
+
+        If a dependency has no wheel, the resolver (uv) may avoid it by choosing an old version of
+        the package that needs it. So if the lock differs from the installed versions, a second
+        attempt pins the installed versions, and sends the packages without wheels as files.
+        """
+        installed = modules.list_versions()
+        try:
+            lock = self._make_lock([*self._asked, *sorted(packages - self._named)], installed)
+        except NoWheel:
+            with suppress(Error):  # report the first error, which names the user's requirements
+                return self._resolve_carrying(packages)
+            raise
+        if _compare(lock) & installed.keys() and not _compare(lock) & self._named:
+            with suppress(Error):
+                return self._resolve_carrying(packages)
+        return lock, set()
+
+    def _resolve_carrying(self, packages: set[str]) -> tuple[bytes, set[str]]:
+        """Pin pure Python packages to their installed versions.
+
+        Packages without a wheel in the index are returned separately, to be sent as files. Raises
+        Error.
+        """
+        installed, carried = modules.list_versions(), set[str]()
+        needed = distributions.list_needed(packages | self._named)
+        pure = {name for name in needed if distributions.is_pure(name) and self._permits(name)}
+        while True:
+            lines = [x for x in self._asked if modules.read_name(x) not in carried]
+            lines += sorted((needed | packages) - pure - self._named)
+            lines += [f"{name}=={installed[name]}" for name in sorted(pure - carried)]
+            try:
+                return self._make_lock(lines, installed, carried), carried
+            except NoWheel as error:
+                if error.package not in pure - carried:
+                    raise
+                carried.add(error.package)
+
+    def _permits(self, name: str) -> bool:
+        """Whether the user's requirements permit the installed version of a package."""
+        from packaging.requirements import Requirement
+
+        asked = (x.partition("--hash")[0] for x in self._asked if modules.read_name(x) == name)
+        version = modules.list_versions()[name]
+        return all(
+            Requirement(each).specifier.contains(version, prereleases=True) for each in asked
+        )
+
+
+def _list_locked(lock: bytes) -> dict[str, str]:
+    return {each.name: each.version for each in environments.decode_lock(lock).packages}
+
+
+def _compare(lock: bytes) -> set[str]:
+    """The locked packages that this machine lacks, or has in another release."""
+    installed = modules.list_versions()
+    return {
+        name
+        for name, version in _list_locked(lock).items()
+        if installed.get(name, "").partition("+")[0] != version.partition("+")[0]
+    }

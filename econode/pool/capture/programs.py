@@ -1,0 +1,380 @@
+"""Turns functions and their arguments into calls, pickled for sellers and for local workers.
+
+A function is sent once, as a `Job` with the user's modules and a lock of its packages; together
+they form a `Program`. Each `Call` then adds its arguments and a random seed.
+
+A call is one run of a function that was submitted to an Executor. A lock lists the exact versions
+of packages. Local workers are processes on the buyer's own machine. To bind a function is to pickle
+it, with its globals, as it is at its submission.
+"""
+
+import errno
+import hashlib
+import os
+import pickle
+import sys
+import threading
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from types import MethodType
+from typing import Any, NamedTuple
+
+from econode.errors import Error
+from econode.formats.file_list import FILES_MAX, NamedFile, encode_with_files
+from econode.machine.package_index import MACHINE
+from econode.pool import travelling
+from econode.pool.calls import Call, Context, Program, Reads, read_context
+from econode.pool.capture import modules
+from econode.pool.capture.environment_secrets import Secrets, explain_secret
+from econode.pool.capture.locking import Locked, Locker
+from econode.pool.capture.named_files import find_mentioned, list_named
+from econode.pool.capture.package_files import PackageData, PackageFiles, pack_files
+from econode.pool.capture.packages import Packages, StoredLock
+from econode.pool.capture.reach import Reach
+from econode.pool.capture.script_source import Setting, list_settings
+from econode.pool.capture.store import Store
+from econode.pool.local.own_pool import OwnBound, OwnPool, PoolOptions
+from econode.pool.local.shared_copies import SharedCopy
+from econode.pool.pickling import Packer, Pickled, Seen, Shared
+from econode.pool.progress import Warner
+from econode.runtime.carried_files import Carried
+from econode.runtime.job import Job, Parcel
+from econode.runtime.replies import name_class
+from econode.runtime.seeds import SEED_BYTES
+from econode.runtime.settings import Settings, read_settings
+
+_READS_ARGV = frozenset({"argv", "parse_args", "parse_known_args"})
+_SECRET_CHARS_MIN = 12
+"""Shorter strings are not treated as leaks: they may equal an environment variable by chance."""
+
+
+class Options(NamedTuple):
+    """The options of an Executor that shape its calls.
+
+    With `seeks_files`, each call's code and arguments are searched for paths of files, which are
+    then sent along or included in the cache key. `machine` is the sellers' processor architecture.
+    """
+
+    packages: Sequence[str] = ()
+    variables: Sequence[str] = ()
+    may_pickle: bool = False
+    is_checked: bool = True
+    seeks_files: bool = False
+    pool: PoolOptions = PoolOptions()
+    machine: str = MACHINE
+    has_cache: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class _Known:
+    """A function that was already sent as a `Job`. `digest` covers its packages and sources.
+
+    Other closures with the same code reuse this job, and are sent inside their calls. A seller can
+    then run them all in one process, without starting a new one.
+    """
+
+    job: Job
+    digest: bytes
+    packages: frozenset[str]
+    program: Program
+    paths: dict[NamedFile, Path]
+
+
+class _Bound(NamedTuple):
+    """A function as it was at its submission. `named` and `mentioned` are files in its code."""
+
+    identity: object
+    name: str
+    parcel: Parcel
+    reach: Reach
+    settings: Settings
+    context: Context
+    digest: bytes
+    own: OwnBound | None
+    named: list[str]
+    mentioned: dict[str, tuple[int, int]]
+    data: dict[frozenset[str], PackageData]
+    """The data files of the user's packages, keyed by the set of modules that a call reaches."""
+
+
+class Programs:
+    """Makes the calls of one Executor. `own` is None if this machine takes no calls."""
+
+    def __init__(
+        self, options: Options, store: Store, warn: Warner, own: OwnPool | None = None
+    ) -> None:
+        self._options, self._store, self._warn, self._own = options, store, warn, own
+        self._packer, self._nonce = Packer(store.give), os.urandom(16)
+        self._locker = Locker(options.packages, own is not None, warn, options.machine)
+        self._lock = threading.RLock()
+        self._copies: dict[tuple[NamedFile, Path], SharedCopy] = {}
+        self._known: dict[object, _Known] = {}
+        self._context: tuple[object, Context] = None, read_context()
+        self._numbers = Counter[bytes]()
+        self._initializer: Pickled | None = None
+        self._package_files = PackageFiles()
+
+    def share(self, given: Any) -> Shared:
+        """Share the file at a path, or else a value. Raises OSError for a path that is no file."""
+        if not isinstance(given, str | os.PathLike):
+            self._read_context()
+            shared = self._packer.share(given)
+            assert shared._pickled is not None
+            has_code = shared._pickled.has_main or shared._pickled.codes
+            return (
+                replace(shared, _own=self._own.share(given)) if self._own and has_code else shared
+            )
+        path = Path(given).expanduser().absolute()
+        if path.is_dir():
+            raise IsADirectoryError(errno.EISDIR, "offer a folder by `files`", str(path))
+        copy, file = SharedCopy(path, self._store.scratch), self._store.put(path)
+        if self._copies.setdefault((file, path), copy).stamp != copy.stamp:
+            self._copies[file, path] = copy
+        return Shared(file, path)
+
+    def bind(
+        self, function: Callable[..., Any], seen: Seen, *, is_chunked: bool = False
+    ) -> Callable[..., Call]:
+        """Pickle a function as it is now. Returns a function that makes a `Call` from arguments.
+
+        With `is_chunked`, that function takes a list of the arguments of several calls.
+        """
+        if not callable(function):
+            raise TypeError(f"expected a function, got {type(function).__name__}")
+        inner = function.func if isinstance(function, partial) else function
+        name, context = getattr(inner, "__name__", type(inner).__name__), self._read_context()
+        identity = getattr(inner, "__code__", None) or (type(inner), name), is_chunked
+        sent = partial(travelling.run_chunk, function) if is_chunked else function
+        code, initializer = self._pack(sent, seen), self._pack_initializer()
+        reach = Reach(partial(self._packer.pack_variable, seen), self._warn)
+        reach.add(code).add(initializer)
+        parcel = Parcel(code.data, tuple(reach.variables.values()), tuple(_name_classes(reach)))
+        settings = self._read_settings(reach)
+        if reach.needs.generators and not isinstance(inner, MethodType):
+            self._warn(
+                f"{name} has random generators in a list or an object; on other machines each call"
+                " gets equal copies, so pass each call a generator or a seed of its own"
+            )
+        digest = _digest(parcel, settings._replace(log_levels={}), initializer.data)
+        own = self._own.bind(sent, seen, context, settings) if self._own else None
+        constants = _list_constants(function, reach) if self._options.seeks_files else []
+        files = list_named(constants), find_mentioned(constants)
+        bound = _Bound(identity, name, parcel, reach, settings, context, digest, own, *files, {})
+        return partial(self._make_call, bound, seen)
+
+    def _read_settings(self, reach: Reach) -> Settings:
+        """Read the process's settings that are sent with a call.
+
+        Settings that cannot be pickled, or that hold a secret, keep the function on this machine.
+        """
+        settings = read_settings(self._options.variables, bool(reach.names & _READS_ARGV))
+        find_secret = self._packer.secrets.find
+        if secret := find_secret(os.fsencode(" ".join(settings.argv))):
+            reach.needs.obstacle = explain_secret(secret)
+        sent = tuple(each for each in settings.libraries if each[1] and not find_secret(each[1]))
+        for library, _ in set(settings.libraries).difference(sent):
+            told = f"the settings of {library} hold a secret, or what cannot be pickled"
+            if self._own is None:
+                self._warn(f"{told}; other machines use the defaults")
+            else:
+                reach.needs.obstacle = told
+        return settings._replace(libraries=sent)
+
+    def _pack(self, value: Any, seen: Seen, *, is_inherited: bool = False) -> Pickled:
+        """Pickle a value for other machines. If that fails, mark the value as usable only on this
+        machine, whose workers may have inherited it. Without local workers the error is raised."""
+        try:
+            return self._packer.pack(value, seen, is_inherited=is_inherited)
+        except Error:
+            raise
+        except Exception as error:  # the user's classes may raise anything
+            if self._own is None:
+                error.add_note("With local=0, the Executor must pickle all that a function uses.")
+                raise
+            return Pickled(has_main=True, obstacle=f"it uses what cannot travel ({error})")
+
+    def _pack_initializer(self) -> Pickled:
+        """Return the initializer's pickle. It is made once, at the first submission, which is when
+        the local workers get the initializer too."""
+        with self._lock:
+            if self._initializer is None:
+                initializer = self._options.pool.initializer
+                packed = initializer and self._pack(initializer, {}, is_inherited=True)
+                self._initializer = packed or Pickled()
+                if obstacle := self._initializer.obstacle:
+                    self._initializer.obstacle = f"its initializer{obstacle.removeprefix('it')}"
+            return self._initializer
+
+    def _read_context(self) -> Context:
+        """The current folder, `sys.path` and environment.
+
+        It is cached, since decoding the environment takes longer than the rest of a submission.
+        """
+        stamp = (os.getcwd(), sys.path[:], dict(getattr(os.environ, "_data", os.environ)))
+        if stamp != self._context[0]:
+            self._context = stamp, read_context()
+            self._packer.secrets = Secrets(self._context[1].variables, self._options.variables)
+        return self._context[1]
+
+    def _make_call(
+        self, bound: _Bound, seen: Seen, args: tuple[Any, ...], kwargs: dict[str, Any]
+    ) -> Call:
+        given, reach = self._pack((args, kwargs), seen), bound.reach
+        if not reach.covers(given):
+            reach = reach.fork().add(given)
+        classes, paths = _name_classes(reach), {**reach.needs.paths, **given.paths}
+        variables = (x for key, x in reach.variables.items() if bound.reach.variables.get(key) != x)
+        new_classes = tuple(x for x in classes if x not in bound.parcel.classes)
+        parcel = given.data, tuple(variables), new_classes
+        if len(paths) > FILES_MAX - 2:
+            detail = f"expected at most {FILES_MAX - 2} shared files in a call, got {len(paths)}"
+            raise Error("too-many-files", detail, remedy="share an archive of them")
+        own, seed = None, os.urandom(SEED_BYTES)
+        if self._own and bound.own:
+            own, needs = self._own.make_call(bound.own, (args, kwargs), given, seen)
+            classes |= {name_class(x): x for x in needs.classes if reach.needs.obstacle}
+            paths |= needs.paths.items() & self._copies.keys()
+        with self._lock:
+            known = self._find_job(bound, reach, [file.name for file in paths])
+            has_generators = reach.needs.has_generators or (own and needs.has_generators)
+            number = self._count(bound) if has_generators else 0
+        function = None if bound.parcel == known.job.function else bound.parcel
+        settings = None if bound.settings == known.job.settings else bound.settings
+        body = pickle.dumps((seed, number, function, settings, parcel))
+        copies = {pair[0]: self._copies[pair] for pair in paths.items() if pair in self._copies}
+        named, mentioned = bound.named, bound.mentioned
+        if self._options.seeks_files:
+            named = list_named([args, kwargs]) + named
+            mentioned = find_mentioned([args, kwargs]) | mentioned
+        key = _digest(known.digest, bound.digest, number, parcel, mentioned)
+        paths = known.paths | paths
+        data = encode_with_files(list(paths), body)
+        if own:
+            own = own._replace(
+                classes=(*classes,),
+                seed=seed,
+                number=number,
+                carried=known.job.carried.folders,
+                uses_numpy="numpy.random" in known.job.imports,
+                seeks_writes=self._options.has_cache,
+            )
+        reads = Reads(data, tuple(named), mentioned=tuple(mentioned))
+        return Call(known.program, data, paths, copies, bound.context, classes, key, own, reads)
+
+    def _count(self, bound: _Bound) -> int:
+        number = self._numbers[bound.digest]
+        self._numbers[bound.digest] += 1
+        if number:
+            self._warn(
+                f"{bound.name} uses a global random generator; each call after the first gets a"
+                " series of its own from it, which differs from a loop's"
+            )
+        return number
+
+    def _find_job(self, bound: _Bound, reach: Reach, files: list[str]) -> _Known:
+        packages = modules.name_packages(reach.needs.modules)
+        packages |= modules.name_readers([*packages, *self._options.packages], files)
+        own = {*reach.sources, *filter(self._packer.is_own, reach.needs.codes.values())}
+        reach.needs.obstacle = reach.needs.obstacle or self._find_secret(reach, bound.context)
+        if (data := bound.data.get(names := frozenset(reach.sources))) is None:
+            data = bound.data[names] = self._package_files.find(reach.sources)
+        identity = bound.identity, frozenset(reach.sources.items()), reach.needs.obstacle, data
+        known = self._known.get(identity)
+        if known is None or not packages <= known.packages:
+            packages |= known.packages if known else set()
+            known = self._known[identity] = self._make_job(
+                bound, reach, packages, sorted(own), data
+            )
+        return known
+
+    def _find_secret(self, reach: Reach, context: Context) -> str:
+        """Look for a global variable that would send the value of an environment variable along by
+        accident. Returns a description of it, or an empty string.
+
+        A global can be sent although no code names it: a class is sent with all its attributes, and
+        code that uses `getattr` on a module causes all the module's variables to be sent.
+        """
+        for place, text in reach.texts.items():
+            if place[-1] in reach.names or len(text) < _SECRET_CHARS_MIN or text.startswith("/"):
+                continue
+            names = [name for name, value in context.variables.items() if value == text]
+            if names and {"TZ", *self._options.variables}.isdisjoint(names):
+                return (
+                    f"{'.'.join(map(str, place))} holds the value of {names[0]}, which travels only"
+                    f" with `env=[{names[0]!r}]`"
+                )
+        return ""
+
+    def _make_job(
+        self, bound: _Bound, reach: Reach, packages: set[str], own: list[str], data: PackageData
+    ) -> _Known:
+        options, sources = self._options, dict(sorted(reach.sources.items()))
+        found = self._locker.lock(bound.name, packages, reach.needs.obstacle)
+        lock, locked, is_installed, unlocked = found
+        carried = pack_files(data, sources, unlocked, self._packer.secrets) if locked else Carried()
+        installed = [x for x in sorted(reach.needs.modules) if modules.name_packages([x])]
+        imports = [name for name in installed if name in sys.modules]
+        if "numpy" in locked:
+            imports.append("numpy.random")
+        parts = bound.parcel, bound.settings, sources, tuple(own), tuple(imports)
+        process = self._pack_initializer().data, options.pool.calls_max, carried
+        job = Job(self._nonce, *parts, options.may_pickle, options.is_checked, *process)
+        store = self._store.give if locked else self._store.keep
+        files = store(lock, "lock.json"), store(pickle.dumps(job), "function")
+        places = frozenset(reach.needs.sources)
+        runs_here = is_installed and self._own is not None
+        program = Program(files[0][0], files[1][0], runs_here, places, bound.name, is_installed)
+        program.is_pinned = program.reads_here = not locked
+        if locked and is_installed:
+            first = StoredLock(program.lock, locked | unlocked)
+            program.packages = Packages(first, installed, partial(self._extend, found, packages))
+        if locked and (setting := _find_setting(reach, locked | unlocked)):
+            program.is_pinned, program.reads_here = runs_here, True
+            result = "its calls run on this machine alone" if runs_here else "results may differ"
+            self._warn(
+                f"{bound.name} uses {setting.library}, whose setting {setting.target} does not"
+                f" travel ({setting.file}, line {setting.line}); make it in an `initializer`;"
+                f" {result}"
+            )
+        digest = _digest(lock, sources, hashlib.sha256(carried.archive).digest())
+        return _Known(job, digest, frozenset(packages), program, dict(files))
+
+    def _extend(self, first: Locked, packages: set[str], more: set[str]) -> StoredLock | None:
+        if (found := self._locker.extend(first, packages | more)) is None:
+            return None
+        file, _ = self._store.give(found.lock, "lock.json")
+        return StoredLock(file, found.packages | found.carried)
+
+
+def _find_setting(reach: Reach, locked: frozenset[str]) -> Setting | None:
+    """Find a statement of the user's program that changes a setting of a library which the function
+    uses. Sellers do not run that statement, so their results may differ."""
+    used = {name.partition(".")[0] for name in reach.needs.modules}
+    for setting in list_settings(reach.sources, reach.needs.sources):
+        if setting.library in used or modules.name_packages([setting.library]) & locked:
+            return setting
+    return None
+
+
+def _list_constants(function: Any, reach: Reach) -> list[Any]:
+    """The constants and globals of a function's code, and the arguments bound to it."""
+    found = [getattr(function, name, ()) for name in ("args", "keywords", "__defaults__")]
+    for code, module in reach.needs.codes.items():
+        held = getattr(sys.modules.get(module), "__dict__", {})
+        texts = (held[x] for x in code.co_names if isinstance(held.get(x), str | os.PathLike))
+        found += [*texts, *(x for x in code.co_consts if isinstance(x, str))]
+    return found
+
+
+def _name_classes(reach: Reach) -> dict[str, type]:
+    """The user's classes by name, except classes whose name is ambiguous."""
+    named = {name_class(kind): kind for kind in reach.needs.classes}
+    counts = Counter(map(name_class, reach.needs.classes))
+    return {name: named[name] for name in sorted(named) if counts[name] == 1}
+
+
+def _digest(*parts: object) -> bytes:
+    return hashlib.sha256(ascii(parts).encode()).digest()

@@ -1,0 +1,255 @@
+"""Finds the sources, packages and variables that must be sent with a call.
+
+A call is one run of the user's function on another machine. The search starts at the function's
+code, and follows the names that it uses through the user's own modules (source files). Variables
+that no reachable code names are not sent. A `Place` is a module's name with the path to a value in
+that module.
+"""
+
+import copy
+import sys
+from abc import ABCMeta
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from functools import cached_property, partialmethod, singledispatchmethod
+from importlib.machinery import SourceFileLoader
+from types import CodeType, FunctionType, MappingProxyType, ModuleType
+from typing import Any, Self
+
+from econode.errors import Error
+from econode.pool.capture import sources
+from econode.pool.pickling import Pickled, is_plain
+from econode.runtime.own_modules import REGISTRY, SUBCLASSES, Place, Source, Variable, step
+
+_ANY_NAME = frozenset({"getattr", "vars", "__dict__", "getmembers"})
+_DEFAULTS = ("__defaults__", "__kwdefaults__")
+_WRAPPED: dict[type, tuple[str, ...]] = {
+    property: ("fget", "fset", "fdel"),
+    **dict.fromkeys((staticmethod, classmethod), ("__func__",)),
+    **dict.fromkeys((cached_property, partialmethod), ("func",)),
+    singledispatchmethod: ("dispatcher",),
+}
+
+
+class Reach:
+    """Collects the modules, variables and classes that the pickles given to `add` depend on.
+
+    `pack` pickles a variable's value, and `warn` warns the user.
+    """
+
+    def __init__(self, pack: Callable[[Any], Pickled], warn: Callable[[str], None]) -> None:
+        self._pack, self._warn = pack, warn
+        self.needs = Pickled()
+        self.sources: dict[str, Source] = {}
+        self.names: set[str] = set()
+        self.variables: dict[object, Variable] = {}
+        self.texts: dict[Place, str] = {}
+        """The values of the reached variables that are strings, by place."""
+        self._codes: dict[str, frozenset[CodeType]] = {}
+        self._objects: set[str] = set()
+        """The user's modules that reached code refers to as a whole, as after `import module`.
+
+        Any attribute name in reached code may then mean one of their globals.
+        """
+        self._lists: list[list[type]] = []
+        """Keeps the lists of subclasses alive, so that their ids, which are keys, stay unique."""
+        self._seen: set[object] = set()
+        self._due: list[tuple[Place, Any]] = []
+
+    def covers(self, pickled: Pickled) -> bool:
+        """Whether `add` may be skipped for a pickle: all its code was followed already."""
+        needs = self.needs
+        if pickled.obstacle:
+            return False
+        has_code = pickled.codes.keys() <= needs.codes.keys() and pickled.named <= needs.named
+        return has_code and pickled.modules <= needs.modules and pickled.classes <= needs.classes
+
+    def fork(self) -> Self:
+        other = copy.copy(self)
+        held = {key: x.copy() for key, x in vars(self).items() if isinstance(x, dict | set | list)}
+        vars(other).update(held, needs=Pickled())
+        other.needs.add(self.needs)
+        return other
+
+    def add(self, pickled: Pickled) -> Self:
+        self._take(pickled)
+        while self._find_due():
+            while self._due:
+                self._visit(*self._due.pop())
+        return self
+
+    def _take(self, pickled: Pickled) -> None:
+        self.needs.add(pickled)
+        for code, module in pickled.codes.items():
+            self._read_code(code, module)
+        for module, name in sorted(pickled.named):
+            self._send(module)
+            if name:
+                self._name(module, name)
+            else:
+                self._objects.add(module)
+
+    def _find_due(self) -> bool:
+        for code, module in list(self.needs.codes.items()):
+            if module in self.sources and self._is_new((code, module)):
+                self._name_all(module, self._choose_names(code, module))
+        for module in sorted(self._objects):
+            self._name_all(module, None if self.names & _ANY_NAME else self.names)
+        for kind in sorted(self.needs.classes, key=repr) if SUBCLASSES in self.names else ():
+            children: list[type] = type.__subclasses__(kind)
+            if children and self._is_new(kind):
+                self._lists.append(children)
+                self._due.append((("__main__", f"{SUBCLASSES}{len(self._lists)}"), children))
+        return bool(self._due)
+
+    def _choose_names(self, code: CodeType, module: str) -> Collection[str] | None:
+        """Return the names of the module's globals that `code` may use, or None if it may use
+        any."""
+        names = sources.list_names(code)
+        return None if names & {"globals", "eval", "exec"} else names
+
+    def _is_new(self, key: object) -> bool:
+        size = len(self._seen)
+        self._seen.add(key)
+        return len(self._seen) > size
+
+    def _name_all(self, module: str, names: Any) -> None:
+        held = list(getattr(sys.modules.get(module), "__dict__", ()))
+        for name in sorted(held if names is None else filter(names.__contains__, held)):
+            if not name.startswith(("__", "@")):
+                self._name(module, name)
+
+    def _name(self, module: str, name: str) -> None:
+        held = getattr(sys.modules.get(module), "__dict__", {})
+        if module in self.sources and name in held and self._is_new((module, name)):
+            self._due.append(((module, name), held[name]))
+
+    def _read_code(self, code: CodeType, module: str) -> None:
+        self.needs.codes[code] = module
+        self.names |= sources.list_names(code)
+        package = getattr(sys.modules.get(module), "__package__", None) or ""
+        for name in sources.list_imports(code, package):
+            self._send(name)
+            self._objects.update({name, name.partition(".")[0]} & self.sources.keys())
+
+    def _send(self, first: str) -> None:
+        """Record that a module's source must be sent, with everything that importing it needs."""
+        waiting = [first]
+        while waiting:
+            if not (name := waiting.pop()) or not self._is_new(name):
+                continue
+            parent = name.rpartition(".")[0]
+            if not sources.is_own(name):
+                if not sources.is_own(parent):
+                    self.needs.modules.add(name)
+                continue
+            try:
+                source, code, self._codes[name] = sources.read_module(name)
+            except sources.NoSource as error:
+                self.needs.obstacle = str(error)
+                continue
+            self.sources[name], package = source, parent if source.folders is None else name
+            waiting += [parent, *sources.list_imports(code, package, False)]
+            if name not in sys.modules:  # an imported module's functions are followed one by one
+                self._read_code(code, name)
+
+    def _visit(self, place: Place, value: Any) -> None:
+        # Visit each default separately, since a variable may hold the same object.
+        if place[-1] in _DEFAULTS:
+            parts = value.items() if isinstance(value, dict) else enumerate(value or ())
+            for name, part in parts:
+                self._note_variable((*place, name), part)
+        elif not self._is_definition(place, value):
+            self._note_variable(place, value)
+        elif self._is_new(id(value)):
+            for name in self._list_steps(value):
+                with suppress(ValueError):  # an empty cell
+                    self._due.append(((*place, name), step(value, name)))
+
+    def _is_definition(self, place: Place, value: Any) -> bool:
+        """Whether importing the module defines this class or function at this place.
+
+        Anything else counts as a variable, such as a function that the program has assigned there.
+        """
+        if isinstance(value, ModuleType) or not (isinstance(value, type) or is_code(value)):
+            return False
+        if getattr(value, "__globals__", {}).get("__name__") == "__main__":
+            return False
+        if len(place) > 2 and not isinstance(value, type):
+            return True
+        name = (getattr(value, "__module__", None), *getattr(value, "__qualname__", "").split("."))
+        return name == place
+
+    def _list_steps(self, value: Any) -> list[str | int]:
+        """List the attribute names and closure indices under which a class or function holds
+        further code or data."""
+        if isinstance(value, type):
+            self._take(self._pack((*value.__mro__, type(value))))
+            has_data = type(value) in (type, ABCMeta)  # other metaclasses manage their attributes
+            return [
+                name
+                for name, part in vars(value).items()
+                if is_code(part)
+                or isinstance(part, type)
+                or (
+                    has_data
+                    and not name.startswith(("__", "_abc_"))
+                    and not hasattr(type(part), "__get__")
+                )
+            ]
+        if type(value) in _WRAPPED:
+            return [name for name in _WRAPPED[type(value)] if getattr(value, name)]
+        home = getattr(value, "__globals__", {}).get("__name__")
+        if home not in self.sources or self._is_generated(value.__code__):
+            return [name for name in ("__wrapped__", REGISTRY) if name in vars(value)]
+        is_plain_import = type(value.__globals__.get("__loader__")) is SourceFileLoader
+        if is_plain_import and value.__code__ not in self._codes[home]:
+            self._warn(
+                f"{self.sources[home].path} has changed since its import; other machines run the"
+                " new code with the old variables until you reload it"
+            )
+        self._read_code(value.__code__, home)
+        return [
+            *_DEFAULTS,
+            *vars(value),
+            *range(len(value.__closure__ or ())),
+        ]
+
+    def _is_generated(self, code: CodeType) -> bool:
+        """Whether a library has made this code, as `dataclasses` does."""
+        return code.co_filename.startswith("<")
+
+    def _note_variable(self, place: Place, value: Any) -> None:
+        if type(value) is str:
+            self.texts[place] = value
+        key = place if is_plain(value) else id(value)
+        if (known := self.variables.get(key)) is not None:
+            self.variables[key] = known._replace(places=(*known.places, place))
+            return
+        try:
+            is_view = place[-1] == REGISTRY and isinstance(value, MappingProxyType)
+            pickled = self._pack(dict(value) if is_view else value)
+        except Error:
+            raise
+        except Exception as error:  # the user's classes may raise anything
+            self.variables[key] = Variable((place,), type(value).__qualname__, False)
+            self._warn(
+                f"{'.'.join(map(str, place))} cannot be pickled ({error}), so other machines see"
+                " it as importing its module leaves it"
+            )
+            return
+        self.variables[key] = Variable((place,), pickled.data, self._is_renewed(pickled))
+        self._note_pickle(key, value, pickled)
+        self._take(pickled)
+
+    def _note_pickle(self, key: object, value: Any, pickled: Pickled) -> None:
+        """A hook through which a subclass sees each variable's pickle."""
+
+    def _is_renewed(self, pickled: Pickled) -> bool:
+        return pickled.has_generators or pickled.has_main
+
+
+def is_code(value: Any) -> bool:
+    if isinstance(value, FunctionType) or type(value) in _WRAPPED:
+        return True
+    return callable(value) and "__wrapped__" in getattr(value, "__dict__", ())

@@ -1,0 +1,136 @@
+"""Finds the source of the user's own modules, and the modules and names that their code uses.
+
+An own module is one of the user's source files, not an installed package. An Executor sends such
+modules to sellers along with a function.
+"""
+
+import dis
+import re
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import lru_cache
+from importlib.machinery import ModuleSpec
+from importlib.util import decode_source, resolve_name
+from inspect import CO_OPTIMIZED
+from itertools import islice
+from pathlib import Path
+from types import CodeType, ModuleType
+from typing import NamedTuple
+
+from econode.pool.capture import modules
+from econode.pool.local.shared_copies import read_stamp
+from econode.runtime.own_modules import Source
+
+_KEPT = 4_096
+_IMPORTERS = frozenset({"import_module", "__import__"})
+_WORD = re.compile(r"[^\W\d]\w*")
+
+
+class OwnModule(NamedTuple):
+    """A module's source, the `code` that it compiles to now, and all code objects within that."""
+
+    source: Source
+    code: CodeType
+    codes: frozenset[CodeType]
+
+
+class NoSource(Exception):
+    """An own module's source cannot be sent. The argument says why."""
+
+
+def is_own(name: str) -> bool:
+    """Whether this module exists, imported or not, and is the user's own."""
+    top = name.partition(".")[0]
+    if top in ("", "__main__", "__mp_main__", "econode") or (spec := _find_spec(top)) is None:
+        return False
+    if top != name and (not spec.has_location or _is_own(spec)):
+        spec = _find_spec(name)
+    return spec is not None and _is_own(spec)
+
+
+def exists(name: str) -> bool:
+    """Whether this machine has a module. It is not imported."""
+    return _find_spec(name) is not None
+
+
+def _is_own(spec: ModuleSpec) -> bool:
+    paths = [spec.origin] if spec.has_location else [*(spec.submodule_search_locations or ())]
+    return any(path and modules.is_own(path) for path in paths)
+
+
+def _find_spec(name: str) -> ModuleSpec | None:
+    """Find a module's spec. Unlike `importlib.util.find_spec`, this imports no package."""
+    if isinstance(module := sys.modules.get(name), ModuleType):
+        return vars(module).get("__spec__")
+    folders = None
+    if parent := name.rpartition(".")[0]:
+        if not (above := _find_spec(parent)) or not above.submodule_search_locations:
+            return None
+        folders = [*above.submodule_search_locations]
+    for finder in sys.meta_path:
+        with suppress(ImportError, AttributeError, KeyError, ValueError):
+            if spec := finder.find_spec(name, folders):
+                return spec
+    return None
+
+
+def read_module(name: str) -> OwnModule:
+    """Read a module that `is_own`. Raises NoSource."""
+    spec = _find_spec(name)
+    assert spec is not None
+    places, path = spec.submodule_search_locations, spec.origin if spec.has_location else None
+    if path is not None and not path.endswith(".py"):
+        raise NoSource(f"your module {name} is compiled, and no index has it")
+    try:
+        stamp = path and read_stamp(Path(path))
+        return _compile(path, None if places is None else tuple(places), stamp)
+    except (OSError, SyntaxError, ValueError) as error:
+        raise NoSource(f"the source of your module {name} cannot be read: {error}") from None
+
+
+@lru_cache(_KEPT)
+def _compile(path: str | None, folders: tuple[str, ...] | None, _stamp: object) -> OwnModule:
+    text = decode_source(Path(path).read_bytes()) if path else ""
+    code = compile(text, path or "", "exec", dont_inherit=True)
+    return OwnModule(Source(path, text, folders), code, frozenset(_walk(code)))
+
+
+def _walk(code: CodeType, *, into_functions: bool = True) -> Iterator[CodeType]:
+    yield code
+    for each in code.co_consts:
+        if isinstance(each, CodeType) and (into_functions or not each.co_flags & CO_OPTIMIZED):
+            yield from _walk(each, into_functions=into_functions)
+
+
+@lru_cache(_KEPT)
+def list_names(code: CodeType) -> frozenset[str]:
+    """The globals and attributes that code may use. Names within strings count too if the code can
+    look them up, as `getattr(config, "RATE")`, `eval("RATE * 2")` and pandas' `query("x > @LIMIT")`
+    do.
+    """
+    names = {name for each in _walk(code) for name in each.co_names}
+    if names & {"getattr", "hasattr", "globals", "vars", "eval", "exec", "query"}:
+        texts = (x for each in _walk(code) for x in each.co_consts if isinstance(x, str))
+        names.update(word for text in texts for word in _WORD.findall(text))
+    return frozenset(names)
+
+
+@lru_cache(_KEPT)
+def list_imports(code: CodeType, package: str, into_functions: bool = True) -> tuple[str, ...]:
+    """List the modules that `code` may import; `package` resolves relative imports. For `from a
+    import b` the list has `a.b` too, although `b` may be just an attribute."""
+    found: list[str] = []
+    for each in _walk(code, into_functions=into_functions):
+        if _IMPORTERS.intersection(each.co_names):
+            texts = (x for x in each.co_consts if isinstance(x, str))
+            found += (x for x in texts if all(map(str.isidentifier, x.split("."))))
+        if dis.opmap["IMPORT_NAME"] not in each.co_code[::2]:
+            continue
+        steps = [x for x in dis.get_instructions(each) if x.opname != "EXTENDED_ARG"]
+        for at, step in islice(enumerate(steps), 2, None):
+            if step.opname == "IMPORT_NAME":
+                with suppress(ImportError):  # a relative import outside a package
+                    name = resolve_name("." * steps[at - 2].argval + step.argval, package)
+                    found += [name, *(f"{name}.{x}" for x in steps[at - 1].argval or ())]
+    return tuple(dict.fromkeys(found))

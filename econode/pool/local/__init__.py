@@ -1,0 +1,1 @@
+"""Runs calls and checks in processes of the buyer's own machine."""

@@ -1,0 +1,118 @@
+"""Keeps the global variables of a local worker process in step with the buyer's program.
+
+Only variables that the program has changed are written, since an initializer or an earlier call may
+have filled the others. A `Place` is a module's name with the path to a variable in it.
+
+The worker runs an Executor's calls. Each call brings the pickles of the globals that its code can
+reach. An initializer is the user's function that runs once in each worker.
+"""
+
+import importlib
+import linecache
+import sys
+from collections.abc import Sequence
+from typing import Any
+
+from econode.pool.calls import Group
+from econode.pool.capture import sources
+from econode.runtime import seeds
+from econode.runtime.loading import load
+from econode.runtime.own_modules import (
+    MODULES,
+    Place,
+    Source,
+    Variable,
+    check_type,
+    find_value,
+    is_same,
+    write_value,
+)
+
+
+class Globals:
+    """Records which values of global variables this process has received from the program."""
+
+    def __init__(self) -> None:
+        self._known: dict[Place, bytes | str] = {}
+        """For each variable, the pickle that the program last sent."""
+        self._origins: dict[Place, object] = {}
+        """For each variable, a token that identifies the pickle that its value came in. Variables
+        can share objects only if they have the same token.
+
+        Variables inherited through a fork have none.
+        """
+
+    def accept(self, variables: Sequence[Variable]) -> None:
+        """Record that this process already holds these variables' values, without writing them."""
+        for each in variables:
+            self._known.update(dict.fromkeys(each.places, each.data))
+
+    def refresh(self, variables: Sequence[Variable], groups: Sequence[Group]) -> None:
+        """Write the variables that the program has changed."""
+        MODULES.places = {place for each in variables for place in each.places}
+        for name in dict.fromkeys(place[0] for place in MODULES.places - self._known.keys()):
+            # Import before writing: an import may copy another module's value.
+            importlib.import_module(name)
+        by_member = {member: group for group in groups for member in group.members}
+        written = set[int]()
+        for number, variable in enumerate(variables):
+            if isinstance(variable.data, str) and variable.places[0] not in self._known:
+                check_type(variable.places[0], variable.data)
+            elif isinstance(variable.data, bytes) and number not in written:
+                group = by_member.get(number) or Group((number,), b"")
+                members = [variables[each] for each in group.members]
+                if self._is_changed(variable) or self._is_torn(members):
+                    self._write(members, load(group.data) if group.data else [load(variable.data)])
+                    written.update(group.members)
+            if variable.is_renewed and number not in written:
+                _renew_generators(variable)
+        self.accept(variables)
+
+    def _is_changed(self, variable: Variable) -> bool:
+        known = {self._known[x] for x in variable.places if x in self._known}
+        if known - {variable.data}:
+            return True
+        new = [find_value(x) for x in variable.places if x not in self._known]
+        if new:  # an alias of a known object counts as unchanged
+            same = (find_value(x) for x, data in self._known.items() if data == variable.data)
+            ids = set(map(id, same))
+            new = [each for each in new if id(each) not in ids]
+        assert isinstance(variable.data, bytes)
+        return bool(new) and not all(is_same(each, load(variable.data)) for each in new)
+
+    def _is_torn(self, members: list[Variable]) -> bool:
+        """Whether variables that share objects in the program no longer share them here."""
+        return len({self._origins.get(each.places[0]) for each in members}) > 1
+
+    def _write(self, members: list[Variable], values: list[Any]) -> None:
+        origin = object()
+        for variable, value in zip(members, values, strict=True):
+            for place in variable.places:
+                write_value(place, value)
+                self._origins[place] = origin
+
+    def reload(self, name: str, source: Source) -> None:
+        """Reload a module from `source`, because the program has reloaded it."""
+        path = source.path or name
+        linecache.checkcache(path)
+        exec(compile(source.text, path, "exec", dont_inherit=True), vars(sys.modules[name]))
+        for place in list(self._known):
+            if name in (place[0], getattr(find_value(place), "__module__", None)):
+                del self._known[place]
+
+
+def _renew_generators(variable: Variable) -> None:
+    """Reset the random generators in a global variable, so that the call draws the same numbers as
+    it would on a seller's machine."""
+    assert isinstance(variable.data, bytes)
+    fresh = load(variable.data)
+    present, wanted = (
+        seeds.list_generators(each, lambda x: x in ("__main__", "__mp_main__") or sources.is_own(x))
+        for each in (find_value(variable.places[0]), fresh)
+    )
+    if present and [*map(type, present)] == [*map(type, wanted)]:
+        for generator, other in zip(present, wanted, strict=True):
+            seeds.copy_state(other, generator)
+    else:
+        for place in variable.places:
+            write_value(place, fresh)

@@ -1,0 +1,227 @@
+"""Pickles calls for worker processes on the buyer's machine, which already have the script's state.
+
+The script's functions and classes are pickled by name. Each global that a call can reach is pickled
+separately, so that a process replaces only those which the program has changed, and keeps its
+caches.
+
+The script is the user's `__main__`. Workers inherit its definitions when they start; `Heritage`
+records which. A call reaches a global if its code, or code that it calls, names the global.
+"""
+
+import pickle
+import sys
+from collections.abc import Callable, Collection, Iterable
+from enum import Enum
+from functools import partial, reduce
+from multiprocessing.reduction import ForkingPickler
+from pathlib import Path
+from types import CodeType, FunctionType, ModuleType
+from typing import Any
+
+from econode.errors import Error
+from econode.formats.file_list import NamedFile
+from econode.pool.calls import Group
+from econode.pool.capture import shared_state, sources
+from econode.pool.capture.reach import Reach, is_code
+from econode.pool.pickling import (
+    Global,
+    Later,
+    OrderingPickler,
+    Packer,
+    Pickled,
+    Pickler,
+    Seen,
+    Shared,
+)
+from econode.runtime import loading, own_modules
+from econode.runtime.own_modules import Place, Source
+
+MAIN = "__main__"
+
+
+class Heritage:
+    """The script's functions and classes, and the modules, that workers have from their start."""
+
+    def __init__(self) -> None:
+        self.definitions: dict[str, Any] = {}
+        self.names: dict[int, str] = {}
+        """The names of the definitions, by object id."""
+        self.methods: dict[int, Any] = {}
+        """The methods of the script's classes, by object id."""
+        self.specs: dict[str, object] = {}
+        """The spec of each imported module, by name. A reload gives a module a new spec."""
+        self.avoids_fork = False
+        """Whether workers are not forked, although a process pool's would be."""
+
+    def take(self, names: Iterable[str]) -> None:
+        """Record the current state. `names` are the script's globals that workers will have."""
+        held = vars(sys.modules[MAIN])
+        found = {name: held[name] for name in names if _is_of_script(held.get(name))}
+        self.definitions, self.names = found, {id(x): name for name, x in found.items()}
+        parts = (
+            x for kind in found.values() if isinstance(kind, type) for x in vars(kind).values()
+        )
+        self.methods = {id(part): part for part in parts if is_code(part)}
+        modules = (each for each in list(sys.modules.items()) if type(each[1]) is ModuleType)
+        self.specs = {name: vars(module).get("__spec__") for name, module in modules}
+
+    def find(self, value: Any) -> list[str]:
+        """Return the names by which a worker finds `value`: that of an inherited definition,
+        followed by attribute names for a nested class. Returns [] if workers do not have it."""
+        if id(value) in self.names:
+            return [self.names[id(value)]]
+        first, *rest = value.__qualname__.split(".") if isinstance(value, type) else [""]
+        found = reduce(lambda x, name: getattr(x, name, None), rest, self.definitions.get(first))
+        return [first, *rest] if rest and found is value else []
+
+
+def _is_of_script(value: Any) -> bool:
+    is_definition = isinstance(value, type) or is_code(value)
+    return is_definition and getattr(value, "__module__", None) == MAIN
+
+
+def _has_identity(value: Any) -> bool:
+    """Whether it matters that two variables share this object, rather than hold copies."""
+    if isinstance(value, list | dict | set | bytearray):
+        return True
+    is_definition = isinstance(value, type | ModuleType | Enum) or is_code(value)
+    return not is_definition and (hasattr(value, "__dict__") or hasattr(value, "__setitem__"))
+
+
+class OwnPacker(Packer):
+    """Pickles values for local workers. `store` saves bytes under a name, on this machine."""
+
+    def __init__(
+        self, store: Callable[[bytes, str], tuple[NamedFile, Path]], heritage: Heritage
+    ) -> None:
+        super().__init__(store)
+        self.heritage = heritage
+
+    def _list_picklers(self) -> tuple[type[Pickler], ...]:
+        return _OwnPickler, _OwnOrderingPickler
+
+
+class _OwnPickler(Pickler):
+    _packer: OwnPacker
+
+    def reducer_override(self, value: Any) -> Any:
+        if isinstance(value, Shared):
+            return self._refer(value._own or value)
+        if not (names := self._packer.heritage.find(value)):
+            return super().reducer_override(value)
+        self._notes.named.add((MAIN, names[0]))
+        if isinstance(value, type):
+            self._notes.classes.add(value)
+        found = Later(loading.get_inherited, names[0])
+        return loading.keep, (reduce(lambda x, name: Later(getattr, x, name), names[1:], found),)
+
+    def _reduce_shared(self, value: Any) -> Any:
+        """Raises PicklingError for a global that workers must keep as they have inherited it."""
+        if (memmap := shared_state.find_memmap(value)) is not None:
+            return shared_state.reduce_mapped(value, memmap)
+        if shared_state.is_named_handle(value):
+            return NotImplemented
+        detail = f"a {type(value).__name__} that is shared with other processes cannot be copied"
+        if self._is_inherited(value):
+            if self._packer.heritage.avoids_fork:
+                remedy = 'pass mp_context=multiprocessing.get_context("fork") to the Executor'
+                raise Error("cannot-travel", f"{detail}, and workers are spawned", remedy=remedy)
+        elif reduce_handle := vars(ForkingPickler)["_extra_reducers"].get(type(value)):
+            self._notes.is_single_use = True
+            return reduce_handle(value)
+        raise pickle.PicklingError(f"{detail}; make it a global, or pass it in `initargs`")
+
+    def _reduce_function(self, function: FunctionType, home: Any) -> tuple[Any, ...]:
+        """Pickle a function by value, so that it gets its module's real globals in the worker."""
+        is_real = getattr(sys.modules.get(home), "__dict__", None) is function.__globals__
+        if not (is_real and (home == MAIN or self._packer.is_own(home))):
+            return super()._reduce_function(function, home)
+        reduced = self._dynamic_function_reduce(function)
+        make, (code, basics, *others), (state, slots), *rest = reduced
+        self._notes.codes[code] = home
+        self._stand_in_defaults(slots)
+        if home == MAIN:
+            held = Later(loading.get_main_globals, basics)
+        else:
+            self._notes.named.add((home, "__name__"))
+            held = Later(vars, Later(own_modules.read, home))
+        return make, (code, held, *others), (state, slots | {"__globals__": {}}), *rest
+
+
+class _OwnOrderingPickler(_OwnPickler, OrderingPickler):
+    pass
+
+
+class OwnReach(Reach):
+    """Finds the variables that a call can reach, in the script as in the user's other modules.
+
+    It gives no warnings, since a worker has inherited the values that cannot be pickled.
+    """
+
+    def __init__(self, packer: OwnPacker, seen: Seen) -> None:
+        super().__init__(partial(packer.pack_variable, seen), lambda _: None)
+        self._heritage, self._pack_all = packer.heritage, partial(packer.pack, seen=seen)
+        self._mutable: dict[object, tuple[Any, Pickled]] = {}
+        """The variables that may share objects with others, by their keys in `variables`."""
+        self.sources[MAIN], self._codes[MAIN] = Source(None, "", None), frozenset()
+
+    def list_groups(self) -> tuple[Group, ...]:
+        """Group the variables that share objects. Pickled separately, each would get copies."""
+        if len(self._mutable) < 2:
+            return ()
+        numbers = {key: number for number, key in enumerate(self.variables)}
+        groups: list[tuple[list[object], set[int]]] = []
+        for key, (_, pickled) in self._mutable.items():
+            memo = pickled.pickler.memo.copy()
+            keys, ids = [key], {x for x, (_, held) in memo.items() if _has_identity(held)}
+            for other in [each for each in groups if not ids.isdisjoint(each[1])]:
+                groups.remove(other)
+                keys, ids = [*other[0], *keys], ids | other[1]
+            groups.append((keys, ids))
+        return tuple(self._join(keys, numbers) for keys, _ in groups if len(keys) > 1)
+
+    def _join(self, keys: list[object], numbers: dict[object, int]) -> Group:
+        pickled = self._pack_all([Global(self._mutable[key][0]) for key in keys])
+        self.needs.paths |= pickled.paths
+        return Group(tuple(numbers[key] for key in keys), pickled.data)
+
+    def _note_pickle(self, key: object, value: Any, pickled: Pickled) -> None:
+        if pickled.pickler is not None and (_has_identity(value) or type(value) is tuple):
+            self._mutable[key] = value, pickled
+
+    def _choose_names(self, code: CodeType, module: str) -> Collection[str] | None:
+        if module != MAIN:
+            return super()._choose_names(code, module)
+        names = sources.list_names(code)
+        held = vars(sys.modules[MAIN]).items() if "globals" in names else ()
+        return names | {name for name, x in held if type(x) is FunctionType and _is_of_script(x)}
+
+    def _visit(self, place: Place, value: Any) -> None:
+        if place[0] == MAIN and len(place) == 2 and self._heritage.find(value):
+            self._note_variable(place, value)  # the program may rebind this name later
+        super()._visit(place, value)
+
+    def _is_definition(self, place: Place, value: Any) -> bool:
+        if place[0] != MAIN:
+            return super()._is_definition(place, value)
+        if len(place) > 2 and not isinstance(value, type):
+            is_method = len(place) == 3 and isinstance(
+                self._heritage.definitions.get(place[1]), type
+            )
+            return id(value) in self._heritage.methods if is_method else is_code(value)
+        return self._heritage.find(value) == list(place[1:])
+
+    def _list_steps(self, value: Any) -> list[str | int]:
+        self._send(getattr(value, "__globals__", {}).get("__name__", ""))
+        return super()._list_steps(value)
+
+    def _is_generated(self, code: CodeType) -> bool:
+        """Whether a library generated this code, as `dataclasses` generates `__init__`.
+
+        A missing source file does not prove that, since the code of `python -c` and of some
+        notebooks has none either. So the name must also begin with two underscores.
+        """
+        return super()._is_generated(code) and code.co_name.startswith("__")
+
+    def _is_renewed(self, pickled: Pickled) -> bool:
+        return pickled.has_generators

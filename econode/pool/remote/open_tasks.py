@@ -1,0 +1,264 @@
+"""Tracks an Executor's open tasks until they end.
+
+A task is auctioned to a seller, and each of its inputs is one call of the Executor's function. The
+buyer's own machine races the sellers, so a task is needless, and is cancelled, once all its calls
+have finished elsewhere. A checker is a second node that runs the task again. A lone seller has no
+checker, and is paid when the buyer accepts its result.
+
+`Purse` adds up the tasks' cost, and `Intake` passes their results on to the calls' futures.
+"""
+
+import threading
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from econode.client.caller import Caller
+from econode.client.transport import finish
+from econode.errors import Error, Refused, TaskFailed
+from econode.formats import failure_codes
+from econode.formats.file_list import InvalidFileList, decode_with_files
+from econode.jobs.feeder import Item, Parcel, is_away
+from econode.jobs.record import Placed
+from econode.outcomes import OpenTask, Result
+from econode.pool.calls import Call, Delivery
+from econode.pool.intake import Intake
+from econode.pool.progress import Warner
+from econode.pool.remote.purse import Purse
+from econode.pool.remote.watcher import Watcher
+from econode.pool.states import Event
+from econode.work import FINAL_STATES
+
+_CANCELS_AT_ONCE = 16
+_PATIENCE_PARTS = 10
+"""If only one seller is left, a task gives up waiting for a checker once the wait exceeds the
+task's age divided by this number.
+
+An older task thus waits longer, so that a long run is not lost while its checker restarts.
+"""
+_CANCELLABLE, _CANCELS = ("opened", "bidding", "working"), 4
+
+Ended = Callable[[OpenTask, list[Any]], None]
+"""A callback that gets an ended task, and its inputs that have no outcome and were not paid for."""
+
+
+@dataclass(slots=True)
+class _Open:
+    """An open task. `ended` is None if an earlier run of the program opened it."""
+
+    task: OpenTask
+    ended: Ended | None
+    needs_checker: bool
+    opened_s: float = field(default_factory=time.monotonic)
+    is_cancelled: bool = False
+    cancels: int = 0
+    is_given_up: bool = False
+    was_deserted: bool = False
+
+    @property
+    def is_needless(self) -> bool:
+        calls: Iterable[Any] = (item.given for item in self.task.inputs)
+        return all(call.future.done() for call in calls if call)
+
+
+class OpenTasks:
+    """The Executor's open tasks. Use this object from one thread. Its methods raise Error only if
+    the node is unreachable."""
+
+    def __init__(self, caller: Caller, intake: Intake, purse: Purse) -> None:
+        self._caller, self._intake, self._purse = caller, intake, purse
+        self._queue = intake.endings.placement.queue
+        self.watcher = Watcher(caller, self._queue.changed)
+        self._open: dict[str, _Open] = {}
+        self._due: set[str] = set()
+        self._warn = Warner()
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def add(self, parcel: Parcel[Any], ended: Ended, needs_checker: bool) -> None:
+        opened = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
+        self._open[parcel.task] = _Open(opened, ended, needs_checker)
+        self.watcher.add(parcel.task, parcel.position or 0, parcel.committee)
+
+    def count_awaited(self) -> int:
+        return sum(not each.is_given_up for each in self._open.values())
+
+    def give_up_unchecked(self, lone_seconds: float) -> bool:
+        """Queue again the calls of tasks that have waited too long for a checker.
+
+        `lone_seconds` is how long there has been only one seller. Returns whether any task was
+        given up.
+        """
+        oldest_s, has_found = time.monotonic() - lone_seconds * _PATIENCE_PARTS, False
+        for each in self._open.values():
+            if each.ended and each.needs_checker and each.opened_s > oldest_s:
+                items: Sequence[Any] = each.task.inputs
+                each.task.inputs = [Item(item.number, b"", b"") for item in items]
+                each.needs_checker, each.is_given_up, has_found = False, True, True
+                each.ended(each.task, [])
+                for item in reversed(items):
+                    self._queue.put(item.given)
+        return has_found
+
+    def note_deserted(self) -> None:
+        """Record that the sellers have left. If an open task now fails, its calls are not to blame,
+        and are run again."""
+        for each in self._open.values():
+            each.was_deserted = True
+
+    def look_again(self) -> None:
+        """Poll every task: the node was unreachable, and their events may have been missed."""
+        self._due.update(self._open)
+
+    def adopt(self, call: Call, placed: Placed) -> None:
+        """Follow the task that an earlier program opened for the call."""
+        task, number, count = placed
+        if task not in self._open:
+            opened = OpenTask(task, [Item(at, b"", b"") for at in range(count)])
+            self._open[task] = _Open(opened, None, needs_checker=False)
+            self.watcher.poll(task)
+        places: Any = self._open[task].task.inputs
+        if places[number].given:  # an identical call has already adopted that input
+            self._queue.put(call)
+        else:
+            places[number] = Item(number, call, call.data)
+        self._due.add(task)
+
+    def leave_adopted(self) -> None:
+        for task in [task for task, each in self._open.items() if each.ended is None]:
+            self._drop(task)
+
+    def cancel_needless(self) -> None:
+        """Cancel the tasks whose calls are all done.
+
+        The requests are sent in parallel, so that the committee handles them in one round of
+        consensus.
+        """
+        own = (each for each in self._open.values() if each.ended and not each.is_cancelled)
+        needless, errors = [each for each in own if each.is_needless], list[Error]()
+        coming = iter(needless)
+
+        def cancel() -> None:
+            for each in coming:
+                try:
+                    self._cancel(each)
+                except Error as error:
+                    errors.append(error)
+                    return
+
+        threads = [
+            threading.Thread(target=cancel, daemon=True) for _ in needless[:_CANCELS_AT_ONCE]
+        ]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+        if errors:
+            raise errors[0]
+
+    def _cancel(self, each: _Open) -> None:
+        task = each.task.task
+        try:
+            key = f"cancel-{task}-{each.cancels}"
+            finish(self._caller.send("POST", f"/v1/tasks/{task}/cancel", key=key))
+            self._purse.note_fees()
+        except Refused as refused:
+            self._note_refused(refused)
+        each.is_cancelled, each.cancels = True, each.cancels + 1
+        self.watcher.poll(task)
+        self._due.add(task)
+
+    def _note_refused(self, refused: Refused) -> None:
+        if is_away(refused):
+            raise refused
+        if refused.status == 409 and not failure_codes.had_ended(refused):
+            self._purse.note_fees()  # a refusal by the committee costs a fee
+
+    async def collect(self) -> None:
+        """End the calls of the tasks that have ended."""
+        self._due |= self.watcher.take_news() & self._open.keys()
+        for task in list(self._due):
+            await self._collect(self._open[task])
+            self._due.discard(task)
+
+    async def _collect(self, each: _Open) -> None:
+        opened, paid = each.task, None
+        outcomes: list[tuple[Any, Result | Error]]
+        try:
+            if (found := await self._look(opened))["state"] not in FINAL_STATES:
+                # Cancelling fails while a task's result awaits a check. If the task has since gone
+                # back to auction (a new round), allow another attempt to cancel it.
+                if opened.state in _CANCELLABLE and each.cancels <= min(found["round"], _CANCELS):
+                    each.is_cancelled = False
+                return
+            paid = found["paid"]
+            dones, unfinished = ([], []) if each.is_needless else await opened.end_all(self._caller)
+            outcomes = [(done.input, done.outcome) for done in dones if done.input]
+        except Error as error:
+            if is_away(error):
+                raise
+            outcomes, unfinished = [(x.given, error) for x in opened.inputs if x.given], []
+        self._purse.note_ended(opened.task, paid)
+        self._drop(opened.task)
+        if each.ended is None:  # an earlier program's task: queue its unfinished calls again
+            again = [call for call, outcome in outcomes if isinstance(outcome, Error)]
+            outcomes = [pair for pair in outcomes if not isinstance(pair[1], Error)]
+            for call in filter(None, [*again, *(item.given for item in unfinished)]):
+                self._queue.put(call)
+        elif not each.is_given_up:
+            each.ended(opened, unfinished)
+        for agent in opened.outvoted:
+            self._intake.disputes.note_wrong(agent)
+        seconds = (time.monotonic() - each.opened_s) / len(opened.inputs)
+        outcomes = [pair for pair in outcomes if not pair[0].future.done()]
+        ending = [(call, _read(x)) for call, x in outcomes if not self._repeat(each, call, x)]
+        self._intake.take(ending, seconds)
+
+    def _repeat(self, each: _Open, call: Call, outcome: Result | Error) -> bool:
+        """Queue a call again if it failed because its seller left.
+
+        Returns whether it was queued.
+        """
+        if type(outcome) is not TaskFailed or each.task.state == "cancelled":
+            return False
+        is_unfetched = isinstance(cause := outcome.__cause__, Error) and is_away(cause)
+        is_lost = is_unfetched or each.was_deserted or outcome.code in failure_codes.SELLER_LOST
+        if not (is_lost and self._queue.note(call, Event.LOST)):
+            return False
+        if is_unfetched:
+            self._warn(f"calls run again although they were paid: {outcome}", "unfetched")
+        return True
+
+    async def _look(self, opened: OpenTask) -> Any:
+        """Fetch the task's state, and accept a lone seller's result at once.
+
+        The result is not checked first, because rejecting it would not return the payment to the
+        buyer: those credits would be destroyed.
+        """
+        read = partial(self._caller.ask_json, "GET", f"/v1/tasks/{opened.task}", {"paid": "true"})
+        opened.update(found := await read())
+        if (found["state"], found["verification"]) == ("delivered", "accepted"):
+            try:
+                await opened.answer(self._caller, None)
+            except Refused as refused:  # the seller is paid even if the buyer never answers
+                self._note_refused(refused)
+            opened.update(found := await read())
+        return found
+
+    def _drop(self, task: str) -> None:
+        self.watcher.drop(task)
+        self._due.discard(task)
+        del self._open[task]
+
+
+def _read(outcome: Result | Error) -> Delivery | Error:
+    if isinstance(outcome, Error):
+        return outcome
+    try:
+        return Delivery(*decode_with_files(outcome), outcome.checks, outcome.task, outcome.executor)
+    except InvalidFileList as error:
+        detail = f"its result cannot be read: {error}"
+        return TaskFailed(outcome.task, detail, failure_codes.INVALID_RESULT)

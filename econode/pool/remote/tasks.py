@@ -1,0 +1,446 @@
+"""Opens auctioned tasks for an Executor's calls, as fast as the sellers have capacity.
+
+It handles the calls that are not sent directly (`direct.py`). Each program (a pickled function) has
+a lane, which takes its calls from the queue and hands them to a `Feeder` that opens tasks. One
+thread does all of this, and the buyer's own worker processes never wait for that thread.
+
+A task is a unit of work that the network auctions to a seller; it holds one or more calls. A `Way`
+is the capability (kind of task) and the terms with which tasks are opened. `Intake` passes the
+tasks' results on to the calls' futures. A lone seller has no second seller to check it. A shunned
+seller gave a wrong result or withheld its files.
+"""
+
+import threading
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+from math import inf
+from typing import Any, cast
+
+from econode import work
+from econode.client.caller import Caller
+from econode.errors import Error
+from econode.jobs.driver import WAIT_S
+from econode.jobs.feeder import Feeder, Parcel, is_away
+from econode.jobs.record import Placed, Record
+from econode.jobs.scheduler import Pace, Room, Scheduler
+from econode.outcomes import OpenTask
+from econode.pool.calls import Call, Program
+from econode.pool.intake import Intake
+from econode.pool.progress import Warner
+from econode.pool.queue import Queue
+from econode.pool.remote.direct import Direct
+from econode.pool.remote.downloads import AWAY_SECONDS_MAX
+from econode.pool.remote.market import COMMITTEE_AWAY, Market, Way, is_lone
+from econode.pool.remote.open_tasks import OpenTasks
+from econode.pool.remote.purse import Purse
+from econode.pool.remote.sellers import LOOK_SECONDS, Sellers, is_absence
+from econode.pool.remote.traffic import Traffic
+from econode.pool.states import Event
+
+TRIAL_SECONDS = 20.0
+"""A new function is on trial until some machine has given a result for it, or for at most this
+long. Meanwhile it gets only one task, or one for each local process that runs it."""
+FIRST_TASKS = 4
+"""The number of tasks that are opened before the node has reported the sellers' capacity."""
+_LOOK_SECONDS = 0.25
+_REFUSED_SECONDS = 30.0
+"""After the node refuses to open tasks, none is tried for this long."""
+_RETURN_SECONDS = 15.0
+"""If no task can be opened and a seller of direct calls has gone missing, the calls wait this long
+for that seller to return.
+
+A node that has just started needs some seconds to reach the seller.
+"""
+
+
+class _Lane:
+    """The calls of one program on their way into tasks.
+
+    The lane is the `Feeder`'s iterator of inputs, and takes up to `allowed` calls from the queue.
+    Unlike most iterators, it can yield again after it was exhausted.
+    """
+
+    def __init__(self, queue: Queue, program: Program, supply: Callable[[Call], None]) -> None:
+        self._queue, self.program, self._supply = queue, program, supply
+        self.held: dict[Call, None] = {}
+        """The calls that were taken from the queue, and are in no open task."""
+        self.scheduler = Scheduler(Pace())
+        self.allowed, self.paused_s = 0, 0.0
+        self.trial_ends_s = self.refused_s = inf
+        self.feeder: Feeder[Any] | None = None
+        self.way: Way | None = None
+        self.order: tuple[str, work.Terms] = "", {}
+        """The capability and the terms of the feeder."""
+
+    def __iter__(self) -> Iterator[Call]:
+        return self
+
+    def __next__(self) -> Call:
+        if self.allowed < 1 or (call := self._queue.take_out(self.program)) is None:
+            raise StopIteration
+        self.allowed -= 1
+        self.held[call] = None
+        try:
+            self._supply(call)
+        except Error:
+            del self.held[call]
+            self._queue.put(call)
+            raise
+        return call
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether the last request got no response. It may have opened tasks, so it is repeated."""
+        return self.feeder is not None and self.feeder.undecided is not None
+
+    def reset(self) -> None:
+        """Drop the feeder, and return the calls that are in no open task to the queue."""
+        held, self.held, self.feeder = self.held, {}, None
+        for call in reversed(held):
+            self._queue.put(call)
+
+    def note_ended(self, capability: str, opened: OpenTask, unfinished: list[Any]) -> None:
+        like = opened.task if capability == self.order[0] else None
+        self.scheduler.note_ended(like, len(opened.inputs), opened.size_bytes)
+        if opened.state == "failed" and self.program.runs_here and not self.program.has_worked:
+            self.paused_s = time.monotonic() + _REFUSED_SECONDS
+        unfinished = [item for item in unfinished if item.given.needs_run]
+        if self.feeder is None:
+            for item in unfinished:
+                self._queue.put(item.given)
+        else:
+            self.held.update(dict.fromkeys(item.given for item in unfinished))
+            self.feeder.put_back(unfinished)
+
+
+class Network:
+    """Opens tasks for the queue's calls, and passes their outcomes to `intake`.
+
+    `supply` adds the files that a call needs to its input, just before the call is sent.
+    """
+
+    def __init__(
+        self,
+        caller: Caller,
+        market: Market,
+        intake: Intake,
+        purse: Purse,
+        direct: Direct,
+        record: Record,
+        count: Callable[[], dict[str, Any]],
+        traffic: Traffic | None = None,
+        supply: Callable[[Call], None] = lambda _: None,
+    ) -> None:
+        self._caller, self._intake, self._purse, self._direct = caller, intake, purse, direct
+        self._endings, self._tasks = intake.endings, OpenTasks(caller, intake, purse)
+        self._queue, self._supply, self._warn = intake.endings.placement.queue, supply, Warner()
+        self._market, self._sellers = market, Sellers(market)
+        self._others: tuple[list[str], Sellers | None] = [], None
+        """A cache: the sellers that get direct calls or are shunned, and the market without
+        them."""
+        self._traffic, self._record, self._count = traffic, record, count
+        self._lanes: dict[Program, _Lane] = {}
+        self._adopted: list[tuple[Call, Placed]] = []
+        self._slots, self._away_s = FIRST_TASKS, inf
+        self._has_ended, self._leaves_tasks = threading.Event(), False
+        self._waits = ""
+
+    def tell_alone(self, error: Error) -> None:
+        self._warn(f"this machine works alone for now: {error}", "alone")
+
+    def adopt(self, call: Call, placed: Placed) -> None:
+        """Follow the task that an earlier run of the user's program opened for the call. Called
+        from another thread."""
+        with self._queue.changed:
+            call.begin()
+            self._queue.note(call, Event.SENT)
+            self._adopted.append((call, placed))
+            self._queue.changed.notify_all()
+
+    def leave_tasks(self) -> None:
+        """Make `run` end without cancelling the open tasks, so that the next run of the user's
+        program can collect them. Called from another thread."""
+        self._leaves_tasks = True
+
+    def end(self) -> None:
+        """Tell `run` that all calls have ended. Called from another thread."""
+        with self._queue.changed:
+            self._has_ended.set()
+            self._queue.changed.notify_all()
+
+    async def run(self) -> None:
+        """Work until all calls and their tasks have ended."""
+        try:
+            while not (self._leaves_tasks or (self._has_ended.is_set() and not self._is_busy())):
+                try:
+                    await self._step()
+                except Error as error:
+                    if self._has_ended.is_set() or not is_away(error):
+                        raise
+                    self._note_away(error)
+            if self._away_s == inf:
+                await self._direct.close()
+                await self._record.report(closed=True, **self._count_all())
+                # The node's total also includes the fees of `econode job cancel`.
+                if shown := self._record.shown:
+                    self._purse.spent = max(self._purse.spent, shown["paid"])
+        except Exception as error:  # a future that never ends would hang its program
+            self._endings.fail_all(error)
+        finally:
+            self._direct.hang_up()
+
+    def _count_all(self) -> dict[str, Any]:
+        """The counts of calls that are reported to the node as the job's progress.
+
+        Older nodes, which list no sellers of direct calls, do not get the counts of local calls.
+        """
+        own = {"own_calls": self._queue.own_calls, "own_ms": int(1_000 * self._queue.own_seconds)}
+        return self._count() | (own if self._direct.partners.is_listed else {})
+
+    def _is_busy(self) -> bool:
+        self._tasks.leave_adopted()
+        is_undecided = any(lane.is_undecided for lane in self._lanes.values())
+        return bool(self._tasks) or is_undecided or self._direct.is_busy
+
+    def _note_away(self, error: Error) -> None:
+        """Handle an unreachable node. Open tasks go on, and their results are collected later.
+
+        After `AWAY_SECONDS_MAX` their calls run on this machine, or fail.
+        """
+        self._warn(f"partners' results wait until the node responds again: {error}", "away")
+        self._away_s = min(self._away_s, time.monotonic())
+        if time.monotonic() >= self._away_s + AWAY_SECONDS_MAX:
+            for call in self._queue.list_out():
+                self._endings.rescue(call, error)
+            for program in self._queue.list_programs():
+                self._fail_waiting(program, error)
+        self._tasks.look_again()
+
+    async def _step(self) -> None:
+        """Do one round: cancel needless work, collect results, and open further tasks. If no task
+        was opened, wait briefly."""
+        queue, tasks, had_ended = self._queue, self._tasks, self._has_ended.is_set()
+        puts = queue.puts
+        with queue.changed:
+            while self._adopted:
+                tasks.adopt(*self._adopted.pop())
+        self._direct.cancel_needless(is_last=had_ended)
+        if not had_ended:
+            await self._direct.look()
+            await self._report()
+        if self._traffic and not had_ended and (queue.has_out or queue.list_programs()):
+            await self._traffic.look()
+        if tasks and not had_ended:
+            await self._watch_sellers()
+        if not self._leaves_tasks:
+            tasks.cancel_needless()
+        await tasks.collect()
+        has_opened = False
+        for program in dict.fromkeys([*self._lanes, *queue.list_programs()]):
+            if program not in self._lanes:
+                self._lanes[program] = _Lane(queue, program, self._supply)
+            has_opened |= await self._feed(self._lanes[program])
+        self._away_s = inf
+        if not has_opened:
+            self._wait(had_ended, puts)
+
+    def _wait(self, had_ended: bool, puts: int) -> None:
+        """Wait briefly, unless something has happened during the step.
+
+        `had_ended` and `puts`, the queue's counter, are the values from the start of the step.
+        """
+        queue, tasks, direct = self._queue, self._tasks, self._direct
+        if direct.is_connected and not (tasks or self._adopted or had_ended):
+            self._has_ended.wait(_LOOK_SECONDS / 2)  # waking for each call would slow direct calls
+            return
+        with queue.changed:
+            is_ending = self._has_ended.is_set() and not (had_ended and (tasks or direct.is_busy))
+            if not (tasks.watcher.has_news or self._adopted or is_ending):
+                queue.changed.wait(_LOOK_SECONDS if queue.puts == puts else _LOOK_SECONDS / 10)
+
+    async def _report(self) -> None:
+        record, queue = self._record, self._queue
+        self._waits = self._waits if queue.has_out or queue.list_programs() else ""
+        await record.report(closed=False, waits=self._waits, **self._count_all())
+        if record.shown and record.shown["state"] == "cancelled":
+            self._endings.fail_all(Error("job-cancelled", "the job was cancelled"))
+
+    async def _watch_sellers(self) -> None:
+        found = await self._sellers.look(self._intake.shunned)
+        if not isinstance(found, Error):
+            self._waits = ""
+        elif is_absence(found):
+            self._tasks.note_deserted()
+            for program in (each for each, lane in self._lanes.items() if lane.scheduler.tasks):
+                self._tell_absence(program, found)
+        if self._tasks.give_up_unchecked(self._sellers.lone_seconds):
+            self._warn(
+                "only one seller is left; until another comes, no partner checks its results"
+            )
+
+    def _has_room(self, lane: _Lane) -> bool:
+        """Whether the sellers have capacity for another task of the lane.
+
+        A lone seller gets more tasks in advance. It has no other seller's results to check, so it
+        would be idle while the next task is opened.
+        """
+        scheduler, depth = lane.scheduler, 1.5 if is_lone(lane.order[0]) else 1
+        first = FIRST_TASKS if scheduler.like else self._slots
+        scheduler.share(Pace(first=first, patience_s=0, depth=depth), self._tasks.count_awaited())
+        return scheduler.find_room() is not None
+
+    async def _feed(self, lane: _Lane) -> bool:
+        """Open further tasks for the lane's calls. Returns whether there was progress."""
+        try:
+            room = Room(1) if (is_repeated := lane.is_undecided) else await self._prepare(lane)
+            if room is None or (feeder := lane.feeder) is None:
+                return False
+            feeder.read_on()
+            try:
+                with self._tasks.watcher.adding():
+                    parcels = await feeder.advance(room)
+                    self._note_opened(lane, parcels or [], feeder.opened)
+            finally:
+                self._purse.note_fees(feeder.take_charged())
+        except Error as error:
+            if is_away(error):
+                raise
+            await self._note_refusal(lane, error)
+            return False
+        if is_repeated:
+            self._tasks.look_again()
+        if parcels is None:
+            lane.paused_s = time.monotonic() + WAIT_S
+        return parcels is not None
+
+    async def _prepare(self, lane: _Lane) -> Room | None:
+        """Give the lane a feeder, and return how many tasks it may open now, or None if none."""
+        program = lane.program
+        if program.doubt or program.stays_home or not all(x.needs_run for x in lane.held):
+            lane.reset()
+        if program.doubt:
+            self._fail_waiting(program, program.doubt)
+        serving = self._direct.list_serving(program)
+        if serving and not self._direct.has_backlog(program):
+            lane.reset()
+            self._waits, lane.refused_s = "", inf
+            return None
+        is_due = self._has_room(lane) and time.monotonic() >= lane.paused_s
+        if not (is_due and (lane.held or self._queue.count_spare(program))):
+            return None
+        self._record.order["name"] = self._record.order["name"] or program.name
+        await self._record.open()
+        if (way := await self._find_way(lane, serving)) is None:
+            return None
+        self._purse.fee, lane.way, self._waits = way.fee, way, ""
+        terms = way.terms.copy()
+        terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *sorted(program.avoid)]))
+        if lane.feeder is None or lane.order != (way.capability, terms):
+            lane.reset()
+            if lane.order[0] != way.capability:
+                lane.scheduler.forget_run_times()
+            lane.order, calls = (way.capability, terms), cast(Any, lane)
+            lane.feeder = work.make_feeder(
+                self._caller, way.capability, calls, terms, None, self._caller.is_anywhere
+            )
+            lane.feeder.join(self._record, lane.scheduler)
+        spare = self._queue.count_spare(program)
+        # Leave half of the calls to this machine or to direct sellers, if they take any.
+        lane.allowed = -(-spare // 2) if program.runs_here or serving else spare
+        if not program.is_tried and time.monotonic() < lane.trial_ends_s:
+            # This machine has not finished its first calls after some seconds, so they are long,
+            # and it is worth opening one task for each local process.
+            free = (self._queue.workers if program.runs_here else 1) - lane.scheduler.tasks
+            return Room(free) if free > 0 else None
+        room = await lane.feeder.find_room(spare + len(lane.held))
+        self._slots = max(FIRST_TASKS, lane.scheduler.advice.slots or self._slots)
+        return room
+
+    async def _find_way(self, lane: _Lane, serving: list[str]) -> Way | None:
+        """Plan how to buy the lane's calls as tasks. The sellers in `serving` are left out, since
+        they get direct calls. If no task can be bought now, pause the lane and return None."""
+        shunned, way = self._intake.shunned, None
+        if not serving:
+            way = await self._sellers.look(shunned)
+        else:
+            if self._others[0] != (avoided := [*serving, *shunned]):
+                market = self._market.without(avoided)
+                self._others = avoided, Sellers(market) if market else None
+            if others := self._others[1]:
+                way = await others.look(())
+        if isinstance(way, Way):
+            return way
+        lane.reset()
+        self._queue.drop_ended(lane.program)
+        lane.paused_s = time.monotonic() + LOOK_SECONDS
+        if way is not None and not (serving or self._direct.take_over(lane.program)):
+            self._note_no_way(lane, way)
+        return None
+
+    def _note_no_way(self, lane: _Lane, error: Error) -> None:
+        if lane.program.runs_here or self._sellers.may_return:
+            self._tell_absence(lane.program, error)
+        else:
+            self._fail_waiting(lane.program, error)
+
+    def _tell_absence(self, program: Program, error: Error) -> None:
+        awaited = "the committee" if error.type == COMMITTEE_AWAY else "a seller"
+        if error.type == COMMITTEE_AWAY and (missing := self._direct.partners.missing):
+            sellers = "; ".join(f"seller {peer}: {note}" for peer, note in missing.items())
+            detail = f"{sellers}; and no task can be opened: {error.detail}"
+            awaited = f"{awaited} or a seller"
+            error = Error(error.type, detail, remedy=error.remedy)
+        if program.runs_here:
+            self.tell_alone(error)
+        else:
+            self._waits = f"calls wait for {awaited}: {error}"
+            self._warn(self._waits, "waiting")
+
+    def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]], done: Any) -> None:
+        opened, cache = [each for each in parcels if each.fault is None], self._endings.cache
+        if opened:
+            lane.trial_ends_s = min(lane.trial_ends_s, time.monotonic() + TRIAL_SECONDS)
+            self._purse.note_opened(done["tasks"], done["reserved"], done["fees"])
+        for parcel in parcels:
+            for number, (_, call, *_) in enumerate(parcel.inputs):
+                lane.held.pop(call, None)
+                if parcel.fault is not None:
+                    self._endings.rescue(call, parcel.fault)
+                elif cache is not None and not call.is_taken_back:
+                    cache.note_placed(call, Placed(parcel.task, number, len(parcel.inputs)))
+        ended, needs_checker = partial(lane.note_ended, lane.order[0]), not is_lone(lane.order[0])
+        for parcel in opened:
+            self._tasks.add(parcel, ended, needs_checker)
+
+    async def _note_refusal(self, lane: _Lane, error: Error) -> None:
+        """Handle a refusal to open tasks.
+
+        Direct calls or this machine take over if they can; otherwise the program's calls fail.
+        """
+        if error.type == "job-cancelled":
+            self._endings.fail_all(error)
+            return
+        lane.reset()
+        self._sellers.forget()
+        if self._direct.take_over(lane.program):
+            lane.paused_s = time.monotonic() + _REFUSED_SECONDS
+            return
+        lane.refused_s = min(lane.refused_s, now_s := time.monotonic())
+        partners = self._direct.partners
+        # A node that has just started lists no sellers yet, not even as missing.
+        is_awaited = partners.missing or (partners.has_known and error.type == "duration-too-short")
+        if is_awaited and now_s < lane.refused_s + _RETURN_SECONDS:
+            lane.paused_s = now_s + LOOK_SECONDS
+            return
+        may_be_absent = is_absence(error) or error.type == "files-not-held"
+        if may_be_absent and await self._sellers.look(self._intake.shunned) != lane.way:
+            return
+        self._fail_waiting(lane.program, error)
+        if lane.program.runs_here:
+            lane.paused_s = time.monotonic() + _REFUSED_SECONDS
+            self.tell_alone(error)
+
+    def _fail_waiting(self, program: Program, error: Error) -> None:
+        while not program.runs_here and (call := self._queue.take_out(program)):
+            self._endings.fail(call, error)

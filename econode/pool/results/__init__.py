@@ -1,0 +1,1 @@
+"""Decodes, reviews and compares the outcomes of calls, and saves their files."""

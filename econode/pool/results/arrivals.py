@@ -1,0 +1,300 @@
+"""Saves the files that a call wrote on a partner (a seller's machine) into the program's folder.
+
+The files' names and contents are untrusted. Only new files of known kinds of data arrive, unless
+the user has named their folder in `outputs`, or trusts the partner. Other files are set aside in a
+separate results folder. No file may leave the folder.
+
+A call is one run of a function that the user's program has submitted to an Executor. Its result
+names a file by holding the file's path. The own machine is the buyer's, where the program runs.
+"""
+
+import errno
+import filecmp
+import os
+import shutil
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from econode.errors import FunctionFailed
+from econode.formats.file_list import InvalidFileList, check_name
+from econode.pool.calls import Call, Outcome
+from econode.pool.capture.offer import read_entry
+from econode.pool.capture.offer_rules import OfferRules
+from econode.pool.progress import Warner
+from econode.pool.results.file_kinds import FileKind, classify
+from econode.pool.results.notes import Notes
+from econode.pool.results.replaced_files import ReplacedFiles
+from econode.runtime import failures
+from econode.runtime.surroundings import READ
+
+Content = bytes | Path | None
+"""A file's bytes, or the path of its downloaded copy; None if it was too large to be sent."""
+
+_DEPTH_MAX, _PATH_CHARS_MAX = 32, 512
+_TOO_MUCH = "writes more files than can travel with one call"
+_CHANGED = "has also changed on this machine"
+_MIGHT_RUN = "a program might run as code, so only a trusted partner may change it"
+_NO_LINKS = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
+
+
+def list_written(outcome: Outcome, notes: Notes) -> dict[str, Content]:
+    """Return the contents of the files and folders that a call wrote, keyed by the relative paths
+    that its reply gives."""
+    names = [name for name, _ in notes.attached]
+    return {**dict(notes.left), **dict(zip(names, outcome.files, strict=False))}
+
+
+def is_there(path: Path, content: Content) -> bool:
+    """Whether the file at `path` exists and holds `content`."""
+    if content is None or not os.path.isfile(path):
+        return False
+    if isinstance(content, Path):
+        return filecmp.cmp(path, content, shallow=False)
+    return path.stat().st_size == len(content) and path.read_bytes() == content
+
+
+class Arrivals:
+    """Saves the files that calls wrote, in the program's folder or else below `results`.
+
+    If `keeps_returned` is True, the files that a result names always go below `results`, wherever
+    the call ran. If `is_open` is False, no partner may write into the program's folder, so all its
+    files go below `results`.
+    """
+
+    def __init__(
+        self,
+        results: Path,
+        rules: OfferRules = OfferRules(),  # noqa: B008 (a tuple)
+        *,
+        keeps_returned: bool = False,
+        is_open: bool = True,
+    ) -> None:
+        self._results, self._rules, self._warn = results, rules, Warner()
+        self._keeps_returned, self._is_open = keeps_returned, is_open
+        self._returned: set[Path] = set()
+        self._replaced = ReplacedFiles()
+
+    def find_refusal(self, call: Call, outcome: Outcome, notes: Notes, is_trusted: bool) -> str:
+        """Return why one of a call's changes cannot be applied to the folder; empty if all can."""
+        for name, content in list_written(outcome, notes).items():
+            if content is None:
+                return _TOO_MUCH
+            is_kept = self._keeps_returned and isinstance(content, Path)
+            if not is_kept and (why := self._refuse(call, notes, name, content, is_trusted)):
+                return f"writes {name[:200]!r}, which {why}"
+        for name in notes.removed:
+            if why := self._refuse_removal(call, name, is_trusted):
+                return f"deletes {name[:200]!r}, which {why}"
+        return ""
+
+    def deliver(self, call: Call, outcome: Outcome, notes: Notes, is_trusted: bool) -> list[Path]:
+        """Save a call's files. Returns the local paths of the files that its result names.
+
+        Raises FunctionFailed unless each file has arrived or is set aside.
+        """
+        written = list_written(outcome, notes)
+        whole = {name: content for name, content in written.items() if content is not None}
+        if len(whole) < len(written):
+            failed = FunctionFailed(f"{call.program.name} {_TOO_MUCH}, so none was saved")
+            failed.remedy = "write fewer files in each call, or leave out `local=0`"
+            raise failed
+        kept = self._results / os.urandom(6).hex()
+        arrived: dict[str, Path] = {}
+        for name, content in whole.items():
+            told = f"{call.program.name} wrote {name[:200]!r}"
+            try:
+                if self._keeps_returned and isinstance(content, Path):
+                    arrived[name] = _write(kept / _check_path(name), content)
+                elif not (why := self._place(call, notes, name, content, is_trusted)):
+                    arrived[name] = Path(name)
+                else:
+                    arrived[name] = _set_aside(kept, name, content)
+                    self._warn(f"{told}, which {why}; such files go below {self._results}", "kept")
+            except (InvalidFileList, OSError) as error:
+                raise FunctionFailed(f"{told}, which cannot be saved: {error}") from None
+        for name in sorted(notes.removed, reverse=True):  # a folder's content goes first
+            if why := self._remove(call, name, is_trusted):
+                self._warn(f"{call.program.name} deleted {name[:200]!r}, which {why}", "deleted")
+        folder = call.context.folder
+        return [Path(folder if is_whole else "", arrived[x]) for x, is_whole in notes.attached]
+
+    def note_own(self, call: Call, outcome: Outcome, notes: Notes) -> list[Path]:
+        """Return the paths of the files that a call's result names, for a call that ran on the own
+        machine and so wrote them in place. Warns if several calls return the same file."""
+        for path in self._returned.intersection(outcome.files):
+            self._warn(
+                f"several calls of {call.program.name} write and return {path.name!r}; as in any"
+                " process pool they share one folder, so give each file a name of its own",
+                "same name",
+            )
+        self._returned.update(outcome.files)
+        if self._keeps_returned:
+            kept = self._results / os.urandom(6).hex()
+            pairs = zip(notes.attached, outcome.files, strict=True)
+            copies = {name: path for (name, _), path in pairs}
+            copies = {name: _write(kept / name, path) for name, path in copies.items()}
+            return [copies[name] for name, _ in notes.attached]
+        pairs = zip(notes.attached, outcome.files, strict=True)
+        return [path if is_whole else Path(name) for (name, is_whole), path in pairs]
+
+    def _place(
+        self, call: Call, notes: Notes, name: str, content: bytes | Path, is_trusted: bool
+    ) -> str:
+        """Write a file into the program's folder. Returns the reason if that is not allowed or
+        fails, and an empty string on success."""
+        path = Path(call.context.folder, name)
+        exists = os.path.lexists(path)
+        if why := self._refuse(call, notes, name, content, is_trusted):
+            return why
+        try:
+            if name.endswith("/"):
+                path.mkdir(parents=True, exist_ok=True)
+            elif not is_there(path, content):
+                if exists:
+                    self._replaced.keep(path)
+                _write(path, content, replaces=exists)
+        except OSError as error:  # another call created the file first, or the folder is read-only
+            return f"cannot be written here ({error.strerror or error})"
+        return ""
+
+    def _remove(self, call: Call, name: str, is_trusted: bool) -> str:
+        """Delete a file or an empty folder. Returns as `_place` does."""
+        path = Path(call.context.folder, name)
+        if why := self._refuse_removal(call, name, is_trusted):
+            return why
+        try:
+            if name.endswith("/"):
+                path.rmdir()
+            else:
+                self._replaced.keep(path)
+                path.unlink()
+        except OSError as error:
+            return f"cannot be deleted here ({error.strerror or error})"
+        return ""
+
+    def _refuse(
+        self, call: Call, notes: Notes, name: str, content: bytes | Path, is_trusted: bool
+    ) -> str:
+        if why := self._refuse_path(call, name):
+            return why
+        path = Path(call.context.folder, name)
+        is_folder = name.endswith("/")
+        # The partner may have appended to a file that it lacked, and so has only a part of it.
+        is_partial = (failures.UPDATE, name) in notes.failures or (READ, name) in notes.read
+        if os.path.isdir(path) if is_folder else is_there(path, content):
+            # Two calls that each add one to a counter in a file deliver equal files.
+            is_stale = name in call.reads.sent and _has_changed(call, name)
+            return _CHANGED if is_stale else ""
+        if os.path.lexists(path):
+            if why := self._refuse_change(call, name, "replace", is_trusted):
+                return why
+            if is_partial or not (notes.watched or name in call.reads.sent):
+                return "a partner may not replace without having seen it (see `files`)"
+        elif name in call.reads.sent:
+            return _CHANGED
+        if is_trusted:
+            return ""
+        kind = classify(call.context.folder, Path(name), None if is_folder else content)
+        if kind is FileKind.CODE:
+            return _MIGHT_RUN
+        if kind is FileKind.UNKNOWN and not self._rules.is_output(str(path)):
+            return "is not a known kind of data there (`outputs` names folders for such files)"
+        return ""
+
+    def _refuse_removal(self, call: Call, name: str, is_trusted: bool) -> str:
+        if name.removesuffix("/") not in call.reads.listing:
+            return "was not offered"
+        return self._refuse_path(call, name) or self._refuse_change(
+            call, name, "delete", is_trusted
+        )
+
+    def _refuse_change(self, call: Call, name: str, verb: str, is_trusted: bool) -> str:
+        """Return why an existing file may not be replaced or deleted; empty if it may."""
+        path = Path(call.context.folder, name)
+        is_folder = name.endswith("/")
+        if not (is_trusted or self._rules.is_output(str(path))):
+            return f"a partner may not {verb} outside `outputs`"
+        if not is_folder and _has_changed(call, name):
+            return _CHANGED
+        is_plain = not path.is_symlink() and (path.is_dir() if is_folder else path.is_file())
+        if not (is_plain and os.access(path, os.R_OK | os.W_OK)):
+            return "is read-only here, or no plain file"
+        if is_trusted:
+            return ""
+        if not self._rules.admits(str(path)):
+            return f"looks private, so a partner may not {verb} it"
+        kind = classify(call.context.folder, Path(name), None if is_folder else path)
+        return _MIGHT_RUN if kind is FileKind.CODE else ""
+
+    def _refuse_path(self, call: Call, name: str) -> str:
+        """Return why no partner may change anything at this path; empty if one may."""
+        try:
+            path = Path(call.context.folder, _check_path(name))
+        except InvalidFileList:
+            return "is no path within the folder"
+        if not self._is_open:
+            return "was not asked for"
+        real = Path(os.path.realpath(path.parent), path.name)
+        allowed = (call.context.folder, *self._rules.roots, *self._rules.outputs)
+        if not any(real.parent.is_relative_to(os.path.realpath(each)) for each in allowed):
+            return "would leave the folder by a link"
+        if ".git" in map(str.lower, (*path.parts, *real.parts)):
+            return "belongs to git"
+        return ""
+
+
+def _has_changed(call: Call, name: str) -> bool:
+    """Whether a file has changed on this machine since the call left, or was submitted."""
+    path = os.path.join(call.context.folder, name)
+    if name in call.reads.listing:
+        return read_entry(path) != call.reads.listing[name]
+    return not call.reads.is_older(path)
+
+
+def _check_path(name: str) -> Path:
+    """Turn an untrusted name into a safe relative path. Raises InvalidFileList."""
+    if len(name) > _PATH_CHARS_MAX:
+        raise InvalidFileList(f"expected a path of at most {_PATH_CHARS_MAX} characters")
+    return Path(*map(check_name, name.removesuffix("/").split("/", _DEPTH_MAX)))
+
+
+def _set_aside(folder: Path, name: str, content: bytes | Path) -> Path:
+    path = folder / _check_path(name)
+    if not name.endswith("/"):
+        return _write(path, content)
+    path.mkdir(parents=True, exist_ok=True)
+    return path
+
+
+def _write(path: Path, content: bytes | Path, *, replaces: bool = False) -> Path:
+    """Write a file atomically. Unless it `replaces` one, its name must be free. Raises OSError."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    fresh = path.with_name(f".{os.urandom(8).hex()}.econode-new")
+    try:
+        if isinstance(content, Path):
+            shutil.copyfile(content, fresh)
+        else:
+            fresh.write_bytes(content)
+        if replaces:
+            shutil.copymode(path, fresh)
+            return fresh.replace(path)
+        try:
+            os.link(fresh, path)
+        except OSError as error:
+            if error.errno not in _NO_LINKS:
+                raise
+            path.touch(exist_ok=False)  # this file system has no links: claim the name first
+            fresh.replace(path)
+    finally:
+        with suppress(FileNotFoundError):
+            fresh.unlink()
+    return path
+
+
+def have_same_files(folder: str, written: Mapping[str, Content]) -> bool:
+    """Whether the program's folder holds these files with these contents."""
+    files = ((name, x) for name, x in written.items() if not name.endswith("/"))
+    with suppress(InvalidFileList):
+        return all(is_there(Path(folder) / _check_path(name), content) for name, content in files)
+    return False

@@ -1,0 +1,189 @@
+"""Completes the futures of an Executor's calls, and saves their results in the cache.
+
+A result from a partner (a seller) may instead be discarded, so that the call runs again on the
+buyer's own machine (`review.py`).
+
+The own machine and sellers may run one call at the same time; the first outcome counts. An outcome
+is the call's encoded result with its files. `Arrivals` saves a seller's files into the user's
+folder.
+"""
+
+import os
+import shutil
+import threading
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from econode.pool import states
+from econode.pool.calls import OWN, Call, Outcome
+from econode.pool.progress import Warner
+from econode.pool.queue import Queue
+from econode.pool.results.arrivals import Arrivals
+from econode.pool.results.cache import Cache
+from econode.pool.results.decoding import Reply, read_result
+from econode.pool.results.notes import Speaker
+from econode.pool.results.review import Placement
+from econode.runtime.output import Event
+from econode.runtime.surroundings import LISTED
+
+
+class Endings:
+    """Gives each call its value or its exception.
+
+    Files from partners (sellers) wait below `scratch` until `arrivals` saves them.
+    """
+
+    def __init__(
+        self,
+        scratch: Path,
+        cache: Cache | None,
+        placement: Placement | None = None,
+        arrivals: Arrivals | None = None,
+    ) -> None:
+        self._incoming, self.cache = scratch / "incoming", cache
+        self._arrivals = arrivals or Arrivals(scratch / "results")
+        self._warn, self.speaker = Warner(), Speaker()
+        self.placement = placement or Placement(Queue(0), self._warn)
+        self._queue = self.placement.queue
+        self.checks = Counter[str]()
+        self._delivering = threading.Lock()
+        """Two calls that change one file must not both find it unchanged."""
+
+    def make_path(self, name: str) -> Path:
+        """Return a path for a downloaded file, in a new folder of its own."""
+        folder = self._incoming / os.urandom(6).hex()
+        folder.mkdir(parents=True)
+        return folder / name
+
+    def end(
+        self,
+        call: Call,
+        get: Callable[[], Outcome],
+        *,
+        is_new: bool = True,
+        output: Sequence[Event] = (),
+    ) -> None:
+        """Complete a call's future with the outcome that `get` returns, or with its exception.
+
+        Does nothing if another run has finished first. The call may instead be queued for another
+        run. `output` has the call's prints that were held back, which are shown now.
+        """
+        outcome: Outcome | Exception
+        try:
+            outcome = get()
+        except Exception as raised:  # a future that never ends would hang its program
+            outcome = raised
+        with call.lock:
+            try:
+                if isinstance(outcome, Exception):
+                    raise outcome
+                if call.future.done() or not (reply := self._read(call, outcome, is_new)):
+                    return
+            except Exception as raised:  # any error in reading a result ends its call
+                reply = Reply(None, raised)
+            finally:
+                self.discard(() if isinstance(outcome, Exception) else outcome.files)
+            if not call.future.done():
+                for event in (*output, *reply.notes.output) if is_new else ():
+                    self.speaker.repeat(event)
+                if reply.error is None:
+                    call.future.set_result(reply.value)
+                else:
+                    call.future.set_exception(reply.error)
+        self._queue.note(call, states.Event.ENDED)
+
+    def _read(self, call: Call, outcome: Outcome, is_new: bool) -> Reply | None:
+        """Decode an outcome, cache it and save its files.
+
+        Returns None if the call must run again.
+        """
+        is_trusted, is_in_place = self.placement.trusts(outcome), is_new and outcome.checks == OWN
+        reply = read_result(call, outcome, is_trusted=is_trusted)
+        paths = None
+        try:
+            is_final = self.placement.review(call, outcome, reply, is_new=is_new)
+            if is_final and is_in_place:
+                paths = self._arrivals.note_own(call, outcome, reply.notes)
+            elif is_final:
+                paths = self._deliver_files(call, outcome, reply)
+        finally:
+            if self.cache is not None and (paths is None or not _may_keep(call, reply)):
+                self.cache.forget(call)
+            elif self.cache is not None and is_new:
+                self.cache.keep(call, outcome)
+        if paths is None:
+            return None
+        if paths:
+            reply = read_result(call, replace(outcome, files=paths), is_trusted=is_trusted)
+        with self._queue.changed:
+            call.future.checks = outcome.checks
+            self.checks[outcome.checks] += 1
+        return reply
+
+    def _deliver_files(self, call: Call, outcome: Outcome, reply: Reply) -> list[Path] | None:
+        """Save the files of a partner's run, and return the paths of those that its result names.
+
+        Returns None if this machine runs the call instead, and writes the files itself.
+        """
+        if not (outcome.files or reply.notes.left or reply.notes.removed):
+            return []
+        runs_here = call.program.runs_here
+        if runs_here and not self._queue.reserve(call):  # this machine writes the same files
+            return None
+        delivery = call, outcome, reply.notes, self.placement.trusts(outcome)
+        with self._delivering:
+            if not (why := runs_here and self._arrivals.find_refusal(*delivery)):
+                return self._arrivals.deliver(*delivery)
+        self.placement.pin(call.origin or call.program, why)
+        self.placement.send_home(call)
+        return None
+
+    def discard(self, files: Sequence[Path]) -> None:
+        """Delete the files whose paths came from `make_path`, and leave the others."""
+        for path in files:
+            if path.parent.parent == self._incoming:
+                shutil.rmtree(path.parent, ignore_errors=True)
+
+    def fail(self, call: Call, error: BaseException) -> None:
+        """Complete a call's future with `error`, unless the call has ended, was cancelled, or is
+        now running on this machine too."""
+        self._queue.reserve(call)
+        with call.lock:
+            if not call.is_taken_back and call.begin():
+                call.future.set_exception(error)
+        if call.future.done():
+            self._queue.note(call, states.Event.ENDED)
+
+    def fail_all(self, error: BaseException) -> None:
+        """Fail all calls that wait or were sent to the network, and accept no new ones."""
+        self._queue.close()
+        while calls := self._queue.list_out() + self._queue.take_all():
+            for call in calls:
+                self.fail(call, error)
+
+    def rescue(self, call: Call, error: BaseException) -> None:
+        """Handle a call that failed on a seller: queue it for this machine if this machine can run
+        it, and otherwise fail it with `error`."""
+        if not call.program.runs_here:
+            self.fail(call, error)
+        elif call.needs_run:
+            told = f"this machine repeats calls that failed on the network, such as: {error}"
+            self._warn(told, "rescue")
+            self.placement.send_home(call)
+
+
+def _may_keep(call: Call, reply: Reply) -> bool:
+    """Whether a result may be cached.
+
+    The cache key covers only the files whose paths occur in the call's code or arguments, so the
+    call must not have read other files or listed folders. Nor may it have written files on this
+    machine that it did not return, since a cache hit would not write them.
+    """
+    if reply.error is not None or (call.origin or call.program).reads_here:
+        return False
+    is_listing = any(kind == LISTED for kind, _ in reply.notes.read)
+    others = {*reply.notes.touched, *call.reads.sent}.difference(call.reads.mentioned)
+    has_other_effects = reply.notes.wrote or reply.notes.wrote_unseen or reply.notes.removed
+    return not (is_listing or others or has_other_effects)

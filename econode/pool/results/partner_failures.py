@@ -1,0 +1,115 @@
+"""Decides which of a call's failures in a sandbox would not have happened on the buyer's machine.
+
+A seller lists the imports, file accesses and program starts that failed, whether or not the
+function caught the error (`econode.runtime.failures`). The list is untrusted, so nothing in it is
+imported, opened or run.
+"""
+
+import os
+import re
+import shutil
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from econode.pool.calls import Call
+from econode.pool.capture import modules, sources
+from econode.pool.capture.offer_rules import OfferRules
+from econode.pool.results.notes import Notes
+from econode.runtime import failures
+
+_MODULE = re.compile(r"\w+(\.\w+){0,15}")
+_UNNAMED = {
+    failures.NOT_FOUND: "runs a program that a partner's shell could not start",
+    failures.OVERFLOW: "looks for more missing files than a partner can report",
+}
+
+
+class Lack(NamedTuple):
+    """Something that only the buyer's machine has. `reason` completes the function's name.
+
+    If it `is_certain` that the call went another way, its result is never used. `packages` would
+    supply a missing module.
+    """
+
+    reason: str
+    is_certain: bool = True
+    packages: frozenset[str] = frozenset()
+
+
+def list_lacks(call: Call, notes: Notes, rules: OfferRules) -> Iterator[Lack]:
+    for kind, name in notes.failures:
+        lack = None
+        if kind in (failures.IMPORT, failures.OPTIONAL):
+            lack = _judge_import(call, name, is_optional=kind == failures.OPTIONAL)
+        elif kind in (failures.READ, failures.UPDATE):
+            lack = _judge_read(call, name, rules, has_failed=kind == failures.READ)
+        elif kind == failures.WRITE:
+            lack = _judge_write(call, name)
+        elif kind == failures.START:
+            lack = _judge_start(call, name)
+        elif kind in _UNNAMED:
+            lack = Lack(_UNNAMED[kind], is_certain=False)
+        if lack is not None:
+            yield lack
+
+
+def _judge_import(call: Call, name: str, *, is_optional: bool) -> Lack | None:
+    program = call.origin or call.program
+    # With other packages than this machine has, the function could not have run here.
+    if program.packages is None or not (_MODULE.fullmatch(name) and sources.exists(name)):
+        return None
+    shown = repr(name[:200])
+    if sources.is_own(name):
+        reason = f"needs {shown}; a module travels only if an import statement names it"
+        return None if is_optional else Lack(reason)
+    sent = (call.reads.lock or program.packages.first).packages
+    packages = frozenset(modules.name_packages([name]) - sent)
+    if is_optional and not packages:
+        return None
+    reason = f"imports {shown}, which a partner lacks (see `packages`)"
+    return Lack(reason, not is_optional, packages)
+
+
+def _judge_read(call: Call, name: str, rules: OfferRules, *, has_failed: bool) -> Lack | None:
+    path = os.path.normpath(os.path.join(call.context.folder, name))
+    # A listed file was in the sandbox, until the call itself removed it.
+    if name in call.reads.listing or not os.access(path, os.R_OK) or os.path.isdir(path):
+        return None
+    reason = explain_missing(call, name, rules)
+    return Lack(reason, has_failed and call.reads.is_older(path))
+
+
+def explain_missing(call: Call, name: str, rules: OfferRules) -> str:
+    """Say why a seller lacked a file that exists on this machine."""
+    shown = repr(name[:200])
+    if is_offered(call, name, rules):
+        return f"uses {shown}, which was made after the call had left"
+    if name.endswith((".py", ".pyc")):
+        return f"needs {shown}; a module travels only if an import statement names it"
+    remedy = '`files="."` lets them read it'
+    if os.path.isabs(name) or rules.roots:
+        remedy = "`files` offers relative paths, without dotfiles and keys"
+    return f"reads {shown}, which other machines lack ({remedy})"
+
+
+def is_offered(call: Call, name: str, rules: OfferRules) -> bool:
+    folder = call.context.folder
+    path = os.path.normpath(os.path.join(folder, name))
+    return not os.path.isabs(name) and folder == rules.folder and rules.covers(path)
+
+
+def _judge_write(call: Call, name: str) -> Lack | None:
+    path = os.path.normpath(os.path.join(call.context.folder, name))
+    if not os.path.isdir(os.path.dirname(path)):
+        return None
+    remedy = "name its folder in `outputs`; links do not travel"
+    if name.startswith(("/", "../")):
+        remedy = "use a relative path within the working folder"
+    return Lack(f"writes {name[:200]!r}, which a partner cannot ({remedy})")
+
+
+def _judge_start(call: Call, name: str) -> Lack | None:
+    program = os.path.join(call.context.folder, name) if "/" in name else name
+    if not shutil.which(program, path=call.context.variables.get("PATH")):
+        return None
+    return Lack(f"uses the program {name[:200]!r}, which a partner lacks or may not start")

@@ -1,0 +1,256 @@
+"""Decides from a call's reply whether the call must run on the buyer's own machine.
+
+A seller's sandbox may lack a file, a variable or a program that the function uses, and then gives
+another result than plain Python. The call is then sent home, that is, queued for this machine. Its
+`Program` (the pickled function) may be pinned, so that all its calls run here.
+
+A call is one run of a function that was submitted to an Executor. Its reply holds the value or the
+exception, and notes on the files, variables and programs that the call used.
+"""
+
+import os
+import re
+import shutil
+import sys
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import replace
+
+from econode.errors import Error, FunctionFailed
+from econode.pool.calls import OWN, Call, Outcome, Program
+from econode.pool.capture import offer
+from econode.pool.capture.offer_rules import OfferRules
+from econode.pool.progress import Warner
+from econode.pool.queue import Queue
+from econode.pool.results.decoding import Reply
+from econode.pool.results.notes import clean
+from econode.pool.results.partner_failures import Lack, explain_missing, is_offered, list_lacks
+from econode.runtime.surroundings import (
+    FAILED,
+    FOLDER,
+    LISTED,
+    OTHER,
+    PROGRAM,
+    READ,
+    VARIABLE,
+    WRITE,
+)
+
+_ONLY_HERE = "its calls run on this machine alone"
+_OFFER = '`files="."` lets them read it'
+_MESSAGE_CHARS = 400
+_WORD = re.compile(r"[\w./-]+\.\w+")
+
+
+class Placement:
+    """Reviews replies for one Executor.
+
+    `variables` names the environment variables that are sent with each call. Pickled results of
+    `trusted` sellers are accepted. `rules` say which files sellers may read.
+    """
+
+    def __init__(
+        self,
+        queue: Queue,
+        warn: Warner,
+        variables: Collection[str] = (),
+        trusted: Collection[str] = (),
+        rules: OfferRules = OfferRules(),  # noqa: B008 (a tuple)
+    ) -> None:
+        self.queue, self._warn, self._trusted, self._rules = queue, warn, trusted, rules
+        self._variables = {"TZ", *variables}
+        self._twins: dict[Program, Program] = {}
+
+    def trusts(self, outcome: Outcome) -> bool:
+        return outcome.checks == OWN or outcome.executor in self._trusted
+
+    def review(self, call: Call, outcome: Outcome, reply: Reply, *, is_new: bool = True) -> bool:
+        """Whether the reply is final. If it is not, the call has been queued for another run.
+
+        Raises FunctionFailed if the reply must not be used, and this machine runs no calls.
+        """
+        program = call.origin or call.program
+        if reply.missing is not None:
+            return self._review_missing(call, reply)
+        if (lacks := self.list_lacks(call, reply)) and not self._review_lacks(call, reply, lacks):
+            return False
+        if not program.reads_here and (found := self._explain_reads(call, reply)):
+            self.tie(program, found)
+        if reply.unsendable is not None and not self._trusted and program.runs_here:
+            kind = reply.unsendable.partition(" cannot be returned")[0]
+            why = f"returns what no stranger may send ({kind}); see `trust`"
+            self.pin(program, why, topic="unsendable")
+        # A cached result may stem from a run that lacked a variable or a file which exists now.
+        if outcome.checks == OWN and (is_new or not program.reads_here):
+            self._review_own(call, program, reply)
+            return True
+        if is_new and program.packages and reply.error is None and not reply.notes.watched:
+            self._warn(
+                f"worker {outcome.executor} cannot report all errors that a function catches or"
+                " ignores: it has an older Econode, or its system forbids watching the sandbox"
+            )
+        return self._review_partners(call, program, outcome, reply)
+
+    def list_lacks(self, call: Call, reply: Reply) -> list[Lack]:
+        """List the things that a seller's run has failed to get, although this machine has them."""
+        return list(list_lacks(call, reply.notes, self._rules))
+
+    def _review_lacks(self, call: Call, reply: Reply, lacks: list[Lack]) -> bool:
+        """Send the call again with the missing packages, or else keep its program on this machine.
+        Returns False if the call has been queued."""
+        program = call.origin or call.program
+        if _add_packages(program, lacks):
+            self.queue.put(call)
+            return False
+        lack = max(lacks, key=lambda each: each.is_certain)
+        if lack.is_certain and reply.error is None and not program.runs_here:
+            error = FunctionFailed(f"{program.name} {lack.reason}, so its result is not used")
+            error.remedy = "or let this machine run such calls: leave out `local=0`"
+            raise error
+        if not program.reads_here:
+            self.tie(program, lack.reason)
+        return True
+
+    def _review_missing(self, call: Call, reply: Reply) -> bool:
+        if not (why := offer.note_missing(call, reply.missing or ())):
+            self.queue.put(call)
+            return False
+        self.pin(call.program, why, "such calls fail")
+        if call.program.runs_here:
+            self.send_home(call)
+        elif not call.program.has_worked and reply.error:
+            self._give_up(call.program, reply.error)
+        return not call.program.runs_here
+
+    def _review_own(self, call: Call, program: Program, reply: Reply) -> None:
+        program.is_tried |= reply.error is None and reply.unsendable is None
+        if not (call.origin and call.failure):
+            return
+        if reply.raised and call.failure.startswith(f"{reply.raised}:"):
+            program.raises.add(reply.raised)
+        else:
+            hint = "; see `packages`" * call.failure.startswith(("Module", "Import"))
+            if name := self._find_unoffered(call, call.failure):
+                hint = f"; partners lack {name!r} ({_OFFER})"
+            self.pin(program, f"fails in a sandbox ({call.failure}){hint}")
+
+    def _find_unoffered(self, call: Call, message: str) -> str:
+        """Return a local file that an error message mentions, provided that the user has offered no
+        files to sellers. Otherwise return an empty string."""
+        words = () if self._rules.roots else _WORD.findall(message[:_MESSAGE_CHARS])
+        return next((x for x in words if os.path.isfile(os.path.join(call.context.folder, x))), "")
+
+    def _review_partners(
+        self, call: Call, program: Program, outcome: Outcome, reply: Reply
+    ) -> bool:
+        is_withheld = reply.unsendable is not None and reply.error is not None
+        if is_withheld and self._trusted:
+            program.avoid.add(outcome.executor)
+        is_doubtful = not is_withheld and self._is_doubtful(program, reply)
+        if is_doubtful:
+            call.failure = reply.tell_error()
+        program.is_tried |= not (is_withheld or is_doubtful)
+        if program.runs_here and (
+            program.reads_here or is_withheld or is_doubtful or reply.is_imitated
+        ):
+            if is_doubtful and not program.has_worked:
+                program.suspect = call.future
+            self.send_home(call)
+            return False
+        is_lacking = reply.notes.unloaded or isinstance(reply.error, ImportError)
+        is_hopeless = is_lacking or (is_withheld and not self._trusted)
+        if is_hopeless and not program.has_worked and reply.error:
+            self._give_up(program, reply.error)
+        is_lost = reply.error is not None and not (program.runs_here or program.reads_here)
+        if is_lost and (name := self._find_unoffered(call, str(reply.error))):
+            self.tie(program, f"reads {name!r}, which other machines lack ({_OFFER})")
+        program.has_worked |= reply.error is None
+        return True
+
+    def _is_doubtful(self, program: Program, reply: Reply) -> bool:
+        """Whether the sandbox or the seller may have caused a call's failure.
+
+        If this machine runs the function too, any class of exception is doubtful until the function
+        has raised it here as well.
+        """
+        is_lacking = isinstance(reply.error, OSError | ImportError)
+        is_new = program.runs_here and reply.raised not in program.raises
+        is_odd = is_lacking or is_new or reply.notes.unloaded or reply.is_unreadable
+        return reply.error is not None and is_odd
+
+    def may_differ(self, call: Call, reply: Reply) -> bool:
+        """Whether the reply shows a reason for which a sandbox and this machine may disagree."""
+        program = call.program
+        if program.reads_here or self._explain_reads(call, reply) or self.list_lacks(call, reply):
+            return True
+        return reply.missing is not None or self._is_doubtful(program, reply)
+
+    def tie(self, program: Program, why: str) -> None:
+        """Record that a program's results depend on this machine, and keep its calls here."""
+        program.reads_here = True
+        self.pin(program, why, "other machines' results may differ from this one's")
+
+    def pin(self, program: Program, why: str, otherwise: str = "", topic: str = "") -> None:
+        """Keep a program's calls on this machine if it can run them, and warn the user with the
+        reason `why`. If it cannot run them, the warning ends with `otherwise`."""
+        if program.is_pinned:
+            return
+        program.is_pinned = program.runs_here
+        self._warn(f"{program.name} {why}; {_ONLY_HERE if program.runs_here else otherwise}", topic)
+
+    def send_home(self, call: Call) -> None:
+        self.queue.reserve(call)
+        call.origin = program = call.origin or call.program
+        call.program = self._twins.setdefault(program, replace(program, is_pinned=True))
+        self.queue.put(call)
+
+    def _give_up(self, program: Program, error: BaseException) -> None:
+        """Fail the program's waiting calls, which would cost credits and fail like the first."""
+        while call := self.queue.take(program):
+            failed = FunctionFailed(
+                f"not run, since the first call of {program.name} failed: {error}"
+            )
+            call.future.set_exception(failed)
+
+    def _explain_reads(self, call: Call, reply: Reply) -> str:
+        for kind, name in sorted(reply.notes.read, key=lambda note: note[0] != WRITE):
+            if name in reply.notes.removed:  # `Arrivals` decides on those
+                continue
+            if kind in (READ, LISTED, WRITE) and (why := self._explain_path(call, kind, name)):
+                return why
+            shown = repr(name[:200])
+            if kind == VARIABLE and name == "*":
+                return "reads all environment variables"
+            if kind == VARIABLE and name in call.context.variables and name not in self._variables:
+                return f"reads the variable {shown}, which travels only with `env=[{shown}]`"
+            if kind == PROGRAM and "\0" not in name and shutil.which(name):
+                return f"uses the program {shown}, which a partner lacks"
+            if kind == FOLDER and not os.path.isdir(os.path.join(call.context.folder, name)):
+                return f"writes into the folder {shown}, which does not exist"
+            if kind == FAILED:
+                return f"runs {shown}, which has failed in a sandbox"
+            if kind == OTHER:
+                return f"uses {clean(name[:60])}, which a partner cannot give it"
+        return ""
+
+    def _explain_path(self, call: Call, kind: str, name: str) -> str:
+        folder, shown = call.context.folder, repr(name[:200])
+        path = os.path.normpath(os.path.join(folder, name))
+        if kind == WRITE:
+            is_possible = os.path.isdir(os.path.dirname(path))
+            return f"changes {shown}, which other machines cannot" if is_possible else ""
+        if not os.path.exists(path) or path == sys.executable:
+            return ""
+        if kind == LISTED and is_offered(call, name, self._rules):
+            return ""
+        return explain_missing(call, name, self._rules)
+
+
+def _add_packages(program: Program, lacks: list[Lack]) -> bool:
+    """Add the missing packages to a program's lock, or at least those that it cannot do without.
+    Returns whether any will be there when the call is sent again."""
+    wanted = {name for lack in lacks for name in lack.packages}
+    needed = {name for lack in lacks if lack.is_certain for name in lack.packages}
+    with suppress(Error):  # the node is unreachable; the caller reports the missing package
+        return any(x and program.packages and program.packages.add(x) for x in (wanted, needed))
+    return False
