@@ -213,6 +213,7 @@ sim-nightly: setup ## Simulate all night: seeds, Twins scenarios, defects; ends 
 	$(BIN)/econode sim defects --jobs 2 $(ARGS)
 	$(BIN)/econode sim actors --seeds 20000 --jobs 2 $(ARGS)
 	$(BIN)/econode sim groups --lives 5000 --jobs 2
+	$(BIN)/python -m devnet.sim.pool.run 10000
 
 market-nightly: setup ## Put the market on trial: 5,000 seeds, then every defect
 	$(BIN)/econode sim market --seeds 5000 --jobs 2 $(ARGS)

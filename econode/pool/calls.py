@@ -19,21 +19,17 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from econode.errors import NotReproducible
 from econode.formats.file_list import NamedFile
 from econode.formats.folder_listing import Listing
 from econode.pool.capture.packages import Packages, StoredLock
 from econode.pool.local.shared_copies import SharedCopy
-from econode.pool.states import State, Status
+from econode.pool.scheduling.model import Item, Placement, Workload
 from econode.pool.termination import masking
 from econode.runtime import own_modules
 from econode.runtime.settings import Settings
 
 OWN = "own"
 """The value of `checks` for a result that this machine computed."""
-BY_BUYER, UNCHECKED = "spot_by_buyer", "none"
-"""Values of `checks` for a lone seller's result: `BY_BUYER` if this machine ran a sample of the
-seller's calls again, and `UNCHECKED` if nothing was compared."""
 
 
 class Source(NamedTuple):
@@ -109,15 +105,16 @@ class Reads:
     bare: bytes
     named: tuple[str, ...]
     submitted_s: float = field(default_factory=time.monotonic)
-    missed: set[str] = field(default_factory=set)
+    missed: frozenset[str] = frozenset()
     misses: int = 0
     listing: Listing = field(default_factory=dict)
-    sent: list[str] = field(default_factory=list)
+    sent: Sequence[str] = ()
     """The files of `listing` whose content is included in the call's input."""
     mentioned: tuple[str, ...] = ()
     """The files that the cache key covers: `named`, and those within longer texts or patterns."""
     lock: StoredLock | None = None
     """The packages with which the call was last sent."""
+    is_uploaded: bool = False
     submitted_ns: int = field(default_factory=time.time_ns)
 
     def is_older(self, path: str | Path) -> bool:
@@ -129,51 +126,30 @@ class Reads:
 
 
 @dataclass(slots=True, eq=False)
-class Program:
+class Program(Workload):
     """A pickled function (`code`) with its locked packages (`lock`).
 
-    `runs_here` is True if this machine runs calls of the function. `sources` locates its code in
-    files.
+    `sources` locates its code in files. The scheduler keeps its state in the base class.
     """
 
     lock: NamedFile
     code: NamedFile
-    runs_here: bool
     sources: frozenset[Source]
-    name: str = "the function"
-    is_installed: bool = True
-    """Whether this machine has the function's packages, even if it runs no calls."""
-    is_pinned: bool = False
-    """Whether the function's calls must all run on this machine."""
     reads_here: bool = False
     """Whether the function's results may depend on something that only this machine has."""
-    is_tried: bool = False
-    has_worked: bool = False
-    avoid: set[str] = field(default_factory=set)
-    """Sellers that get no more calls of this function, for example because they cost too much, or
-    returned a value that needs a pickle although they are not trusted."""
-    doubt: NotReproducible | None = None
-    """The error to report once a lone seller and this machine have got different results for a
-    call. No further calls of the function are then sent to sellers."""
-    suspect: "Future[Any] | None" = None
-    """The future of a call that failed in a seller's sandbox before any call of the function had
-    succeeded there.
-
-    No further calls are sent to sellers until this machine has repeated that call.
-    """
+    used_results: int = 0
+    """The number of sellers' results that have reached the program."""
     raises: set[str] = field(default_factory=set)
     """The names of the exception classes that a call raised both in a sandbox and locally."""
     missed: Counter[str] = field(default_factory=Counter)
     """For each offered file, the number of calls that opened it before its content was sent."""
-    checked: int = 0
-    check_seconds: float = 0.0
-    """The number of partners' calls that this machine has run again, and their total run time."""
     packages: Packages | None = None
     """Adds to `lock` the installed packages that the function needs without naming them."""
 
     @property
-    def stays_home(self) -> bool:
-        return self.is_pinned or not (self.suspect is None or self.suspect.done())
+    def is_pinned(self) -> bool:
+        """Whether all the function's calls must run on this machine."""
+        return bool(self.home_reason) or self.placement is Placement.HOME
 
 
 class CallFuture(Future[Any]):
@@ -181,6 +157,22 @@ class CallFuture(Future[Any]):
 
     checks = ""
     before_result: Callable[[], None] | None = None
+    on_cancel: Callable[[], None] | None = None
+
+    def cancel(self) -> bool:
+        if not super().cancel():
+            return False
+        self.begin()  # `concurrent.futures.wait` notices a cancellation only then
+        if on_cancel := vars(self).pop("on_cancel", None):
+            on_cancel()
+        return True
+
+    def begin(self) -> bool:
+        """Mark the future as running. Returns False if it was cancelled, or has ended."""
+        with self._condition:
+            if self._state in ("PENDING", "CANCELLED") and self.set_running_or_notify_cancel():
+                self.on_cancel = None  # else the future would keep its call's arguments alive
+            return self.running()
 
     def add_done_callback(self, fn: Callable[[Future[Any]], object]) -> None:
         """Add a callback, which runs with signals unblocked. The Executor's threads block signals,
@@ -194,7 +186,7 @@ class CallFuture(Future[Any]):
 
 
 @dataclass(slots=True, eq=False)
-class Call:
+class Call(Item):
     """One call of a program. `data` is its input for the capability `native`, and `paths` are this
     machine's copies of the files that the input names."""
 
@@ -209,35 +201,27 @@ class Call:
     """The call's cache key: a digest of everything that is sent, except the random seed."""
     own: OwnCall | None = None
     reads: Reads = field(default_factory=lambda: Reads(b"", ()))
-    origin: Program | None = None
-    """The call's original program, if the call was sent back to run on this machine; `program` is
-    then a copy that is pinned to this machine.
-
-    If the call had failed in a sandbox, `failure` describes that error.
-    """
     failure: str = ""
+    """The error with which the call failed in a sandbox, if this machine is to try it again."""
+    has_run_beside: bool = False
+    """Whether this machine has run the call while a seller had it, and may have made its files."""
+    own_paths: tuple[Path, ...] = ()
+    """Keeps the files that `own` names from being deleted."""
+    supplied_attempt: int = 0
+    supplying: threading.Lock = field(default_factory=threading.Lock)
     future: CallFuture = field(default_factory=CallFuture)
-    status: Status = Status()  # noqa: RUF009 (a tuple)
-    """The call's state (see `states.py`). Only the queue changes it."""
     lock: "threading.RLock" = field(default_factory=threading.RLock)
     """Held while the call's future is being completed, since several runs may finish at once."""
 
     @property
-    def is_taken_back(self) -> bool:
-        return self.status.state is State.TAKEN_BACK
-
-    @property
     def needs_run(self) -> bool:
-        return not (self.is_taken_back or self.future.done())
+        return not (self.run or self.future.done())
 
     def __bytes__(self) -> bytes:
         return self.data
 
-    def begin(self) -> bool:
-        """Mark the call as running. Returns False if it was cancelled, or has ended."""
-        if self.future.done() and not self.future.cancelled():
-            return False
-        return self.future.running() or self.future.set_running_or_notify_cancel()
+    def measure_bytes(self) -> tuple[int, int]:
+        return len(self.data), sum(file.size for file in self.paths)
 
 
 class Delivery(NamedTuple):
@@ -265,3 +249,5 @@ class Outcome:
     checks: str = OWN
     task: str = ""
     executor: str = ""
+    ended_ns: int = 0
+    """When a check's run on this machine ended."""

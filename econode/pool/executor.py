@@ -1,7 +1,7 @@
 """`econode.Executor`: runs a program's own functions, with their libraries, on the network.
 
-A call is one run of a submitted function. Calls wait in a queue, from which the buyer's own machine
-and sellers (partners) take them; both may run one call, and the first result counts. Sellers get
+A call is one run of a submitted function. The scheduler gives it to the buyer's own machine or
+to a seller (a partner); both may run one call, and the first result counts. Sellers get
 calls in auctioned tasks, or directly in batches. A check runs a seller's call again elsewhere and
 compares the results. This module assembles the parts in `econode.pool`, and holds the public
 interface.
@@ -28,7 +28,7 @@ from typing import Any, Literal, ParamSpec, TypeVar
 from econode.client.caller import Caller
 from econode.client.transport import finish
 from econode.connection import connect_anew
-from econode.errors import FunctionFailed
+from econode.formats.direct_packs import ALLOWANCE_MS_MIN
 from econode.jobs.record import Placed, Record
 from econode.machine.cache_folder import find_cache
 from econode.node import Node
@@ -38,12 +38,12 @@ from econode.pool.capture.offer import Offer
 from econode.pool.capture.offer_rules import read_rules
 from econode.pool.capture.programs import Options, Programs
 from econode.pool.capture.store import Store
-from econode.pool.intake import Intake
+from econode.pool.dispatcher import Dispatcher
 from econode.pool.local.own_machine import OwnWorker
 from econode.pool.local.own_pool import OwnPool
+from econode.pool.local.runs import OwnRuns
 from econode.pool.pickling import Seen, Shared
-from econode.pool.progress import Progress, Warner, is_watched
-from econode.pool.queue import Queue
+from econode.pool.progress import Progress, is_watched
 from econode.pool.remote.direct import Direct
 from econode.pool.remote.downloads import Downloads
 from econode.pool.remote.market import Market
@@ -52,26 +52,21 @@ from econode.pool.remote.tasks import Network
 from econode.pool.remote.traffic import Traffic
 from econode.pool.results.arrivals import Arrivals
 from econode.pool.results.cache import Cache
+from econode.pool.results.comparing import compare_deliveries
 from econode.pool.results.decoding import read_result
 from econode.pool.results.disputes import Disputes
 from econode.pool.results.endings import Endings
-from econode.pool.results.review import Placement
-from econode.pool.sampling import Sampler
-from econode.pool.scheduling.records import Records
-from econode.pool.states import State
+from econode.pool.results.intake import Intake
+from econode.pool.results.review import Review
+from econode.pool.scheduling.model import Policy, Stage
 from econode.runtime.function_call import TOLERANCE
-from econode.runtime.output import Event
 
 P = ParamSpec("P")
 T = TypeVar("T")
 _RESULTS = "econode-results"
 _DASK_TASKS = 256
 """The Executor's `_max_workers`. Dask reads that attribute, and submits so many tasks at once."""
-_NEEDLESS_SECONDS = 2.0
-"""How long a local run may go on after a seller has delivered its result.
-
-Killing it is costly: a new process must import everything again.
-"""
+_TICK_SECONDS = 0.05
 _CLOSING_SECONDS, _SETTLING_SECONDS = 1.5, 10.0
 """How long to wait for the last tasks to be settled (paid). A normal shutdown waits
 `_CLOSING_SECONDS`; a shutdown by Ctrl-C and the property `spent` wait `_SETTLING_SECONDS`."""
@@ -187,16 +182,24 @@ class Executor(concurrent.futures.Executor):
         seeks_files, is_checked = cache or bool(self._rules.roots), checks != "none"
         options = Options(requirements, sorted(env), bool(trust), is_checked, seeks_files, pool)
         options = options._replace(machine=self._market.machine, has_cache=cache)
+        policy = self._make_policy(needs, checks, cache)
+        self._dispatcher = Dispatcher(policy, lambda x, y: not compare_deliveries(x, y, tolerance))
         self._prepare_calls(options, store, kept, trust, folder)
-        count = self._own or min(self._checks_here, setup.count_own_workers(needs))
         record = Record(caller, name=name, kind="executor", budget=budget)
-        intake = self._prepare_checks(caller, checks, tolerance, sealed, may_run=count > 0)
-        direct_checks = checks if self._goes_direct and not sealed else None
-        offer = Offer(self._rules, store, env)
-        self._prepare_buying(caller, record, intake, offer, direct_checks, progress)
+        self._prepare_buying(caller, record, Offer(self._rules, store, env), progress)
         if absence is not None and not finish(self._direct.has_sellers()):
             self._network.tell_alone(absence)
-        self._start(count)
+        self._start(policy.workers)
+
+    def _make_policy(self, needs: Mapping[str, Any] | None, checks: str, cache: bool) -> Policy:
+        return Policy(
+            self._own or setup.count_own_workers(needs) * self._checks_here,
+            checks,
+            max(self._market.task_seconds, ALLOWANCE_MS_MIN / 1_000),
+            must_outlive=cache,
+            # An early imitation would read zeros from offered files that have not been sent yet.
+            checks_early=bool(self._own) or not self._rules.roots,
+        )
 
     def _prepare_calls(
         self,
@@ -207,55 +210,42 @@ class Executor(concurrent.futures.Executor):
         folder: str | os.PathLike[str] | None,
     ) -> None:
         """Make the parts that turn functions into calls, and outcomes into results."""
-        self._is_checked, self._repeats, self._warn = options.is_checked, Counter[bytes](), Warner()
+        self._is_checked = options.is_checked
+        self._repeats = Counter[bytes]()
+        self._warn = self._dispatcher.warn
         self._pool = OwnPool(options.pool, store.keep, self._rules, options.is_checked)
         self._programs = Programs(options, store, self._warn, self._pool if self._own else None)
-        self._queue = Queue(self._own)
-        trusted = frozenset(trust)
-        placement = Placement(self._queue, self._warn, options.variables, trusted, self._rules)
+        review = Review(self._dispatcher, options.variables, frozenset(trust), self._rules)
         arrivals = Arrivals(
             Path(_RESULTS if folder is None else folder).absolute(),
             self._rules,
             keeps_returned=folder is not None and not self._rules.roots,
             is_open=self._takes_files,
         )
-        self._endings = Endings(self._scratch, cache, placement, arrivals)
-
-    def _prepare_checks(
-        self, caller: Caller, checks: str, tolerance: float, sealed: bool, *, may_run: bool
-    ) -> Intake:
-        """Make the parts that check partners' results. `may_run` says whether this machine may run
-        calls again as a check."""
-        endings, self._records = self._endings, Records()
-        self._disputes = Disputes(
-            self._queue, endings, self._scratch, tolerance, sealed, self._records
-        )
-        downloads = Downloads(caller, endings)
-        sampler = Sampler(endings, downloads, checks, tolerance, may_run, self._records)
-        return Intake(endings, self._disputes, downloads, sampler, self._is_checked)
+        self._endings = Endings(self._scratch, cache, self._dispatcher, review, arrivals)
+        self._dispatcher.on_fault = self._endings.fail_all
 
     def _prepare_buying(
-        self,
-        caller: Caller,
-        record: Record,
-        intake: Intake,
-        offer: Offer,
-        direct_checks: str | None,
-        progress: bool | None,
+        self, caller: Caller, record: Record, offer: Offer, progress: bool | None
     ) -> None:
         """Make the parts that buy runs on the network, and show the job's progress."""
+        tolerance = self._market.terms.get("tolerance") or 0.0
+        sealed = bool(self._market.terms.get("sealed"))
+        self._disputes = Disputes(self._endings, self._scratch, tolerance, sealed)
+        intake = Intake(self._endings, self._disputes, Downloads(caller, self._endings), tolerance)
         is_shown = is_watched() if progress is None else progress
         self._traffic, self._purse = Traffic(caller), Purse()
         self._progress = Progress(self._describe if is_shown else None)
-        shared = self._records, self._purse, record, offer
-        self._direct = Direct(caller, self._market, intake, *shared, direct_checks)
+        shared = self._dispatcher, self._purse, record, offer
+        self._direct = Direct(caller, self._market, *shared, self._goes_direct and not sealed)
         parts = self._market, intake, self._purse, self._direct, record, self._progress.count
-        self._network = Network(caller, *parts, self._traffic if is_shown else None, offer.supply)
+        self._network = Network(caller, *parts, self._traffic if is_shown else None)
 
     def _start(self, count: int) -> None:
         listen, process = self._endings.speaker.repeat, self._pool.start_process
         calls_max = self._pool.options.calls_max
-        self._workers = [OwnWorker(self._scratch, listen, process, calls_max) for _ in range(count)]
+        workers = [OwnWorker(self._scratch, listen, process, calls_max) for _ in range(count)]
+        self._runs = OwnRuns(workers, self._endings, self._direct.supply)
         self._max_workers, self._is_stopped = _DASK_TASKS, False
         self._has_ended, self._ended_s = threading.Event(), 0.0
         self._buying = threading.Thread(target=self._buy, name="econode-buyer", daemon=True)
@@ -282,10 +272,17 @@ class Executor(concurrent.futures.Executor):
     @property
     def checks(self) -> dict[str, int]:
         """The number of results by their checks, which each future names as its `checks`, too:
-        `"own"` (this machine ran the call), `"spot_by_buyer"` (it ran a sample of the only seller's
+        `"own"` (this machine ran the call), `"spot_by_buyer"` (it ran a sample of the seller's
         calls again), `"none"`, or those of `Result.checks`."""
-        with self._queue.changed:
+        with self._dispatcher.changed:
             return dict(sorted(self._endings.checks.items()))
+
+    @property
+    def check_rate(self) -> float:
+        """The share of partners' results that were run again and agreed, from 0 to 1. Tasks that
+        other sellers have sampled do not count."""
+        checking = self._dispatcher.scheduler.checking
+        return min(1.0, checking.passed / max(1, checking.delivered))
 
     def _describe(self) -> str:
         away = sum(count for kind, count in self._endings.checks.copy().items() if kind != OWN)
@@ -352,10 +349,9 @@ class Executor(concurrent.futures.Executor):
         seen: Seen = {}
         make_call = self._programs.bind(fn, seen, is_chunked=chunksize > 1)
         calls = mapping.make_calls(make_call, iterables, seen, chunksize)
-        first = mapping.feed_now_and_then(
-            map(self._begin, islice(calls, buffersize)), self._direct.feed
-        )
+        first = (self._submit(call, has_more=True) for call in islice(calls, buffersize))
         futures = mapping.take_or_cancel(first, self._abandon)
+        self._dispatcher.tick_if_due()
         results = mapping.yield_in_order(futures, map(self._submit, calls), until_s, self._abandon)
         return mapping.unchunk(results) if chunksize > 1 else results
 
@@ -384,11 +380,9 @@ class Executor(concurrent.futures.Executor):
         """
         if self._is_inherited:
             return
-        self._queue.close()
-        for call in self._queue.take_all() if cancel_futures else ():
-            if call.future.cancel():
-                call.future.set_running_or_notify_cancel()
-            else:
+        self._dispatcher.close()
+        for call in self._dispatcher.list_calls(Stage.WAITING) if cancel_futures else ():
+            if not call.future.cancel():
                 self._endings.fail(call, concurrent.futures.CancelledError())
         if wait:
             self._has_closed.wait()
@@ -411,8 +405,7 @@ class Executor(concurrent.futures.Executor):
             self._network.leave_tasks()
         self.shutdown(wait=False, cancel_futures=True)
         self._endings.fail_all(concurrent.futures.CancelledError())
-        for worker in self._workers:
-            worker.stop()
+        self._runs.kill()
 
     @property
     def _is_inherited(self) -> bool:
@@ -422,8 +415,7 @@ class Executor(concurrent.futures.Executor):
     def _check_open(self) -> None:
         if self._is_inherited:
             raise RuntimeError("this Executor belongs to the parent process; make a new one here")
-        if self._queue.is_closed:
-            raise RuntimeError("cannot schedule new futures after shutdown")
+        self._dispatcher.check_open()
 
     def _abandon(self, futures: Iterable[Future[Any]]) -> None:
         """Cancel futures whose results nobody will read.
@@ -434,10 +426,8 @@ class Executor(concurrent.futures.Executor):
         begun = {future for future in futures if not future.cancel()}
         if not begun:
             return
-        with self._queue.changed:
-            calls = self._queue.list_waiting()
-            calls += self._queue.list_out() if self._endings.cache is None else ()
-        for call in calls:
+        stages = [] if self._endings.cache is None else [Stage.WAITING]
+        for call in self._dispatcher.list_calls(*stages):
             if call.future in begun:
                 self._endings.fail(call, concurrent.futures.CancelledError())
 
@@ -447,9 +437,9 @@ class Executor(concurrent.futures.Executor):
         def submit(batch: Any) -> Future[Any]:
             self._check_open()
             call = make_call((batch,), {})
-            call.program = own.setdefault(
-                call.program, replace(call.program, name=name, avoid=set())
-            )
+            if call.program not in own:
+                own[call.program] = replace(call.program, name=name)
+            call.program = own[call.program]
             return self._submit(call)
 
         return submit
@@ -460,7 +450,7 @@ class Executor(concurrent.futures.Executor):
         Equal calls of one Executor share a result only if it is known to use no random numbers;
         otherwise each repeat gets a key of its own.
         """
-        with self._queue.changed:
+        with self._dispatcher.changed:
             number = self._repeats[call.key]
             self._repeats[call.key] += 1
         found = cache.find(call)
@@ -473,23 +463,18 @@ class Executor(concurrent.futures.Executor):
         call.key += number.to_bytes(8)
         return cache.find(call)
 
-    def _submit(self, call: Call) -> Future[Any]:
-        future = self._begin(call)
-        self._direct.feed()
-        return future
-
-    def _begin(self, call: Call) -> Future[Any]:
+    def _submit(self, call: Call, *, has_more: bool = False) -> Future[Any]:
         cache = self._endings.cache
-        found = cache and self._find_cached(cache, call)
-        with self._queue.changed:
-            self._check_open()
-            self._progress.follow(call.future)
-            if isinstance(found, Placed):
-                self._network.adopt(call, found)
-            elif found is None:
-                self._queue.put(call)
-        if found and not isinstance(found, Placed) and call.begin():
-            self._endings.end(call, lambda: found, is_new=False)
+        found = self._find_cached(cache, call) if cache else None
+        follow = self._progress.follow
+        if found is None:
+            self._dispatcher.submit(call, has_more=has_more, follow=follow)
+        elif isinstance(found, Placed):
+            self._dispatcher.submit(call, Stage.IN_TASK, follow=follow)
+            self._network.adopt(call, found)
+        else:
+            self._dispatcher.submit(call, Stage.RESERVED, follow=follow)
+            self._endings.end(call, found, is_new=False)
         return call.future
 
     def _buy(self) -> None:
@@ -506,19 +491,12 @@ class Executor(concurrent.futures.Executor):
             self._has_closed.set()
 
     def _work(self) -> None:
-        queue, workers = self._queue, self._workers
-        threads = [
-            threading.Thread(target=self._work_along, args=[x], daemon=True) for x in workers
-        ]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            while thread.is_alive():
-                for worker in workers:
-                    worker.drop_needless(0.0 if queue.is_drained else _NEEDLESS_SECONDS)
-                thread.join(0.1)
-        with queue.changed:
-            queue.changed.wait_for(lambda: queue.is_drained)
+        dispatcher = self._dispatcher
+        while not dispatcher.is_drained:
+            dispatcher.tick_if_due()
+            with dispatcher.changed:
+                dispatcher.changed.wait_for(lambda: dispatcher.is_drained, _TICK_SECONDS)
+        self._runs.close()
         self._disputes.stop()
         self._pool.close()
         self._network.end()
@@ -526,26 +504,3 @@ class Executor(concurrent.futures.Executor):
         self._has_ended.set()
         shutil.rmtree(self._scratch, ignore_errors=True)
         self._buying.join(_SETTLING_SECONDS if self._is_stopped else _CLOSING_SECONDS)
-
-    def _run_here(
-        self, worker: OwnWorker, call: Call, listen: Callable[[Event], None] | None
-    ) -> Outcome:
-        try:
-            return worker.run(call, listen)
-        except FunctionFailed:
-            if self._is_stopped:
-                raise concurrent.futures.CancelledError from None
-            raise
-
-    def _work_along(self, worker: OwnWorker) -> None:
-        while call := self._queue.await_own():
-            if not isinstance(call, Call):
-                call(worker)
-                continue
-            began_s, held = time.monotonic(), list[Event]()
-            is_alone = call.status.state is State.AT_HOME
-            listen = None if is_alone else held.append  # only the winning run's output is shown
-            run = partial(self._run_here, worker, call, listen)
-            self._endings.end(call, run, output=held)
-            self._queue.note_run(call.program, time.monotonic() - began_s)
-        worker.close()

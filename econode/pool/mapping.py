@@ -17,7 +17,6 @@ from econode.pool.calls import Call
 from econode.pool.pickling import Seen
 
 T = TypeVar("T")
-_FEED_SECONDS = 0.02
 
 
 def make_calls(
@@ -62,20 +61,6 @@ def zip_arguments(iterables: Sequence[Iterable[Any]], seen: Seen) -> Iterator[tu
             kept.update(seen.keys() & map(id, compress(args, steady)))
             for key in seen.keys() - kept:
                 del seen[key]
-
-
-def feed_now_and_then(coming: Iterable[T], feed: Callable[[], None]) -> Iterator[T]:
-    """Yield from `coming`, and call `feed`, which sends calls, at intervals and at the end.
-
-    Calling `feed` only now and then lets calls that are submitted together leave in full batches.
-    """
-    due_s = time.monotonic() + _FEED_SECONDS
-    for each in coming:
-        yield each
-        if time.monotonic() >= due_s:
-            feed()
-            due_s = time.monotonic() + _FEED_SECONDS
-    feed()
 
 
 def take_or_cancel(

@@ -94,9 +94,16 @@ class Pickled:
     obstacle: str = ""
     """Why the pickle must not leave this machine; empty if it may."""
     pickler: Any = None
-    """For a global variable, the pickler that was used. Its memo lists the pickle's objects."""
+    """The pickler that was used. Its memo lists the pickle's objects."""
+    has_mappings: bool = False
+    """Whether it holds a copy of shared memory."""
     is_single_use: bool = False
     """Whether the pickle passes a descriptor on, and so can be loaded only once."""
+
+    @property
+    def needs_only_modules(self) -> bool:
+        has_code = self.codes or self.named or self.classes or self.has_main
+        return not (has_code or self.paths or self.obstacle)
 
     def add(self, other: "Pickled") -> None:
         """Add the dependencies of `other` to those of this pickle."""
@@ -107,6 +114,7 @@ class Pickled:
         self.named |= other.named
         self.classes |= other.classes
         self.has_main |= other.has_main
+        self.has_mappings |= other.has_mappings
         self.is_single_use |= other.is_single_use
         self.has_generators |= other.has_generators
         self.generators |= other.generators
@@ -151,19 +159,25 @@ class Packer:
 
         `is_inherited` says that a process pool's workers would get the value through their fork.
         """
-        pickled = self._dump(value, seen, is_inherited=is_inherited)
+        pickled = self.dump_inline(value, seen, is_inherited=is_inherited)
+        return self.shorten(pickled, seen)
+
+    def shorten(self, pickled: Pickled, seen: Seen) -> Pickled:
+        """If a pickle is large, store it as a file, and return one that refers to that file."""
         if len(pickled.data) < LARGE_BYTES:
             return pickled
-        return replace(self._dump(self._share_pickle(pickled), seen), pickler=pickled.pickler)
+        return replace(self.dump_inline(self.share_pickle(pickled), seen), pickler=pickled.pickler)
 
     def dump(self, value: Any, *, is_inherited: bool = False) -> bytes:
         """Pickle a value entirely inline, without storing large parts as shared files."""
-        return self._dump(value, None, is_inherited=is_inherited).data
+        return self.dump_inline(value, None, is_inherited=is_inherited).data
 
     def share(self, value: Any) -> Shared:
         """Pickle a value into a file."""
         buffers: list[memoryview] = []
-        return self._share_pickle(self._dump(value, None, buffers), *buffers)
+        pickled = self.dump_inline(value, None, buffers)
+        pickled.pickler = None
+        return self.share_pickle(pickled, *buffers)
 
     def pack_variable(self, seen: Seen, value: Any) -> Pickled:
         return self.pack(Global(value), seen)
@@ -180,7 +194,7 @@ class Packer:
             self._holders = sorted(filter(self.is_own, list(sys.modules)))
         return _search(self._holders, value)
 
-    def _share_pickle(self, pickled: Pickled, *buffers: memoryview) -> Shared:
+    def share_pickle(self, pickled: Pickled, *buffers: memoryview) -> Shared:
         parts: list[bytes | memoryview] = [pickled.data]
         spans, end, pickled.data = [], len(pickled.data), b""
         for buffer in buffers:
@@ -189,30 +203,36 @@ class Packer:
             parts += [bytes(gap), buffer]
         return Shared(*self._store(b"".join(parts), "value.pickle"), pickled, tuple(spans))
 
-    def _dump(
+    def dump_inline(
         self,
         value: Any,
         seen: Seen | None,
         buffers: list[memoryview] | None = None,
         *,
         is_inherited: bool = False,
+        stand_ins: dict[int, Shared] | None = None,
     ) -> Pickled:
+        """Pickle a value, however large the pickle gets. `stand_ins` replace objects, by id."""
+
         def is_inline(buffer: pickle.PickleBuffer) -> bool:
             if buffers is None or len(buffer.raw()) < _MAPPED_BYTES:
                 return True
             found.append(buffer.raw())
             return False
 
-        for kind in self._list_picklers():
+        picklers = self._list_picklers()
+        for kind in picklers[-1:] if stand_ins else picklers:
             stream, pickled, found = io.BytesIO(), Pickled(), list[memoryview]()
             pickler = kind(stream, pickled, self, seen, is_inline)
             if is_inherited:
                 pickler.inherited.append(value)
+            pickler.replaced = stand_ins or {}
             pickler.dump(value)
             pickled.data = stream.getvalue()
-            if pickled.is_single_use or not any(mark in pickled.data for mark in _SETS):
+            if pickled.is_single_use or not _has_sets(pickled.data, pickler):
                 break
-        pickled.pickler = pickler if type(value) is Global else None
+        # A copy, or the pickler and its notes would keep each other and the value alive.
+        pickled = replace(pickled, pickler=pickler)
         if buffers is not None:
             buffers += found
         if name := self.secrets.find(pickled.data):
@@ -241,6 +261,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         """The globals met so far. They are searched only if the pickle has any shared state."""
         self._inherited_state: set[int] = set()
         self._is_for_joblib = False
+        self.replaced: dict[int, Shared] = {}
 
     def reducer_override(self, value: Any) -> Any:
         notes = self._notes
@@ -292,6 +313,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return True
         if shared_state.find_mapping(value) is None:
             return False
+        self._notes.has_mappings = True
         is_mapped_again = self._is_for_joblib and shared_state.find_memmap(value) is not None
         return is_mapped_again or self._is_inherited(value)
 
@@ -411,9 +433,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
 
 class OrderingPickler(Pickler):
-    """A slower pickler that sorts sets, whose order would depend on the process's hash seed."""
+    """A slower pickler that sorts sets, whose order would depend on the process's hash seed.
+
+    It also applies `replaced`, since no other hook sees lists, dicts and strings.
+    """
 
     def persistent_id(self, value: Any) -> Any:
+        if id(value) in self.replaced:
+            return self.replaced[id(value)]
         if type(value) not in (set, frozenset) or all(type(x) in (int, float) for x in value):
             return None
         if -id(value) not in self._stand_ins:
@@ -421,6 +448,13 @@ class OrderingPickler(Pickler):
             ordered = Later(type(value), sorted(value, key=ascii)) if is_sortable else None
             self._stand_ins[-id(value)] = value, ordered
         return self._stand_ins[-id(value)][1]
+
+
+def _has_sets(data: bytes, pickler: Pickler) -> bool:
+    if not any(mark in data for mark in _SETS):
+        return False
+    # A large pickle has those bytes by chance.
+    return any(type(value) in (set, frozenset) for _, value in pickler.memo.copy().values())
 
 
 def is_plain(value: Any) -> bool:

@@ -30,6 +30,11 @@ def _show(text: str) -> None:
         sys.stderr.flush()
 
 
+def show_line(text: str) -> None:
+    erase_bars()
+    _show(f"{text}\n")
+
+
 def warn(text: str) -> None:
     """Issue a warning. It is not raised even if warnings are errors, since the job must go on."""
     erase_bars()

@@ -38,6 +38,14 @@ def masking(*, is_blocked: bool) -> Iterator[None]:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
+def start_thread(work: Callable[..., object], *args: object) -> threading.Thread:
+    """Start a background thread, with signals blocked."""
+    thread = threading.Thread(target=work, args=args, name="econode", daemon=True)
+    with masking(is_blocked=True):
+        thread.start()
+    return thread
+
+
 def register(stop: Callable[[], None], wait: Callable[[], None]) -> None:
     """Register an open Executor.
 

@@ -87,6 +87,8 @@ class Surroundings:
         """On the buyer's machine: files that the call used, and that are offered or new."""
         self.wrote: set[str] = set()
         """On the buyer's machine: the files that the call has written, or looked for and made."""
+        self.created: set[str] = set()
+        """On the buyer's machine: the absolute paths at which the call has made new files."""
         self.protected: Collection[str] = ()
         """On the buyer's machine: the files shared between calls, which no call may change."""
         self.carried: Collection[str] = ()
@@ -116,6 +118,7 @@ class Surroundings:
         self._own, self._home, self._began_ns = own, home, time.time_ns()
         self.notes = dict.fromkeys(list(self.notes)[: NOTES_MAX // 2])
         self.touched, self.wrote, self._written, self._absent = set(), set(), set(), set()
+        self.created = set()
         self._folder = folder = os.path.join(os.getcwd(), "")
         try:
             yield
@@ -344,6 +347,8 @@ class Surroundings:
             return
         self._busy.has_noted = False
         path = os.path.abspath(os.fsdecode(given))
+        if self._home and flags & (os.O_TRUNC | os.O_EXCL) and not os.path.lexists(path):
+            self.created.add(path)
         if flags & os.O_TRUNC and self._home is not None and self._home.is_output(path):
             self._written.add(path)  # a seller may replace this file, too
         if not flags & (os.O_TRUNC | os.O_EXCL):

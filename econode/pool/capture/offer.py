@@ -86,20 +86,31 @@ class Offer:
 
     def __init__(self, rules: OfferRules, store: Store, variables: Collection[str] = ()) -> None:
         self.rules, self._variables = rules, variables
-        self._put, self._store = store.put, store.give
+        self._store = store
         self._listed: tuple[float, Listing, NamedFile] | None = None
         self._contents: dict[tuple[str, Entry], NamedFile | None] = {}
 
+    def is_quick(self, call: Call) -> bool:
+        """Whether `supply` reads and uploads nothing for this call."""
+        return not (self.rules.roots or any(map(self._store.needs_upload, call.paths)))
+
     def supply(self, call: Call) -> None:
-        """Put the current lock, the listing and the needed files into a call's input.
+        """Upload a call's files, and put the current lock and the offered files into its input.
 
         Raises Error.
         """
-        reads, packages = call.reads, call.program.packages
-        if packages is not None and (lock := packages.prepare()) != (reads.lock or packages.first):
-            files, body = decode_with_files(reads.bare)
-            call.data = reads.bare = encode_with_files([lock.file, *files[1:]], body)
-            reads.lock = lock
+        reads = call.reads
+        files, body = decode_with_files(reads.bare)
+        if not reads.is_uploaded:
+            uploaded = dict(self._store.upload(file, call.paths[file]) for file in files)
+            files = list(uploaded)
+            body = self._store.translate(body)
+            call.paths = {**call.paths, **uploaded}
+        if call.program.packages is not None:
+            reads.lock = call.program.packages.prepare()
+            files[0] = self._store.upload(reads.lock.file, reads.lock.path)[0]
+        call.data = reads.bare = encode_with_files(files, body)
+        reads.is_uploaded = True
         if (self.rules.roots or self.rules.outputs) and call.context.folder == self.rules.folder:
             self._supply_files(call)
 
@@ -112,11 +123,13 @@ class Offer:
         files.append(listed)
         common = (name for name, count in call.program.missed.items() if count > 1)
         wanted = dict.fromkeys([*sorted(reads.missed), *reads.named, *common])
-        reads.listing, reads.sent = listing, []
+        sent = []
         for name in (each for each in wanted if listing.get(each, FOLDER) != FOLDER):
             if len(files) < FILES_MAX and (content := self._get_content(name, call)):
                 files.append(content)
-                reads.sent.append(name)
+                sent.append(name)
+        reads.listing = listing
+        reads.sent = sent
         call.data = encode_with_files(files, body)
 
     def _list(self, submitted_s: float) -> tuple[Listing, NamedFile]:
@@ -124,7 +137,8 @@ class Offer:
         if self._listed is None or self._listed[0] < submitted_s:
             now_s, listing = time.monotonic(), list_offered(self.rules)
             data = folder_listing.encode_listing(listing)
-            self._listed = now_s, listing, self._store(data, folder_listing.LISTING_NAME)[0]
+            stored = self._store.hold(data, folder_listing.LISTING_NAME)
+            self._listed = now_s, listing, self._store.upload(*stored)[0]
         return self._listed[1:]
 
     def _get_content(self, name: str, call: Call) -> NamedFile | None:
@@ -138,7 +152,11 @@ class Offer:
         with suppress(OSError):
             if (name, entry) not in self._contents:
                 is_kept = path not in self.rules.roots and self._holds_key(path, call)
-                file = None if is_kept else self._put(Path(path))._replace(name=name_content(name))
+                file = (
+                    None
+                    if is_kept
+                    else self._store.put(Path(path))._replace(name=name_content(name))
+                )
                 self._contents[name, entry] = file
             return self._contents[name, entry]
         return None
@@ -159,7 +177,7 @@ def note_missing(call: Call, names: Collection[str]) -> str:
     known = [name for name in names if reads.listing.get(name, FOLDER) != FOLDER]
     new = [name for name in known if name not in reads.missed and name not in reads.sent]
     reads.misses += 1
-    reads.missed.update(new)
+    reads.missed = reads.missed.union(new)
     call.program.missed.update(new)
     is_full = len(decode_with_files(call.data)[0]) == FILES_MAX
     if new and len(reads.missed) < FILES_MAX:

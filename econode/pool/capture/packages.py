@@ -40,9 +40,10 @@ os._exit(0)
 
 
 class StoredLock(NamedTuple):
-    """A lock that the buyer's node holds, and the names of all packages that a seller then has."""
+    """A lock in the Executor's store, and the names of all packages that a seller then has."""
 
     file: NamedFile
+    path: Path
     packages: frozenset[str]
 
 

@@ -12,6 +12,7 @@ import errno
 import hashlib
 import os
 import pickle
+import random
 import sys
 import threading
 from collections import Counter
@@ -26,8 +27,9 @@ from econode.errors import Error
 from econode.formats.file_list import FILES_MAX, NamedFile, encode_with_files
 from econode.machine.package_index import MACHINE
 from econode.pool import travelling
-from econode.pool.calls import Call, Context, Program, Reads, read_context
+from econode.pool.calls import Call, Context, OwnCall, Program, Reads, read_context
 from econode.pool.capture import modules
+from econode.pool.capture.arguments import ArgumentPacker
 from econode.pool.capture.environment_secrets import Secrets, explain_secret
 from econode.pool.capture.locking import Locked, Locker
 from econode.pool.capture.named_files import find_mentioned, list_named
@@ -42,6 +44,7 @@ from econode.pool.pickling import Packer, Pickled, Seen, Shared
 from econode.pool.progress import Warner
 from econode.runtime.carried_files import Carried
 from econode.runtime.job import Job, Parcel
+from econode.runtime.own_modules import Variable
 from econode.runtime.replies import name_class
 from econode.runtime.seeds import SEED_BYTES
 from econode.runtime.settings import Settings, read_settings
@@ -83,6 +86,24 @@ class _Known:
     paths: dict[NamedFile, Path]
 
 
+class _Shape(NamedTuple):
+    """All that a call has besides its seed and the pickle of its arguments."""
+
+    known: _Known
+    head: bytes
+    """The encoded list of the call's files."""
+    function: Parcel | None
+    settings: Settings | None
+    variables: tuple[Variable, ...]
+    new_classes: tuple[str, ...]
+    classes: dict[str, type]
+    paths: dict[NamedFile, Path]
+    copies: dict[NamedFile, SharedCopy]
+    has_generators: bool
+    own: OwnCall | None
+    own_paths: tuple[Path, ...]
+
+
 class _Bound(NamedTuple):
     """A function as it was at its submission. `named` and `mentioned` are files in its code."""
 
@@ -98,6 +119,8 @@ class _Bound(NamedTuple):
     mentioned: dict[str, tuple[int, int]]
     data: dict[frozenset[str], PackageData]
     """The data files of the user's packages, keyed by the set of modules that a call reaches."""
+    shapes: dict[frozenset[str], _Shape]
+    """The shapes of calls whose arguments need nothing but these installed modules."""
 
 
 class Programs:
@@ -107,9 +130,10 @@ class Programs:
         self, options: Options, store: Store, warn: Warner, own: OwnPool | None = None
     ) -> None:
         self._options, self._store, self._warn, self._own = options, store, warn, own
-        self._packer, self._nonce = Packer(store.give), os.urandom(16)
+        self._packer, self._nonce = Packer(store.hold), os.urandom(16)
         self._locker = Locker(options.packages, own is not None, warn, options.machine)
         self._lock = threading.RLock()
+        self._seeds = random.Random(os.urandom(32))  # a system call for each would switch threads
         self._copies: dict[tuple[NamedFile, Path], SharedCopy] = {}
         self._known: dict[object, _Known] = {}
         self._context: tuple[object, Context] = None, read_context()
@@ -148,7 +172,8 @@ class Programs:
         name, context = getattr(inner, "__name__", type(inner).__name__), self._read_context()
         identity = getattr(inner, "__code__", None) or (type(inner), name), is_chunked
         sent = partial(travelling.run_chunk, function) if is_chunked else function
-        code, initializer = self._pack(sent, seen), self._pack_initializer()
+        code = self._pack(self._packer.pack, sent, seen)
+        initializer = self._pack_initializer()
         reach = Reach(partial(self._packer.pack_variable, seen), self._warn)
         reach.add(code).add(initializer)
         parcel = Parcel(code.data, tuple(reach.variables.values()), tuple(_name_classes(reach)))
@@ -162,8 +187,13 @@ class Programs:
         own = self._own.bind(sent, seen, context, settings) if self._own else None
         constants = _list_constants(function, reach) if self._options.seeks_files else []
         files = list_named(constants), find_mentioned(constants)
-        bound = _Bound(identity, name, parcel, reach, settings, context, digest, own, *files, {})
-        return partial(self._make_call, bound, seen)
+        bound = _Bound(
+            identity, name, parcel, reach, settings, context, digest, own, *files, {}, {}
+        )
+        self._store.pin(shared._path for _, shared in seen.values())
+        self._store.pin(reach.needs.paths.values())
+        arguments = ArgumentPacker(self._packer, seen, is_chunked=is_chunked)
+        return partial(self._make_call, bound, seen, arguments)
 
     def _read_settings(self, reach: Reach) -> Settings:
         """Read the process's settings that are sent with a call.
@@ -183,11 +213,11 @@ class Programs:
                 reach.needs.obstacle = told
         return settings._replace(libraries=sent)
 
-    def _pack(self, value: Any, seen: Seen, *, is_inherited: bool = False) -> Pickled:
+    def _pack(self, pack: Callable[..., Pickled], *args: Any) -> Pickled:
         """Pickle a value for other machines. If that fails, mark the value as usable only on this
         machine, whose workers may have inherited it. Without local workers the error is raised."""
         try:
-            return self._packer.pack(value, seen, is_inherited=is_inherited)
+            return pack(*args)
         except Error:
             raise
         except Exception as error:  # the user's classes may raise anything
@@ -202,8 +232,8 @@ class Programs:
         with self._lock:
             if self._initializer is None:
                 initializer = self._options.pool.initializer
-                packed = initializer and self._pack(initializer, {}, is_inherited=True)
-                self._initializer = packed or Pickled()
+                pack = partial(self._packer.pack, is_inherited=True)
+                self._initializer = self._pack(pack, initializer, {}) if initializer else Pickled()
                 if obstacle := self._initializer.obstacle:
                     self._initializer.obstacle = f"its initializer{obstacle.removeprefix('it')}"
             return self._initializer
@@ -220,53 +250,88 @@ class Programs:
         return self._context[1]
 
     def _make_call(
-        self, bound: _Bound, seen: Seen, args: tuple[Any, ...], kwargs: dict[str, Any]
+        self,
+        bound: _Bound,
+        seen: Seen,
+        arguments: ArgumentPacker,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
     ) -> Call:
-        given, reach = self._pack((args, kwargs), seen), bound.reach
-        if not reach.covers(given):
-            reach = reach.fork().add(given)
-        classes, paths = _name_classes(reach), {**reach.needs.paths, **given.paths}
+        given = self._pack(arguments.pack, args, kwargs)
+        is_plain = given.needs_only_modules and not (bound.own and bound.own.code.is_single_use)
+        shape = bound.shapes.get(frozenset(given.modules)) if is_plain else None
+        if shape is None:
+            shape = self._make_shape(bound, seen, (args, kwargs), given)
+            if is_plain:
+                bound.shapes[frozenset(given.modules)] = shape
+        seed = self._seeds.randbytes(SEED_BYTES)
+        number = self._count(bound) if shape.has_generators else 0
+        parcel = given.data, shape.variables, shape.new_classes
+        data = shape.head + pickle.dumps((seed, number, shape.function, shape.settings, parcel))
+        call = Call(
+            shape.known.program,
+            data,
+            shape.paths,
+            shape.copies,
+            bound.context,
+            shape.classes,
+            reads=Reads(data, ()),
+            own_paths=shape.own_paths,
+        )
+        if shape.own is not None:
+            own_arguments = given.data if is_plain else shape.own.arguments
+            call.own = shape.own._replace(arguments=own_arguments, seed=seed, number=number)
+        if self._options.seeks_files:
+            call.reads.named = (*list_named([args, kwargs]), *bound.named)
+        if self._options.has_cache:
+            mentioned = find_mentioned([args, kwargs]) | bound.mentioned
+            call.reads.mentioned = tuple(mentioned)
+            call.key = _digest(shape.known.digest, bound.digest, number, parcel, mentioned)
+        return call
+
+    def _make_shape(self, bound: _Bound, seen: Seen, arguments: Any, given: Pickled) -> _Shape:
+        reach = bound.reach if bound.reach.covers(given) else bound.reach.fork().add(given)
+        classes = _name_classes(reach)
+        paths = reach.needs.paths | given.paths
         variables = (x for key, x in reach.variables.items() if bound.reach.variables.get(key) != x)
         new_classes = tuple(x for x in classes if x not in bound.parcel.classes)
-        parcel = given.data, tuple(variables), new_classes
         if len(paths) > FILES_MAX - 2:
             detail = f"expected at most {FILES_MAX - 2} shared files in a call, got {len(paths)}"
             raise Error("too-many-files", detail, remedy="share an archive of them")
-        own, seed = None, os.urandom(SEED_BYTES)
+        own, needs = None, Pickled()
         if self._own and bound.own:
-            own, needs = self._own.make_call(bound.own, (args, kwargs), given, seen)
+            own, needs = self._own.make_call(bound.own, arguments, given, seen)
             classes |= {name_class(x): x for x in needs.classes if reach.needs.obstacle}
             paths |= needs.paths.items() & self._copies.keys()
         with self._lock:
             known = self._find_job(bound, reach, [file.name for file in paths])
-            has_generators = reach.needs.has_generators or (own and needs.has_generators)
-            number = self._count(bound) if has_generators else 0
-        function = None if bound.parcel == known.job.function else bound.parcel
-        settings = None if bound.settings == known.job.settings else bound.settings
-        body = pickle.dumps((seed, number, function, settings, parcel))
-        copies = {pair[0]: self._copies[pair] for pair in paths.items() if pair in self._copies}
-        named, mentioned = bound.named, bound.mentioned
-        if self._options.seeks_files:
-            named = list_named([args, kwargs]) + named
-            mentioned = find_mentioned([args, kwargs]) | mentioned
-        key = _digest(known.digest, bound.digest, number, parcel, mentioned)
-        paths = known.paths | paths
-        data = encode_with_files(list(paths), body)
-        if own:
+        if own is not None:
             own = own._replace(
                 classes=(*classes,),
-                seed=seed,
-                number=number,
                 carried=known.job.carried.folders,
                 uses_numpy="numpy.random" in known.job.imports,
                 seeks_writes=self._options.has_cache,
             )
-        reads = Reads(data, tuple(named), mentioned=tuple(mentioned))
-        return Call(known.program, data, paths, copies, bound.context, classes, key, own, reads)
+        paths = known.paths | paths
+        return _Shape(
+            known=known,
+            head=encode_with_files(list(paths), b""),
+            function=None if bound.parcel == known.job.function else bound.parcel,
+            settings=None if bound.settings == known.job.settings else bound.settings,
+            variables=tuple(variables),
+            new_classes=new_classes,
+            classes=classes,
+            paths=paths,
+            copies={pair[0]: self._copies[pair] for pair in paths.items() if pair in self._copies},
+            has_generators=reach.needs.has_generators or needs.has_generators,
+            own=own,
+            own_paths=tuple(needs.paths.values()),
+        )
 
     def _count(self, bound: _Bound) -> int:
-        number = self._numbers[bound.digest]
-        self._numbers[bound.digest] += 1
+        with self._lock:
+            number = self._numbers[bound.digest]
+            self._numbers[bound.digest] += 1
         if number:
             self._warn(
                 f"{bound.name} uses a global random generator; each call after the first gets a"
@@ -322,17 +387,30 @@ class Programs:
         parts = bound.parcel, bound.settings, sources, tuple(own), tuple(imports)
         process = self._pack_initializer().data, options.pool.calls_max, carried
         job = Job(self._nonce, *parts, options.may_pickle, options.is_checked, *process)
-        store = self._store.give if locked else self._store.keep
+        store = self._store.keep
         files = store(lock, "lock.json"), store(pickle.dumps(job), "function")
         places = frozenset(reach.needs.sources)
         runs_here = is_installed and self._own is not None
-        program = Program(files[0][0], files[1][0], runs_here, places, bound.name, is_installed)
-        program.is_pinned = program.reads_here = not locked
+        program = Program(
+            files[0][0],
+            files[1][0],
+            places,
+            name=bound.name,
+            runs_here=runs_here,
+            is_installed=is_installed,
+        )
+        if not locked:
+            program.reads_here = True
+            program.home_reason = (
+                f"cannot travel: {reach.needs.obstacle or 'partners lack its packages'}"
+            )
         if locked and is_installed:
-            first = StoredLock(program.lock, locked | unlocked)
+            first = StoredLock(*files[0], locked | unlocked)
             program.packages = Packages(first, installed, partial(self._extend, found, packages))
         if locked and (setting := _find_setting(reach, locked | unlocked)):
-            program.is_pinned, program.reads_here = runs_here, True
+            program.reads_here = True
+            if runs_here:
+                program.home_reason = f"needs the setting {setting.target}, which does not travel"
             result = "its calls run on this machine alone" if runs_here else "results may differ"
             self._warn(
                 f"{bound.name} uses {setting.library}, whose setting {setting.target} does not"
@@ -345,8 +423,8 @@ class Programs:
     def _extend(self, first: Locked, packages: set[str], more: set[str]) -> StoredLock | None:
         if (found := self._locker.extend(first, packages | more)) is None:
             return None
-        file, _ = self._store.give(found.lock, "lock.json")
-        return StoredLock(file, found.packages | found.carried)
+        stored = self._store.keep(found.lock, "lock.json")
+        return StoredLock(*stored, found.packages | found.carried)
 
 
 def _find_setting(reach: Reach, locked: frozenset[str]) -> Setting | None:

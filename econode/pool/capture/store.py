@@ -1,38 +1,113 @@
-"""Keeps the pickles and other bytes of an Executor's calls as files.
+"""Keeps the large pickles of an Executor's calls as files, and uploads those that leave.
 
-The buyer's local worker processes read these files from a private folder. Files that sellers need
-are also uploaded to the buyer's node.
+Local worker processes map these files from a private folder. A file is named by the SHA-256 of its
+content, also within the pickles that refer to it. Only when a call is sent are its files uploaded
+to the buyer's node, and these names replaced by the node's, which have the same length.
 """
 
 import hashlib
+import mmap
 import os
-from collections.abc import Callable
-from pathlib import Path
+import re
+import threading
+import weakref
+from collections import deque
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from pathlib import Path, PosixPath
 
 from econode.formats.file_list import NamedFile
+
+_REFERENCE = re.compile(rb"\.shared/([0-9a-f]{32})/value\.pickle")
+_RECENT_FILES = 4
+
+
+class _HeldPath(PosixPath):
+    """The path of a file that is deleted with this object. Unlike a `Path`, it has weak refs."""
 
 
 class Store:
     """Stores bytes as files in the private folder `scratch`. `put` uploads a file to the node."""
 
     def __init__(self, put: Callable[[Path], NamedFile], scratch: Path) -> None:
-        self.put, self.scratch = put, scratch.resolve()
-        self._paths: dict[bytes, Path] = {}
-        self._given: dict[bytes, NamedFile] = {}
+        self.put = put
+        self.scratch = scratch.resolve()
+        self._paths: weakref.WeakValueDictionary[bytes, Path] = weakref.WeakValueDictionary()
+        self._pinned: set[Path] = set()
+        self._recent: deque[Path] = deque(maxlen=_RECENT_FILES)
+        """So that a value which is submitted again and again is written only once."""
+        self._uploaded: dict[bytes, tuple[NamedFile, Path | None]] = {}
+        """The node's name for each file, and the copy with replaced names if one was needed."""
+        self._writing = threading.Lock()
+        self._uploading = threading.RLock()
+
+    def hold(self, data: bytes, name: str) -> tuple[NamedFile, Path]:
+        """Write bytes to a local file, which lasts as long as the returned path object does."""
+        file = NamedFile(hashlib.sha256(data).digest(), len(data), name)
+        with self._writing:
+            if (path := self._paths.get(_make_key(file))) is None:
+                path = _HeldPath(self.scratch, os.urandom(8).hex(), name)
+                path.parent.mkdir()
+                weakref.finalize(path, _remove, str(path), os.getpid()).atexit = False
+                path.write_bytes(data)
+                self._paths[_make_key(file)] = path
+            self._recent.append(path)
+        return file, path
+
+    def pin(self, paths: Iterable[Path]) -> None:
+        """Keep files until the Executor ends."""
+        self._pinned.update(paths)
 
     def keep(self, data: bytes, name: str) -> tuple[NamedFile, Path]:
-        """Write bytes to a local file. Equal content is written only once."""
-        digest = hashlib.sha256(data).digest()
-        if (path := self._paths.get(digest)) is None:
-            path = self.scratch / os.urandom(8).hex() / name
-            path.parent.mkdir()
-            path.write_bytes(data)
-            path = self._paths.setdefault(digest, path)
-        return NamedFile(digest, len(data), path.name), path
+        """Write bytes to a local file that lasts until the Executor ends."""
+        file, path = self.hold(data, name)
+        self.pin([path])
+        return file, path
 
-    def give(self, data: bytes, name: str) -> tuple[NamedFile, Path]:
-        """Write bytes as `keep` does, and upload them to the node too. Raises Error."""
-        (digest, *_), path = self.keep(data, name)
-        if digest not in self._given:
-            self._given.setdefault(digest, self.put(path))
-        return self._given[digest], path
+    def needs_upload(self, file: NamedFile) -> bool:
+        return _make_key(file) in self._paths and _make_key(file) not in self._uploaded
+
+    def upload(self, file: NamedFile, path: Path) -> tuple[NamedFile, Path]:
+        """Return a file as sellers get it, and a local copy of that. Raises Error or OSError."""
+        if _make_key(file) not in self._paths:  # the node has named it
+            return file, path
+        uploaded, copy = self._upload(_make_key(file))
+        return uploaded, copy or path
+
+    def translate(self, data: bytes | mmap.mmap) -> bytes:
+        """Replace the names of local files in a pickle by the node's. Raises as `upload` does."""
+
+        def replace(reference: re.Match[bytes]) -> bytes:
+            if (key := reference[1]) not in self._paths:
+                return reference[0]
+            return reference[0].replace(key, _make_key(self._upload(key)[0]))
+
+        return _REFERENCE.sub(replace, data)
+
+    def _upload(self, key: bytes) -> tuple[NamedFile, Path | None]:
+        if key not in self._uploaded:
+            with self._uploading:
+                if key not in self._uploaded:
+                    copy = self._translate_file(path := self._paths[key])
+                    self._uploaded[key] = self.put(copy or path), copy
+        return self._uploaded[key]
+
+    def _translate_file(self, path: Path) -> Path | None:
+        with path.open("rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as content:
+            if _REFERENCE.search(content) is None:
+                return None
+            copy = self.scratch / os.urandom(8).hex() / path.name
+            copy.parent.mkdir()
+            copy.write_bytes(self.translate(content))
+            return copy
+
+
+def _make_key(file: NamedFile) -> bytes:
+    return file.root[:16].hex().encode()
+
+
+def _remove(path: str, owner: int) -> None:
+    if os.getpid() == owner:  # a forked worker has copies of the program's objects
+        with suppress(OSError):
+            os.unlink(path)
+            os.rmdir(os.path.dirname(path))

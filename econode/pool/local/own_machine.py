@@ -7,8 +7,8 @@ sellers by running some of their calls again, in a process that imitates a selle
 import os
 import pickle
 import shutil
+import signal
 import threading
-import time
 from collections.abc import Callable
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import suppress
@@ -23,19 +23,25 @@ from econode.machine.numeric_profile import NUMERIC_PROFILE, list_missing_flags
 from econode.pool.calls import Call, Context, Outcome
 from econode.pool.capture.offer import read_entry
 from econode.pool.local import check_worker
+from econode.pool.local.process_tree import freeze_descendants, send_signal
 from econode.pool.local.starters import Child, start_interpreter
-from econode.pool.local.worker_loop import HAS_SHOWN
+from econode.pool.local.worker_loop import HAS_SHOWN, INTERRUPT
 from econode.runtime.function_call import locate
 from econode.runtime.output import Event
 
 EXIT_SECONDS_MAX = 30.0
 """How long an exiting process may take for its threads and exit handlers."""
+_LAST_REPLIES = ("done", "short", "broken", "abandoned")
 
 Listen = Callable[[Event], None]
 
 
 class ProcessBroke(FunctionFailed, BrokenProcessPool):
     """Raised if a worker process has died or its initializer has failed. Other calls continue."""
+
+
+class Interrupted(FunctionFailed):
+    """Raised for a run that `OwnWorker.interrupt` has ended."""
 
 
 class _Process:
@@ -57,7 +63,7 @@ class _Process:
         self.requests += 1
         try:
             child.channel.send(request)
-            while (reply := child.channel.recv())[0] not in ("done", "short", "broken"):
+            while (reply := child.channel.recv())[0] not in _LAST_REPLIES:
                 if reply == HAS_SHOWN:
                     child.channel.send(True)
                 else:
@@ -75,6 +81,11 @@ class _Process:
         if reply[0] == "done":
             return reply[1], reply[2]
         self.close()
+        if reply[0] == "abandoned":
+            for path in reply[1]:  # they may be half written
+                with suppress(OSError):
+                    os.unlink(path)
+            raise Interrupted("the call was abandoned on this machine")
         if reply[0] == "short":
             raise FunctionFailed(f"the function ran out of {reply[1]} on this machine")
         raise ProcessBroke(f"the initializer failed on this machine:\n{reply[1].rstrip()}")
@@ -86,13 +97,20 @@ class _Process:
             self._child = self._child or self._start()
             return self._child
 
-    def kill(self, *, for_good: bool = False) -> None:
-        """Kill the process, which ends the running call. Called from another thread. With
-        `for_good`, no new process is started afterwards."""
+    def end_call(self, number: int, *, for_good: bool = False) -> bool:
+        """Send the process a signal, and kill the programs that it has started. Called from another
+        thread. With `for_good`, no new process is started. Returns whether there was a process."""
         with self._lock:
             self._is_stopped |= for_good
-            if self._child is not None:
-                self._child.kill()
+            if self._child is None:
+                return False
+            if self._child.poll() is None:
+                process = {self._child.pid}
+                send_signal(process, signal.SIGSTOP)
+                send_signal(freeze_descendants(self._child.pid), signal.SIGKILL)
+                send_signal(process, number)
+                send_signal(process, signal.SIGCONT)
+            return True
 
     def close(self) -> int:
         """Let the process exit normally, or else kill it. Returns its exit code."""
@@ -134,16 +152,19 @@ class OwnWorker:
         self._context: Context | None = None
         self._lock = threading.Lock()
         self._running: tuple[Call, _Process] | None = None
-        self._needless_s: float | None = None
         self._has_dropped = False
 
-    def run(self, call: Call, listen: Listen | None = None) -> Outcome:
+    def run(
+        self, call: Call, listen: Listen | None = None, *, seeks_writes: bool = False
+    ) -> Outcome:
         """Run a call as a process pool does. Raises FunctionFailed if the process dies, a resource
         runs out, or a shared file has changed."""
         assert self._pooled is not None
         assert call.own is not None
         copies = {str(locate(file)): str(copy.get()) for file, copy in call.copies.items()}
         own = call.own._replace(shared=call.own.shared | copies)
+        if seeks_writes:
+            own = own._replace(seeks_writes=True)
         is_known = self._pooled.requests and call.context is self._context
         self._context = call.context
         request = own, None if is_known else call.context, _list_protected(call, own.shared)
@@ -166,8 +187,9 @@ class OwnWorker:
         named, arguments = decode_with_files(reads.bare or call.data)
         paths = {**call.paths, **{file: copy.get() for file, copy in call.copies.items()}}
         links = {str(locate(file)): str(paths[file]) for file in named[2:]}
+        code = named[1] if reads.is_uploaded else call.program.code
         check = check_worker.Check(
-            *(str(paths[call.program.code]), arguments, links, _list_protected(call, links)),
+            *(str(paths[code]), arguments, links, _list_protected(call, links)),
             *(reads.listing, set(reads.sent)),
             call.context._replace(variables=call.context.variables | self._profile),
             self._folder,
@@ -180,9 +202,14 @@ class OwnWorker:
         self, process: _Process, call: Call, request: tuple[Any, ...], listen: Listen
     ) -> tuple[bytes, list[Path]]:
         with self._lock:
-            self._running, self._needless_s, self._has_dropped = (call, process), None, False
+            self._running = call, process
+            self._has_dropped = False
         try:
             reply = process.ask(request, listen)
+        except ProcessBroke as broke:
+            if self._has_dropped:
+                raise Interrupted(broke.detail) from None
+            raise
         finally:
             with self._lock:
                 self._running = None
@@ -193,20 +220,25 @@ class OwnWorker:
                 raise FunctionFailed(f"a call has changed its read-only copy of {copy.original}")
         return reply
 
-    def drop_needless(self, after_s: float) -> None:
-        """Kill the local run if a seller finished the same call at least `after_s` seconds ago.
-        Called from another thread."""
+    def interrupt(self, call: Call, *, kills: bool = False) -> bool:
+        """Unwind or kill the run of `call`, which then raises Interrupted. Called from another
+        thread. Returns False if no process is running that call."""
         with self._lock:
-            if self._running and self._running[0].future.done():
-                self._needless_s = self._needless_s or time.monotonic()
-                if time.monotonic() >= self._needless_s + after_s:
-                    self._has_dropped = True
-                    self._running[1].kill()
+            if self._running is None or self._running[0] is not call:
+                return False
+            self._has_dropped = True
+            return self._running[1].end_call(signal.SIGKILL if kills else INTERRUPT)
+
+    def stop_checks(self) -> None:
+        """Kill a running check. Called from another thread."""
+        with self._lock:
+            if self._running is not None and self._running[1] is self._checking:
+                self._checking.end_call(signal.SIGKILL, for_good=True)
 
     def stop(self) -> None:
         """Kill the running call, and start no further one. Called from another thread."""
         for process in filter(None, (self._pooled, self._checking)):
-            process.kill(for_good=True)
+            process.end_call(signal.SIGKILL, for_good=True)
 
     def close(self) -> None:
         """Let both processes exit normally."""

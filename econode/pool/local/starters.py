@@ -45,6 +45,7 @@ class Child(NamedTuple):
     channel: Connection
     poll: Callable[[], int | None]
     kill: Callable[[], None]
+    pid: int
 
     def wait(self, seconds: float) -> int | None:
         until_s, pause_s = time.monotonic() + seconds, _POLL_SECONDS
@@ -71,7 +72,7 @@ def start_interpreter(work: Work, variables: Mapping[str, str]) -> Child:
         )
     with suppress(ConnectionError):  # the process has ended, which its first call will report
         ours.send(work)
-    return Child(ours, process.poll, process.kill)
+    return Child(ours, process.poll, process.kill, process.pid)
 
 
 def _start_unlisted(process: Any) -> None:
@@ -89,7 +90,7 @@ def start_spawned(context: Any, work: Work) -> Child:
     ours, theirs = multiprocessing.Pipe()
     with theirs:
         _start_unlisted(process := context.Process(target=work, args=(theirs,)))
-    return Child(ours, lambda: process.exitcode, process.kill)
+    return Child(ours, lambda: process.exitcode, process.kill, process.pid)
 
 
 class Template:
@@ -113,7 +114,7 @@ class Template:
                 channel = Connection(reduction.recv_handle(self._channel))
             except EOFError:
                 raise ChildProcessError("the template of the pool's processes has ended") from None
-        return Child(channel, partial(self._tell, "poll", pid), partial(self._kill, pid))
+        return Child(channel, partial(self._tell, "poll", pid), partial(self._kill, pid), pid)
 
     def close(self) -> None:
         """End the template. Call it once its workers have ended."""

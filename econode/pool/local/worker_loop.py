@@ -18,11 +18,18 @@ from typing import Any
 from econode.pool import termination
 from econode.runtime.function_call import Shortage
 from econode.runtime.output import OUTPUT
+from econode.runtime.surroundings import SURROUNDINGS
 
 Reply = tuple[Any, ...]
 _HEADER_BYTES = 4
 HAS_SHOWN = ("has shown?",)
 """A message that asks the program to respond once it has printed all output sent so far."""
+INTERRUPT = signal.SIGRTMIN + 7 if sys.platform == "linux" else signal.SIGUSR2
+"""Asks the process to abandon its call, because a seller has finished it."""
+
+
+class _Abandoned(BaseException):
+    """Unwinds an abandoned call, so that its `finally` and `with` blocks clean up."""
 
 
 class _Relay:
@@ -33,7 +40,12 @@ class _Relay:
     def __init__(self, channel: Connection) -> None:
         self._channel, self._lock, self._pid = channel, threading.RLock(), os.getpid()
         self._has_output_under_way = False
-        self.is_in_call = False
+        self.is_in_call = self.is_abandoned = False
+
+    def abandon(self, *_: object) -> None:
+        self.is_abandoned = True
+        if self.is_in_call:
+            raise _Abandoned
 
     def _is_connected(self) -> bool:
         """Whether the connection to the program is usable. It is not in a child that the user's
@@ -80,20 +92,31 @@ def serve(channel: Connection, answer: Callable[..., Reply]) -> None:
     signal.signal(signal.SIGINT, lambda *_: None)
     os.set_inheritable(channel.fileno(), False)
     relay = _Relay(channel)
+    signal.signal(INTERRUPT, relay.abandon)
     OUTPUT.listen, OUTPUT.wait_until_shown = relay.send_output, relay.wait_until_shown
     with termination.masking(is_blocked=False), channel, suppress(EOFError, ConnectionError):
         while request := channel.recv():
             if request is True:  # the response to a `HAS_SHOWN` whose wait a signal interrupted
                 continue
-            relay.is_in_call = True
-            try:
-                relay.send(answer(*request))
-            except (MemoryError, Shortage) as error:
-                relay.send(("short", str(error) if isinstance(error, Shortage) else "memory"))
+            relay.send(reply := _answer(relay, answer, request))
+            if reply[0] != "done":
                 break
-            finally:
-                relay.is_in_call = False
     _finish()
+
+
+def _answer(relay: _Relay, answer: Callable[..., Reply], request: tuple[Any, ...]) -> Reply:
+    SURROUNDINGS.created.clear()
+    with suppress(_Abandoned):
+        try:
+            relay.is_in_call = True
+            reply = () if relay.is_abandoned else answer(*request)
+        except (MemoryError, Shortage) as error:
+            reply = "short", str(error) if isinstance(error, Shortage) else "memory"
+        finally:
+            relay.is_in_call = False
+        if not relay.is_abandoned:
+            return reply
+    return "abandoned", SURROUNDINGS.created
 
 
 def _finish() -> None:

@@ -17,10 +17,10 @@ from econode.errors import Error
 from econode.formats.file_list import NamedFile
 from econode.jobs.feeder import is_away
 from econode.node import Node
-from econode.pool.calls import Call, Delivery, Outcome
-from econode.pool.progress import warn
+from econode.pool.calls import Delivery, Outcome
 from econode.pool.results.endings import Endings
-from econode.pool.states import Event
+from econode.pool.scheduling.events import SellerBanned
+from econode.pool.termination import start_thread
 
 AT_ONCE = 8
 """The most results of one seller whose files are downloaded at the same time."""
@@ -32,32 +32,33 @@ AWAY_SECONDS_MAX = 3_600.0
 depend on sellers."""
 _UNAVAILABLE = "file-unavailable"
 
-Then = Callable[[Outcome | None], None]
+Then = Callable[[Outcome | Exception], None]
+IsNeeded = Callable[[], bool]
+
+
+def is_withheld(error: Exception) -> bool:
+    return isinstance(error, Error) and error.type == _UNAVAILABLE
 
 
 class Downloads:
-    """Downloads results' files. `withholding` lists the sellers whose files did not arrive."""
+    """Downloads results' files, and has the sellers banned whose files do not arrive."""
 
     def __init__(self, caller: Caller, endings: Endings) -> None:
         self._caller, self._endings, self._lock = caller, endings, threading.Lock()
-        self._waiting: dict[str, deque[tuple[Call, Delivery, Then]]] = {}
+        self._waiting: dict[str, deque[tuple[Delivery, IsNeeded, Then]]] = {}
         self._threads = Counter[str]()
-        self.withholding: list[str] = []
 
-    def fetch(self, call: Call, result: Delivery, then: Then) -> None:
-        """Download a result's files, and call `then` with the outcome, maybe from another thread.
-
-        `then` gets None if the call has ended meanwhile, or if a download failed. In that case the
-        call has already been failed or queued for another run.
-        """
+    def fetch(self, result: Delivery, is_needed: IsNeeded, then: Then) -> None:
+        """Download a result's files. `then` gets the outcome or the error, maybe in another thread.
+        It is not called if the files cease to be needed before they have arrived."""
         if not result.files:
-            then(self._get(call, result))
+            self._get(result, is_needed, then)
             return
         with self._lock:
-            self._waiting.setdefault(result.executor, deque()).append((call, result, then))
+            self._waiting.setdefault(result.executor, deque()).append((result, is_needed, then))
             if self._threads[result.executor] < AT_ONCE:
                 self._threads[result.executor] += 1
-                threading.Thread(target=self._work, args=(result.executor,), daemon=True).start()
+                start_thread(self._work, result.executor)
 
     def _work(self, seller: str) -> None:
         while True:
@@ -65,25 +66,31 @@ class Downloads:
                 if not self._waiting[seller]:
                     self._threads[seller] -= 1
                     return
-                call, result, then = self._waiting[seller].popleft()
-            then(self._get(call, result))
+                download = self._waiting[seller].popleft()
+            self._get(*download)
 
-    def _get(self, call: Call, result: Delivery) -> Outcome | None:
+    def _get(self, result: Delivery, is_needed: IsNeeded, then: Then) -> None:
         paths: list[Path] = []
         try:
-            if all(self._download(call, result, file, paths) for file in result.files):
-                return Outcome(result.body, paths, result.checks, result.task, result.executor)
+            is_whole = all(self._download(is_needed, result, file, paths) for file in result.files)
         except Exception as error:  # a future that never ends would hang its program
-            self._give_up(call, result.executor, error)
-        self._endings.discard(paths)
-        return None
+            self._endings.discard(paths)
+            self._note_failure(result.executor, error)
+            then(error)
+            return
+        if is_whole:
+            then(Outcome(result.body, paths, result.checks, result.task, result.executor))
+        else:
+            self._endings.discard(paths)
 
-    def _download(self, call: Call, result: Delivery, file: NamedFile, paths: list[Path]) -> bool:
-        """Download a file, and append its local path to `paths`. Returns False if the call ends
-        before the file arrives."""
+    def _download(
+        self, is_needed: IsNeeded, result: Delivery, file: NamedFile, paths: list[Path]
+    ) -> bool:
+        """Download a file, and append its local path to `paths`. Returns False if it is no longer
+        needed."""
         began_s, known, away_s = time.monotonic(), len(paths), 0.0
         task, seller = (result.task, "") if result.task else (None, result.executor)
-        while not call.future.done():
+        while is_needed():
             asked_s = time.monotonic()
             try:
                 if finish(has_fetched(self._caller, file, task, seller=seller)):
@@ -100,11 +107,8 @@ class Downloads:
                 raise Error(_UNAVAILABLE, f"{file.name!r} did not come in {waited_s:.0f} s")
         return False
 
-    def _give_up(self, call: Call, seller: str, error: Exception) -> None:
-        if is_withheld := isinstance(error, Error) and error.type == _UNAVAILABLE:
-            with self._lock:
-                if seller not in self.withholding:
-                    self.withholding.append(seller)
-                    warn(f"worker {seller} did not deliver a file; such calls run again: {error}")
-        if not (is_withheld and self._endings.placement.queue.note(call, Event.LOST)):
-            self._endings.rescue(call, error)
+    def _note_failure(self, seller: str, error: Exception) -> None:
+        if is_withheld(error):
+            told = f"worker {seller} did not deliver a file; such calls run again: {error}"
+            self._endings.dispatcher.warn(told, f"{seller} withholds")
+            self._endings.dispatcher.tell(SellerBanned(seller, is_outvoted=False))

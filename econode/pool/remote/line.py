@@ -20,7 +20,7 @@ from econode.client.call_socket import INPUT_BYTES_MAX, READ_BYTES, find_payload
 from econode.client.transport import Upgraded
 from econode.errors import Error, NotRunning
 from econode.formats.direct_packs import BILL, CANCEL, DONE, FRAME, RUN, TARGET, Frames
-from econode.pool.termination import masking
+from econode.pool.termination import start_thread
 
 _CONTINUATION, _BINARY, _CLOSE = 0x0, 0x2, 0x8
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
@@ -54,7 +54,7 @@ class Line:
         self._unsent: deque[bytes] = deque()
         self._numbers = count()
         self.is_open = True
-        _start(self._run)
+        start_thread(self._run)
 
     def send(self, seller: str, least_ms: int, data: bytes, then: Then) -> int | None:
         """Send a pack, and return its number; None if the line has closed."""
@@ -83,7 +83,7 @@ class Line:
         starts = range(0, len(data), INPUT_BYTES_MAX)
         self._unsent += [make_frame(data[at : at + INPUT_BYTES_MAX]) for at in starts]
         if was_idle and not self._flush():
-            _start(self._drain)
+            start_thread(self._drain)
 
     def _flush(self) -> bool:
         """Send as much queued data as the socket accepts now. Returns whether none is left."""
@@ -148,11 +148,6 @@ class Line:
                 yield data
                 if not is_tls:  # only TLS buffers bytes where `poll` cannot see them
                     break
-
-
-def _start(work: Callable[[], None]) -> None:
-    with masking(is_blocked=True):
-        threading.Thread(target=work, name="econode-line", daemon=True).start()
 
 
 def _read_ending(kind: bytes, body: memoryview) -> Ending:

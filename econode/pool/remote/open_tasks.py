@@ -24,11 +24,11 @@ from econode.jobs.feeder import Item, Parcel, is_away
 from econode.jobs.record import Placed
 from econode.outcomes import OpenTask, Result
 from econode.pool.calls import Call, Delivery
-from econode.pool.intake import Intake
 from econode.pool.progress import Warner
 from econode.pool.remote.purse import Purse
 from econode.pool.remote.watcher import Watcher
-from econode.pool.states import Event
+from econode.pool.results.intake import Intake
+from econode.pool.scheduling.events import Cause, Returned, SellerBanned
 from econode.work import FINAL_STATES
 
 _CANCELS_AT_ONCE = 16
@@ -69,8 +69,8 @@ class OpenTasks:
 
     def __init__(self, caller: Caller, intake: Intake, purse: Purse) -> None:
         self._caller, self._intake, self._purse = caller, intake, purse
-        self._queue = intake.endings.placement.queue
-        self.watcher = Watcher(caller, self._queue.changed)
+        self._dispatcher = intake.endings.dispatcher
+        self.watcher = Watcher(caller, self._dispatcher.changed)
         self._open: dict[str, _Open] = {}
         self._due: set[str] = set()
         self._warn = Warner()
@@ -100,7 +100,7 @@ class OpenTasks:
                 each.needs_checker, each.is_given_up, has_found = False, True, True
                 each.ended(each.task, [])
                 for item in reversed(items):
-                    self._queue.put(item.given)
+                    self._dispatcher.tell(Returned(item.given))
         return has_found
 
     def note_deserted(self) -> None:
@@ -122,7 +122,7 @@ class OpenTasks:
             self.watcher.poll(task)
         places: Any = self._open[task].task.inputs
         if places[number].given:  # an identical call has already adopted that input
-            self._queue.put(call)
+            self._dispatcher.tell(Returned(call))
         else:
             places[number] = Item(number, call, call.data)
         self._due.add(task)
@@ -207,27 +207,25 @@ class OpenTasks:
             again = [call for call, outcome in outcomes if isinstance(outcome, Error)]
             outcomes = [pair for pair in outcomes if not isinstance(pair[1], Error)]
             for call in filter(None, [*again, *(item.given for item in unfinished)]):
-                self._queue.put(call)
+                self._dispatcher.tell(Returned(call))
         elif not each.is_given_up:
             each.ended(opened, unfinished)
         for agent in opened.outvoted:
-            self._intake.disputes.note_wrong(agent)
+            self._dispatcher.tell(SellerBanned(agent))
         seconds = (time.monotonic() - each.opened_s) / len(opened.inputs)
         outcomes = [pair for pair in outcomes if not pair[0].future.done()]
         ending = [(call, _read(x)) for call, x in outcomes if not self._repeat(each, call, x)]
         self._intake.take(ending, seconds)
 
     def _repeat(self, each: _Open, call: Call, outcome: Result | Error) -> bool:
-        """Queue a call again if it failed because its seller left.
-
-        Returns whether it was queued.
-        """
+        """Report a call that failed because its seller left. Returns whether this one did."""
         if type(outcome) is not TaskFailed or each.task.state == "cancelled":
             return False
         is_unfetched = isinstance(cause := outcome.__cause__, Error) and is_away(cause)
         is_lost = is_unfetched or each.was_deserted or outcome.code in failure_codes.SELLER_LOST
-        if not (is_lost and self._queue.note(call, Event.LOST)):
+        if not is_lost:
             return False
+        self._dispatcher.tell(Returned(call, Cause.LOST, outcome))
         if is_unfetched:
             self._warn(f"calls run again although they were paid: {outcome}", "unfetched")
         return True

@@ -1,7 +1,7 @@
 """Opens auctioned tasks for an Executor's calls, as fast as the sellers have capacity.
 
 It handles the calls that are not sent directly (`direct.py`). Each program (a pickled function) has
-a lane, which takes its calls from the queue and hands them to a `Feeder` that opens tasks. One
+a lane, which takes its calls from the scheduler for a `Feeder` that opens tasks. One
 thread does all of this, and the buyer's own worker processes never wait for that thread.
 
 A task is a unit of work that the network auctions to a seller; it holds one or more calls. A `Way`
@@ -25,10 +25,10 @@ from econode.jobs.feeder import Feeder, Parcel, is_away
 from econode.jobs.record import Placed, Record
 from econode.jobs.scheduler import Pace, Room, Scheduler
 from econode.outcomes import OpenTask
+from econode.pool import explaining
 from econode.pool.calls import Call, Program
-from econode.pool.intake import Intake
-from econode.pool.progress import Warner
-from econode.pool.queue import Queue
+from econode.pool.dispatcher import Dispatcher
+from econode.pool.progress import Warner, show_line
 from econode.pool.remote.direct import Direct
 from econode.pool.remote.downloads import AWAY_SECONDS_MAX
 from econode.pool.remote.market import COMMITTEE_AWAY, Market, Way, is_lone
@@ -36,16 +36,15 @@ from econode.pool.remote.open_tasks import OpenTasks
 from econode.pool.remote.purse import Purse
 from econode.pool.remote.sellers import LOOK_SECONDS, Sellers, is_absence
 from econode.pool.remote.traffic import Traffic
-from econode.pool.states import Event
+from econode.pool.results.intake import Intake
+from econode.pool.scheduling.events import Cause, Returned, TasksRefused, WaitingFailed
+from econode.pool.scheduling.model import Stage
+from econode.pool.scheduling.roster import REFUSED_SECONDS
+from econode.pool.scheduling.scheduler import TaskAdvice
 
-TRIAL_SECONDS = 20.0
-"""A new function is on trial until some machine has given a result for it, or for at most this
-long. Meanwhile it gets only one task, or one for each local process that runs it."""
 FIRST_TASKS = 4
 """The number of tasks that are opened before the node has reported the sellers' capacity."""
 _LOOK_SECONDS = 0.25
-_REFUSED_SECONDS = 30.0
-"""After the node refuses to open tasks, none is tried for this long."""
 _RETURN_SECONDS = 15.0
 """If no task can be opened and a seller of direct calls has gone missing, the calls wait this long
 for that seller to return.
@@ -57,17 +56,19 @@ A node that has just started needs some seconds to reach the seller.
 class _Lane:
     """The calls of one program on their way into tasks.
 
-    The lane is the `Feeder`'s iterator of inputs, and takes up to `allowed` calls from the queue.
+    The lane is the `Feeder`'s iterator of inputs. It takes up to `allowed` calls.
     Unlike most iterators, it can yield again after it was exhausted.
     """
 
-    def __init__(self, queue: Queue, program: Program, supply: Callable[[Call], None]) -> None:
-        self._queue, self.program, self._supply = queue, program, supply
+    def __init__(
+        self, dispatcher: Dispatcher, program: Program, supply: Callable[[Call], None]
+    ) -> None:
+        self._dispatcher, self.program, self._supply = dispatcher, program, supply
         self.held: dict[Call, None] = {}
-        """The calls that were taken from the queue, and are in no open task."""
+        """The calls that were taken from the scheduler, and are in no open task."""
         self.scheduler = Scheduler(Pace())
         self.allowed, self.paused_s = 0, 0.0
-        self.trial_ends_s = self.refused_s = inf
+        self.refused_s = inf
         self.feeder: Feeder[Any] | None = None
         self.way: Way | None = None
         self.order: tuple[str, work.Terms] = "", {}
@@ -77,7 +78,7 @@ class _Lane:
         return self
 
     def __next__(self) -> Call:
-        if self.allowed < 1 or (call := self._queue.take_out(self.program)) is None:
+        if self.allowed < 1 or (call := self._dispatcher.take_for_task(self.program)) is None:
             raise StopIteration
         self.allowed -= 1
         self.held[call] = None
@@ -85,7 +86,7 @@ class _Lane:
             self._supply(call)
         except Error:
             del self.held[call]
-            self._queue.put(call)
+            self._dispatcher.tell(Returned(call))
             raise
         return call
 
@@ -95,30 +96,27 @@ class _Lane:
         return self.feeder is not None and self.feeder.undecided is not None
 
     def reset(self) -> None:
-        """Drop the feeder, and return the calls that are in no open task to the queue."""
+        """Drop the feeder, and return the calls that are in no open task to the scheduler."""
         held, self.held, self.feeder = self.held, {}, None
         for call in reversed(held):
-            self._queue.put(call)
+            self._dispatcher.tell(Returned(call))
 
     def note_ended(self, capability: str, opened: OpenTask, unfinished: list[Any]) -> None:
         like = opened.task if capability == self.order[0] else None
         self.scheduler.note_ended(like, len(opened.inputs), opened.size_bytes)
         if opened.state == "failed" and self.program.runs_here and not self.program.has_worked:
-            self.paused_s = time.monotonic() + _REFUSED_SECONDS
+            self.paused_s = time.monotonic() + REFUSED_SECONDS
         unfinished = [item for item in unfinished if item.given.needs_run]
         if self.feeder is None:
             for item in unfinished:
-                self._queue.put(item.given)
+                self._dispatcher.tell(Returned(item.given))
         else:
             self.held.update(dict.fromkeys(item.given for item in unfinished))
             self.feeder.put_back(unfinished)
 
 
 class Network:
-    """Opens tasks for the queue's calls, and passes their outcomes to `intake`.
-
-    `supply` adds the files that a call needs to its input, just before the call is sent.
-    """
+    """Opens tasks for the scheduler's calls, and passes their outcomes to `intake`."""
 
     def __init__(
         self,
@@ -130,11 +128,14 @@ class Network:
         record: Record,
         count: Callable[[], dict[str, Any]],
         traffic: Traffic | None = None,
-        supply: Callable[[Call], None] = lambda _: None,
     ) -> None:
-        self._caller, self._intake, self._purse, self._direct = caller, intake, purse, direct
+        self._caller, self._purse, self._direct = caller, purse, direct
         self._endings, self._tasks = intake.endings, OpenTasks(caller, intake, purse)
-        self._queue, self._supply, self._warn = intake.endings.placement.queue, supply, Warner()
+        self._dispatcher, self._supply, self._warn = (
+            intake.endings.dispatcher,
+            direct.supply,
+            Warner(),
+        )
         self._market, self._sellers = market, Sellers(market)
         self._others: tuple[list[str], Sellers | None] = [], None
         """A cache: the sellers that get direct calls or are shunned, and the market without
@@ -152,11 +153,9 @@ class Network:
     def adopt(self, call: Call, placed: Placed) -> None:
         """Follow the task that an earlier run of the user's program opened for the call. Called
         from another thread."""
-        with self._queue.changed:
-            call.begin()
-            self._queue.note(call, Event.SENT)
+        with self._dispatcher.changed:
             self._adopted.append((call, placed))
-            self._queue.changed.notify_all()
+            self._dispatcher.changed.notify_all()
 
     def leave_tasks(self) -> None:
         """Make `run` end without cancelling the open tasks, so that the next run of the user's
@@ -165,9 +164,9 @@ class Network:
 
     def end(self) -> None:
         """Tell `run` that all calls have ended. Called from another thread."""
-        with self._queue.changed:
+        with self._dispatcher.changed:
             self._has_ended.set()
-            self._queue.changed.notify_all()
+            self._dispatcher.changed.notify_all()
 
     async def run(self) -> None:
         """Work until all calls and their tasks have ended."""
@@ -181,6 +180,7 @@ class Network:
                     self._note_away(error)
             if self._away_s == inf:
                 await self._direct.close()
+                self._explain_idleness()
                 await self._record.report(closed=True, **self._count_all())
                 # The node's total also includes the fees of `econode job cancel`.
                 if shown := self._record.shown:
@@ -195,8 +195,36 @@ class Network:
 
         Older nodes, which list no sellers of direct calls, do not get the counts of local calls.
         """
-        own = {"own_calls": self._queue.own_calls, "own_ms": int(1_000 * self._queue.own_seconds)}
-        return self._count() | (own if self._direct.partners.is_listed else {})
+        counts = self._count()
+        scheduler = self._dispatcher.scheduler
+        if self._direct.partners.is_listed:
+            counts["own_calls"] = scheduler.own_runs
+            counts["own_ms"] = int(1_000 * scheduler.own_seconds)
+        if "notes" in (self._record.shown or ()):
+            with self._dispatcher.changed:
+                counts["notes"] = explaining.list_notes(scheduler)
+        return counts
+
+    def _explain_idleness(self) -> None:
+        with self._dispatcher.changed:
+            line = explaining.explain_idleness(self._dispatcher.scheduler)
+        if line and self._record.shown:
+            line += f"; see `econode job show {self._record.shown['id'][:8]}`"
+        if line:
+            show_line(f"econode: {line}")
+
+    def _list_banned(self) -> list[str]:
+        with self._dispatcher.changed:
+            return self._dispatcher.scheduler.list_banned()
+
+    def _advise(self, program: Program) -> TaskAdvice:
+        with self._dispatcher.changed:
+            return self._dispatcher.scheduler.advise_tasks(program)
+
+    def _leave_to_packs(self, program: Program) -> bool:
+        """Report that no task can be opened. Returns whether a seller takes the calls directly."""
+        self._dispatcher.tell(TasksRefused(program))
+        return bool(self._advise(program).serving)
 
     def _is_busy(self) -> bool:
         self._tasks.leave_adopted()
@@ -211,25 +239,25 @@ class Network:
         self._warn(f"partners' results wait until the node responds again: {error}", "away")
         self._away_s = min(self._away_s, time.monotonic())
         if time.monotonic() >= self._away_s + AWAY_SECONDS_MAX:
-            for call in self._queue.list_out():
-                self._endings.rescue(call, error)
-            for program in self._queue.list_programs():
+            for call in self._dispatcher.list_calls(Stage.IN_TASK):
+                self._dispatcher.tell(Returned(call, Cause.FAILED, error))
+            for program in self._dispatcher.list_programs():
                 self._fail_waiting(program, error)
         self._tasks.look_again()
 
     async def _step(self) -> None:
         """Do one round: cancel needless work, collect results, and open further tasks. If no task
         was opened, wait briefly."""
-        queue, tasks, had_ended = self._queue, self._tasks, self._has_ended.is_set()
-        puts = queue.puts
-        with queue.changed:
-            while self._adopted:
-                tasks.adopt(*self._adopted.pop())
-        self._direct.cancel_needless(is_last=had_ended)
-        if not had_ended:
+        dispatcher, tasks, had_ended = self._dispatcher, self._tasks, self._has_ended.is_set()
+        submissions = dispatcher.submissions
+        while self._adopted:
+            tasks.adopt(*self._adopted.pop())
+        if had_ended:
+            self._direct.cancel_all()
+        else:
             await self._direct.look()
             await self._report()
-        if self._traffic and not had_ended and (queue.has_out or queue.list_programs()):
+        if self._traffic and not had_ended and dispatcher.has_calls:
             await self._traffic.look()
         if tasks and not had_ended:
             await self._watch_sellers()
@@ -237,37 +265,39 @@ class Network:
             tasks.cancel_needless()
         await tasks.collect()
         has_opened = False
-        for program in dict.fromkeys([*self._lanes, *queue.list_programs()]):
+        for program in dict.fromkeys([*self._lanes, *dispatcher.list_programs()]):
             if program not in self._lanes:
-                self._lanes[program] = _Lane(queue, program, self._supply)
+                self._lanes[program] = _Lane(dispatcher, program, self._supply)
             has_opened |= await self._feed(self._lanes[program])
         self._away_s = inf
         if not has_opened:
-            self._wait(had_ended, puts)
+            self._wait(had_ended, submissions)
 
-    def _wait(self, had_ended: bool, puts: int) -> None:
+    def _wait(self, had_ended: bool, submissions: int) -> None:
         """Wait briefly, unless something has happened during the step.
 
-        `had_ended` and `puts`, the queue's counter, are the values from the start of the step.
+        `had_ended` and `submissions`, a count, are the values from the start of the step.
         """
-        queue, tasks, direct = self._queue, self._tasks, self._direct
+        dispatcher, tasks, direct = self._dispatcher, self._tasks, self._direct
         if direct.is_connected and not (tasks or self._adopted or had_ended):
             self._has_ended.wait(_LOOK_SECONDS / 2)  # waking for each call would slow direct calls
             return
-        with queue.changed:
+        with dispatcher.changed:
             is_ending = self._has_ended.is_set() and not (had_ended and (tasks or direct.is_busy))
             if not (tasks.watcher.has_news or self._adopted or is_ending):
-                queue.changed.wait(_LOOK_SECONDS if queue.puts == puts else _LOOK_SECONDS / 10)
+                dispatcher.changed.wait(
+                    _LOOK_SECONDS if dispatcher.submissions == submissions else _LOOK_SECONDS / 10
+                )
 
     async def _report(self) -> None:
-        record, queue = self._record, self._queue
-        self._waits = self._waits if queue.has_out or queue.list_programs() else ""
+        record, dispatcher = self._record, self._dispatcher
+        self._waits = self._waits if dispatcher.has_calls else ""
         await record.report(closed=False, waits=self._waits, **self._count_all())
         if record.shown and record.shown["state"] == "cancelled":
             self._endings.fail_all(Error("job-cancelled", "the job was cancelled"))
 
     async def _watch_sellers(self) -> None:
-        found = await self._sellers.look(self._intake.shunned)
+        found = await self._sellers.look(self._list_banned())
         if not isinstance(found, Error):
             self._waits = ""
         elif is_absence(found):
@@ -317,25 +347,23 @@ class Network:
     async def _prepare(self, lane: _Lane) -> Room | None:
         """Give the lane a feeder, and return how many tasks it may open now, or None if none."""
         program = lane.program
-        if program.doubt or program.stays_home or not all(x.needs_run for x in lane.held):
+        if not all(call.needs_run for call in lane.held):
             lane.reset()
-        if program.doubt:
-            self._fail_waiting(program, program.doubt)
-        serving = self._direct.list_serving(program)
-        if serving and not self._direct.has_backlog(program):
+        advice = self._advise(program)
+        if not advice.is_wanted:
             lane.reset()
             self._waits, lane.refused_s = "", inf
             return None
         is_due = self._has_room(lane) and time.monotonic() >= lane.paused_s
-        if not (is_due and (lane.held or self._queue.count_spare(program))):
+        if not (is_due and (lane.held or advice.items)):
             return None
         self._record.order["name"] = self._record.order["name"] or program.name
         await self._record.open()
-        if (way := await self._find_way(lane, serving)) is None:
+        if (way := await self._find_way(lane, advice.serving)) is None:
             return None
         self._purse.fee, lane.way, self._waits = way.fee, way, ""
         terms = way.terms.copy()
-        terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *sorted(program.avoid)]))
+        terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *sorted(advice.excluded)]))
         if lane.feeder is None or lane.order != (way.capability, terms):
             lane.reset()
             if lane.order[0] != way.capability:
@@ -345,13 +373,11 @@ class Network:
                 self._caller, way.capability, calls, terms, None, self._caller.is_anywhere
             )
             lane.feeder.join(self._record, lane.scheduler)
-        spare = self._queue.count_spare(program)
+        spare = self._advise(program).items
         # Leave half of the calls to this machine or to direct sellers, if they take any.
-        lane.allowed = -(-spare // 2) if program.runs_here or serving else spare
-        if not program.is_tried and time.monotonic() < lane.trial_ends_s:
-            # This machine has not finished its first calls after some seconds, so they are long,
-            # and it is worth opening one task for each local process.
-            free = (self._queue.workers if program.runs_here else 1) - lane.scheduler.tasks
+        lane.allowed = -(-spare // 2) if program.runs_here or advice.serving else spare
+        if advice.tasks_max is not None:
+            free = advice.tasks_max - lane.scheduler.tasks
             return Room(free) if free > 0 else None
         room = await lane.feeder.find_room(spare + len(lane.held))
         self._slots = max(FIRST_TASKS, lane.scheduler.advice.slots or self._slots)
@@ -360,7 +386,7 @@ class Network:
     async def _find_way(self, lane: _Lane, serving: list[str]) -> Way | None:
         """Plan how to buy the lane's calls as tasks. The sellers in `serving` are left out, since
         they get direct calls. If no task can be bought now, pause the lane and return None."""
-        shunned, way = self._intake.shunned, None
+        shunned, way = self._list_banned(), None
         if not serving:
             way = await self._sellers.look(shunned)
         else:
@@ -372,9 +398,8 @@ class Network:
         if isinstance(way, Way):
             return way
         lane.reset()
-        self._queue.drop_ended(lane.program)
         lane.paused_s = time.monotonic() + LOOK_SECONDS
-        if way is not None and not (serving or self._direct.take_over(lane.program)):
+        if way is not None and not (serving or self._leave_to_packs(lane.program)):
             self._note_no_way(lane, way)
         return None
 
@@ -400,14 +425,13 @@ class Network:
     def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]], done: Any) -> None:
         opened, cache = [each for each in parcels if each.fault is None], self._endings.cache
         if opened:
-            lane.trial_ends_s = min(lane.trial_ends_s, time.monotonic() + TRIAL_SECONDS)
             self._purse.note_opened(done["tasks"], done["reserved"], done["fees"])
         for parcel in parcels:
             for number, (_, call, *_) in enumerate(parcel.inputs):
                 lane.held.pop(call, None)
                 if parcel.fault is not None:
-                    self._endings.rescue(call, parcel.fault)
-                elif cache is not None and not call.is_taken_back:
+                    self._dispatcher.tell(Returned(call, Cause.FAILED, parcel.fault))
+                elif cache is not None and call.needs_run:
                     cache.note_placed(call, Placed(parcel.task, number, len(parcel.inputs)))
         ended, needs_checker = partial(lane.note_ended, lane.order[0]), not is_lone(lane.order[0])
         for parcel in opened:
@@ -423,8 +447,8 @@ class Network:
             return
         lane.reset()
         self._sellers.forget()
-        if self._direct.take_over(lane.program):
-            lane.paused_s = time.monotonic() + _REFUSED_SECONDS
+        if self._leave_to_packs(lane.program):
+            lane.paused_s = time.monotonic() + REFUSED_SECONDS
             return
         lane.refused_s = min(lane.refused_s, now_s := time.monotonic())
         partners = self._direct.partners
@@ -434,13 +458,12 @@ class Network:
             lane.paused_s = now_s + LOOK_SECONDS
             return
         may_be_absent = is_absence(error) or error.type == "files-not-held"
-        if may_be_absent and await self._sellers.look(self._intake.shunned) != lane.way:
+        if may_be_absent and await self._sellers.look(self._list_banned()) != lane.way:
             return
         self._fail_waiting(lane.program, error)
         if lane.program.runs_here:
-            lane.paused_s = time.monotonic() + _REFUSED_SECONDS
+            lane.paused_s = time.monotonic() + REFUSED_SECONDS
             self.tell_alone(error)
 
     def _fail_waiting(self, program: Program, error: Error) -> None:
-        while not program.runs_here and (call := self._queue.take_out(program)):
-            self._endings.fail(call, error)
+        self._dispatcher.tell(WaitingFailed(program, error))

@@ -18,8 +18,9 @@ from pathlib import Path
 
 from econode.errors import Error
 from econode.jobs.record import Placed
-from econode.pool.calls import BY_BUYER, OWN, UNCHECKED, Call, Outcome
+from econode.pool.calls import OWN, Call, Outcome
 from econode.pool.progress import warn
+from econode.pool.scheduling.model import BY_BUYER, UNCHECKED
 
 UNUSED_SECONDS_MAX = 30 * 86_400
 STRENGTHS = {"none": 1, "spot": 2, BY_BUYER: 2, "all": 3, OWN: 4}

@@ -10,8 +10,6 @@ batches that go straight to one seller.
 """
 
 import filecmp
-import threading
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from tempfile import mkdtemp
@@ -20,12 +18,10 @@ from econode.errors import FunctionFailed, NotReproducible
 from econode.formats.file_list import decode_with_files
 from econode.pool.calls import Call, Outcome
 from econode.pool.local.own_machine import OwnWorker
-from econode.pool.progress import warn
-from econode.pool.queue import Queue
 from econode.pool.results.decoding import read_result
 from econode.pool.results.endings import Endings
-from econode.pool.scheduling.records import Records
-from econode.pool.states import Event
+from econode.pool.scheduling.events import Cause, Returned, SellerBanned
+from econode.pool.termination import start_thread
 from econode.values import find_difference
 
 Rivals = Mapping[Call, Mapping[str, bytes]]
@@ -33,71 +29,44 @@ Rivals = Mapping[Call, Mapping[str, bytes]]
 
 
 class Disputes:
-    """The disputes of one Executor, and the sellers that were found wrong.
+    """The disputes of one Executor.
 
-    The lock `queue.changed` guards this object. If `sealed` is True, the files that sellers return
+    `dispatcher.changed` guards this object. With `sealed`, the files that sellers return
     are encrypted, so their sizes are not compared with those of the own machine's files.
     """
 
     def __init__(
         self,
-        queue: Queue,
         endings: Endings,
         scratch: Path,
         tolerance: float,
         sealed: bool,
-        records: Records | None = None,
     ) -> None:
-        self._records = records or Records()
-        self._queue, self._endings, self._sealed = queue, endings, sealed
+        self._endings = endings
+        self._dispatcher = endings.dispatcher
+        self._sealed = sealed
         self._scratch, self._tolerance = scratch, tolerance
-        self._delivered: Counter[str] = Counter()
         self.workers: set[OwnWorker] = set()
         """One local worker for each dispute in progress."""
-        self.wrong: list[str] = []
         self._is_stopped = False
-
-    def admit(self, executor: str, checks: str) -> bool:
-        """Whether to use a seller's result.
-
-        A seller that was found wrong is believed only if checkers ran every call of the task again.
-        """
-        with self._queue.changed:
-            if checks.startswith("all"):
-                return True
-            self._delivered[executor] += executor not in self.wrong
-            return executor not in self.wrong
-
-    def note_wrong(self, agent: str) -> None:
-        """Record that a seller gave a wrong result, and drop its other results from the cache."""
-        with self._queue.changed:
-            if agent in self.wrong:
-                return
-            self.wrong.append(agent)
-            count = self._delivered[agent]
-        self._records.note_failed(agent, is_outvoted=True)
-        if self._endings.cache is not None:
-            self._endings.cache.forget_worker(agent)
-        doubt = f"; {count} results that it gave before had only spot checks" if count else ""
-        warn(f"worker {agent} gave a wrong result{doubt}")
 
     def settle(
         self, doubted: Sequence[tuple[Call, NotReproducible]], rivals: Rivals | None = None
     ) -> None:
         """Start a thread that resolves the calls of a task or a pack whose results differed."""
         worker = OwnWorker(self._scratch)
-        with self._queue.changed:
+        with self._dispatcher.changed:
             self.workers.add(worker)
-        threading.Thread(target=self._run, args=(worker, doubted, rivals), daemon=True).start()
+        start_thread(self._run, worker, doubted, rivals)
 
     def stop(self) -> None:
         """Kill the local runs of all disputes, and wait for their threads. On return each disputed
-        call has either ended or is back in the queue."""
-        with self._queue.changed:
+        call has either ended or waits for another run."""
+        with self._dispatcher.changed:
             self._is_stopped = True
             for worker in self.workers:
                 worker.stop()
-            self._queue.changed.wait_for(lambda: not self.workers)
+            self._dispatcher.changed.wait_for(lambda: not self.workers)
 
     def _run(
         self,
@@ -118,11 +87,12 @@ class Disputes:
                 may_leave = is_reproducible and not error.disputed
                 if not call.program.runs_here or self._is_stopped:
                     self._endings.fail(call, error)
-                elif not (may_leave and self._queue.note(call, Event.DOUBTED)):
-                    self._endings.placement.send_home(call)
-            with self._queue.changed:
+                else:
+                    cause = Cause.DOUBTED if may_leave else Cause.NEEDS_HOME
+                    self._dispatcher.tell(Returned(call, cause))
+            with self._dispatcher.changed:
                 self.workers.discard(worker)
-                self._queue.changed.notify_all()
+                self._dispatcher.changed.notify_all()
 
     def _judge(
         self, worker: OwnWorker, call: Call, error: NotReproducible, others: Mapping[str, bytes]
@@ -136,14 +106,14 @@ class Disputes:
             first, second = (worker.check(call, self._make_path) for _ in range(2))
         except (FunctionFailed, OSError):
             return False
-        placement = self._endings.placement
+        review = self._endings.review
         if self._differ(first.body, second.body) or not have_equal_files(first, second):
-            placement.pin(call.program, f"gives another result in each run; {error.remedy}")
+            review.pin(call.program, f"gives another result in each run; {error.remedy}")
             return False
-        may_differ = placement.may_differ(call, read_result(call, second))
+        may_differ = review.may_differ(call, read_result(call, second))
         for seller, output in {error.executor: error.output, **others}.items():
             if not may_differ and self._is_contradicted(call, second, output):
-                self.note_wrong(seller)
+                self._dispatcher.tell(SellerBanned(seller))
         return True
 
     def _make_path(self, name: str) -> Path:
@@ -156,7 +126,7 @@ class Disputes:
         try:
             files, body = decode_with_files(output or b"")
             reply = read_result(call, Outcome(body, [Path(each.name) for each in files]))
-            if reply.missing is not None or self._endings.placement.list_lacks(call, reply):
+            if reply.missing is not None or self._endings.review.list_lacks(call, reply):
                 return False  # the seller lacked files, packages or programs
             sizes = [each.stat().st_size for each in own.files]
             has_other_files = not self._sealed and sizes != [each.size for each in files]

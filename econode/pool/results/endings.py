@@ -15,16 +15,18 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import cast
 
-from econode.pool import states
 from econode.pool.calls import OWN, Call, Outcome
-from econode.pool.progress import Warner
-from econode.pool.queue import Queue
+from econode.pool.dispatcher import Dispatcher
 from econode.pool.results.arrivals import Arrivals
 from econode.pool.results.cache import Cache
 from econode.pool.results.decoding import Reply, read_result
 from econode.pool.results.notes import Speaker
-from econode.pool.results.review import Placement
+from econode.pool.results.review import Review
+from econode.pool.scheduling.actions import Distrust, Fail
+from econode.pool.scheduling.events import Ended, Reserved
+from econode.pool.scheduling.model import Run, Stage
 from econode.runtime.output import Event
 from econode.runtime.surroundings import LISTED
 
@@ -39,14 +41,19 @@ class Endings:
         self,
         scratch: Path,
         cache: Cache | None,
-        placement: Placement | None = None,
+        dispatcher: Dispatcher,
+        review: Review | None = None,
         arrivals: Arrivals | None = None,
     ) -> None:
         self._incoming, self.cache = scratch / "incoming", cache
         self._arrivals = arrivals or Arrivals(scratch / "results")
-        self._warn, self.speaker = Warner(), Speaker()
-        self.placement = placement or Placement(Queue(0), self._warn)
-        self._queue = self.placement.queue
+        self.speaker = Speaker()
+        self.dispatcher = dispatcher
+        self.review = review or Review(dispatcher)
+        self.stop_run: Callable[[Run], bool] = lambda _: False
+        """Stops a run on this machine. Returns False if that run gives the result instead."""
+        dispatcher.on(Fail, lambda action: self.fail(cast(Call, action.item), action.error))
+        dispatcher.on(Distrust, self._distrust)
         self.checks = Counter[str]()
         self._delivering = threading.Lock()
         """Two calls that change one file must not both find it unchanged."""
@@ -60,31 +67,29 @@ class Endings:
     def end(
         self,
         call: Call,
-        get: Callable[[], Outcome],
+        outcome: Outcome | BaseException,
         *,
         is_new: bool = True,
         output: Sequence[Event] = (),
     ) -> None:
-        """Complete a call's future with the outcome that `get` returns, or with its exception.
+        """Complete a call's future with an outcome, or with the exception that prevented one.
 
         Does nothing if another run has finished first. The call may instead be queued for another
         run. `output` has the call's prints that were held back, which are shown now.
         """
-        outcome: Outcome | Exception
-        try:
-            outcome = get()
-        except Exception as raised:  # a future that never ends would hang its program
-            outcome = raised
         with call.lock:
+            reply: Reply | None = None
             try:
-                if isinstance(outcome, Exception):
-                    raise outcome
-                if call.future.done() or not (reply := self._read(call, outcome, is_new)):
-                    return
+                if isinstance(outcome, BaseException):
+                    reply = Reply(None, outcome)
+                elif not call.future.done():
+                    reply = self._read(call, outcome, is_new)
             except Exception as raised:  # any error in reading a result ends its call
                 reply = Reply(None, raised)
             finally:
-                self.discard(() if isinstance(outcome, Exception) else outcome.files)
+                self.discard(outcome.files if isinstance(outcome, Outcome) else ())
+            if reply is None:
+                return
             if not call.future.done():
                 for event in (*output, *reply.notes.output) if is_new else ():
                     self.speaker.repeat(event)
@@ -92,18 +97,23 @@ class Endings:
                     call.future.set_result(reply.value)
                 else:
                     call.future.set_exception(reply.error)
-        self._queue.note(call, states.Event.ENDED)
+        is_away = is_new and reply.error is None and call.future.checks != OWN
+        self.dispatcher.tell(Ended(call, has_succeeded_away=is_away))
+
+    def _distrust(self, action: Distrust) -> None:
+        if self.cache is not None:
+            self.cache.forget_worker(action.peer)
 
     def _read(self, call: Call, outcome: Outcome, is_new: bool) -> Reply | None:
         """Decode an outcome, cache it and save its files.
 
         Returns None if the call must run again.
         """
-        is_trusted, is_in_place = self.placement.trusts(outcome), is_new and outcome.checks == OWN
+        is_trusted, is_in_place = self.review.trusts(outcome), is_new and outcome.checks == OWN
         reply = read_result(call, outcome, is_trusted=is_trusted)
         paths = None
         try:
-            is_final = self.placement.review(call, outcome, reply, is_new=is_new)
+            is_final = self.review.is_final(call, outcome, reply, is_new=is_new)
             if is_final and is_in_place:
                 paths = self._arrivals.note_own(call, outcome, reply.notes)
             elif is_final:
@@ -117,9 +127,10 @@ class Endings:
             return None
         if paths:
             reply = read_result(call, replace(outcome, files=paths), is_trusted=is_trusted)
-        with self._queue.changed:
+        with self.dispatcher.changed:
             call.future.checks = outcome.checks
             self.checks[outcome.checks] += 1
+            call.program.used_results += outcome.checks != OWN
         return reply
 
     def _deliver_files(self, call: Call, outcome: Outcome, reply: Reply) -> list[Path] | None:
@@ -127,17 +138,22 @@ class Endings:
 
         Returns None if this machine runs the call instead, and writes the files itself.
         """
+        runs_here = call.program.runs_here
+        delivery = call, outcome, reply.notes, self.review.trusts(outcome)
+        if runs_here:
+            self.dispatcher.tell(Reserved(call))
+        # A run on this machine that has begun to write the same files goes on.
+        run = call.run
+        if run is not None and (self._arrivals.find_refusal(*delivery) or not self.stop_run(run)):
+            self.review.send_home(call)
+            return None
         if not (outcome.files or reply.notes.left or reply.notes.removed):
             return []
-        runs_here = call.program.runs_here
-        if runs_here and not self._queue.reserve(call):  # this machine writes the same files
-            return None
-        delivery = call, outcome, reply.notes, self.placement.trusts(outcome)
         with self._delivering:
             if not (why := runs_here and self._arrivals.find_refusal(*delivery)):
                 return self._arrivals.deliver(*delivery)
-        self.placement.pin(call.origin or call.program, why)
-        self.placement.send_home(call)
+        self.review.pin(call.program, why)
+        self.review.send_home(call)
         return None
 
     def discard(self, files: Sequence[Path]) -> None:
@@ -149,29 +165,20 @@ class Endings:
     def fail(self, call: Call, error: BaseException) -> None:
         """Complete a call's future with `error`, unless the call has ended, was cancelled, or is
         now running on this machine too."""
-        self._queue.reserve(call)
+        if call.run is not None:
+            return
+        self.dispatcher.tell(Reserved(call))
         with call.lock:
-            if not call.is_taken_back and call.begin():
+            if call.future.begin():
                 call.future.set_exception(error)
-        if call.future.done():
-            self._queue.note(call, states.Event.ENDED)
+        self.dispatcher.tell(Ended(call))
 
     def fail_all(self, error: BaseException) -> None:
-        """Fail all calls that wait or were sent to the network, and accept no new ones."""
-        self._queue.close()
-        while calls := self._queue.list_out() + self._queue.take_all():
-            for call in calls:
-                self.fail(call, error)
-
-    def rescue(self, call: Call, error: BaseException) -> None:
-        """Handle a call that failed on a seller: queue it for this machine if this machine can run
-        it, and otherwise fail it with `error`."""
-        if not call.program.runs_here:
+        """Fail all calls that this machine is not running, and accept no new ones."""
+        self.dispatcher.close()
+        waiting = self.dispatcher.list_calls(Stage.WAITING)
+        for call in (*waiting, *self.dispatcher.list_calls()):
             self.fail(call, error)
-        elif call.needs_run:
-            told = f"this machine repeats calls that failed on the network, such as: {error}"
-            self._warn(told, "rescue")
-            self.placement.send_home(call)
 
 
 def _may_keep(call: Call, reply: Reply) -> bool:
@@ -181,7 +188,7 @@ def _may_keep(call: Call, reply: Reply) -> bool:
     call must not have read other files or listed folders. Nor may it have written files on this
     machine that it did not return, since a cache hit would not write them.
     """
-    if reply.error is not None or (call.origin or call.program).reads_here:
+    if reply.error is not None or call.program.reads_here:
         return False
     is_listing = any(kind == LISTED for kind, _ in reply.notes.read)
     others = {*reply.notes.touched, *call.reads.sent}.difference(call.reads.mentioned)

@@ -54,7 +54,7 @@ def list_lacks(call: Call, notes: Notes, rules: OfferRules) -> Iterator[Lack]:
 
 
 def _judge_import(call: Call, name: str, *, is_optional: bool) -> Lack | None:
-    program = call.origin or call.program
+    program = call.program
     # With other packages than this machine has, the function could not have run here.
     if program.packages is None or not (_MODULE.fullmatch(name) and sources.exists(name)):
         return None
@@ -74,6 +74,8 @@ def _judge_read(call: Call, name: str, rules: OfferRules, *, has_failed: bool) -
     path = os.path.normpath(os.path.join(call.context.folder, name))
     # A listed file was in the sandbox, until the call itself removed it.
     if name in call.reads.listing or not os.access(path, os.R_OK) or os.path.isdir(path):
+        return None
+    if call.has_run_beside and not call.reads.is_older(path):
         return None
     reason = explain_missing(call, name, rules)
     return Lack(reason, has_failed and call.reads.is_older(path))

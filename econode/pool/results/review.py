@@ -14,17 +14,16 @@ import shutil
 import sys
 from collections.abc import Collection
 from contextlib import suppress
-from dataclasses import replace
 
 from econode.errors import Error, FunctionFailed
 from econode.pool.calls import OWN, Call, Outcome, Program
 from econode.pool.capture import offer
 from econode.pool.capture.offer_rules import OfferRules
-from econode.pool.progress import Warner
-from econode.pool.queue import Queue
+from econode.pool.dispatcher import Dispatcher
 from econode.pool.results.decoding import Reply
 from econode.pool.results.notes import clean
 from econode.pool.results.partner_failures import Lack, explain_missing, is_offered, list_lacks
+from econode.pool.scheduling.events import Cause, KeptHome, Returned, SellerExcluded, WaitingFailed
 from econode.runtime.surroundings import (
     FAILED,
     FOLDER,
@@ -42,7 +41,7 @@ _MESSAGE_CHARS = 400
 _WORD = re.compile(r"[\w./-]+\.\w+")
 
 
-class Placement:
+class Review:
     """Reviews replies for one Executor.
 
     `variables` names the environment variables that are sent with each call. Pickled results of
@@ -51,25 +50,26 @@ class Placement:
 
     def __init__(
         self,
-        queue: Queue,
-        warn: Warner,
+        dispatcher: Dispatcher,
         variables: Collection[str] = (),
         trusted: Collection[str] = (),
         rules: OfferRules = OfferRules(),  # noqa: B008 (a tuple)
     ) -> None:
-        self.queue, self._warn, self._trusted, self._rules = queue, warn, trusted, rules
+        self._tell = dispatcher.tell
+        self._warn = dispatcher.warn
+        self._trusted = trusted
+        self._rules = rules
         self._variables = {"TZ", *variables}
-        self._twins: dict[Program, Program] = {}
 
     def trusts(self, outcome: Outcome) -> bool:
         return outcome.checks == OWN or outcome.executor in self._trusted
 
-    def review(self, call: Call, outcome: Outcome, reply: Reply, *, is_new: bool = True) -> bool:
+    def is_final(self, call: Call, outcome: Outcome, reply: Reply, *, is_new: bool = True) -> bool:
         """Whether the reply is final. If it is not, the call has been queued for another run.
 
         Raises FunctionFailed if the reply must not be used, and this machine runs no calls.
         """
-        program = call.origin or call.program
+        program = call.program
         if reply.missing is not None:
             return self._review_missing(call, reply)
         if (lacks := self.list_lacks(call, reply)) and not self._review_lacks(call, reply, lacks):
@@ -98,9 +98,9 @@ class Placement:
     def _review_lacks(self, call: Call, reply: Reply, lacks: list[Lack]) -> bool:
         """Send the call again with the missing packages, or else keep its program on this machine.
         Returns False if the call has been queued."""
-        program = call.origin or call.program
+        program = call.program
         if _add_packages(program, lacks):
-            self.queue.put(call)
+            self._tell(Returned(call))
             return False
         lack = max(lacks, key=lambda each: each.is_certain)
         if lack.is_certain and reply.error is None and not program.runs_here:
@@ -113,7 +113,7 @@ class Placement:
 
     def _review_missing(self, call: Call, reply: Reply) -> bool:
         if not (why := offer.note_missing(call, reply.missing or ())):
-            self.queue.put(call)
+            self._tell(Returned(call))
             return False
         self.pin(call.program, why, "such calls fail")
         if call.program.runs_here:
@@ -123,8 +123,7 @@ class Placement:
         return not call.program.runs_here
 
     def _review_own(self, call: Call, program: Program, reply: Reply) -> None:
-        program.is_tried |= reply.error is None and reply.unsendable is None
-        if not (call.origin and call.failure):
+        if not call.failure:
             return
         if reply.raised and call.failure.startswith(f"{reply.raised}:"):
             program.raises.add(reply.raised)
@@ -145,17 +144,15 @@ class Placement:
     ) -> bool:
         is_withheld = reply.unsendable is not None and reply.error is not None
         if is_withheld and self._trusted:
-            program.avoid.add(outcome.executor)
+            self._tell(SellerExcluded(program, outcome.executor, "is not trusted with pickles"))
         is_doubtful = not is_withheld and self._is_doubtful(program, reply)
         if is_doubtful:
             call.failure = reply.tell_error()
-        program.is_tried |= not (is_withheld or is_doubtful)
         if program.runs_here and (
             program.reads_here or is_withheld or is_doubtful or reply.is_imitated
         ):
-            if is_doubtful and not program.has_worked:
-                program.suspect = call.future
-            self.send_home(call)
+            is_suspect = is_doubtful and not program.has_worked
+            self._tell(Returned(call, Cause.SUSPECT if is_suspect else Cause.NEEDS_HOME))
             return False
         is_lacking = reply.notes.unloaded or isinstance(reply.error, ImportError)
         is_hopeless = is_lacking or (is_withheld and not self._trusted)
@@ -164,7 +161,6 @@ class Placement:
         is_lost = reply.error is not None and not (program.runs_here or program.reads_here)
         if is_lost and (name := self._find_unoffered(call, str(reply.error))):
             self.tie(program, f"reads {name!r}, which other machines lack ({_OFFER})")
-        program.has_worked |= reply.error is None
         return True
 
     def _is_doubtful(self, program: Program, reply: Reply) -> bool:
@@ -195,22 +191,18 @@ class Placement:
         reason `why`. If it cannot run them, the warning ends with `otherwise`."""
         if program.is_pinned:
             return
-        program.is_pinned = program.runs_here
+        if program.runs_here:  # several threads may find a reason at once
+            topic = topic or f"{program.name} {id(program)} stays"
         self._warn(f"{program.name} {why}; {_ONLY_HERE if program.runs_here else otherwise}", topic)
+        self._tell(KeptHome(program, why))
 
     def send_home(self, call: Call) -> None:
-        self.queue.reserve(call)
-        call.origin = program = call.origin or call.program
-        call.program = self._twins.setdefault(program, replace(program, is_pinned=True))
-        self.queue.put(call)
+        self._tell(Returned(call, Cause.NEEDS_HOME))
 
     def _give_up(self, program: Program, error: BaseException) -> None:
         """Fail the program's waiting calls, which would cost credits and fail like the first."""
-        while call := self.queue.take(program):
-            failed = FunctionFailed(
-                f"not run, since the first call of {program.name} failed: {error}"
-            )
-            call.future.set_exception(failed)
+        failed = FunctionFailed(f"not run, since the first call of {program.name} failed: {error}")
+        self._tell(WaitingFailed(program, failed))
 
     def _explain_reads(self, call: Call, reply: Reply) -> str:
         for kind, name in sorted(reply.notes.read, key=lambda note: note[0] != WRITE):
@@ -240,6 +232,8 @@ class Placement:
             is_possible = os.path.isdir(os.path.dirname(path))
             return f"changes {shown}, which other machines cannot" if is_possible else ""
         if not os.path.exists(path) or path == sys.executable:
+            return ""
+        if kind == READ and call.has_run_beside and not call.reads.is_older(path):
             return ""
         if kind == LISTED and is_offered(call, name, self._rules):
             return ""

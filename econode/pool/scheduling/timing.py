@@ -63,13 +63,19 @@ class Timing:
 
     def __init__(self) -> None:
         self.call_s: float | None = None
+        self.own_s: float | None = None
+        """The time of a call on the buyer's machine, lately."""
+        self.checks = 0
+        self.check_seconds = 0.0
+        """The number of passed checks on the buyer's machine, and their total time."""
+        self._own_runs = 0
         self._longest_s = self._overrun_s = 0.0
         self._is_warm = False
         self._bills: dict[str, _Bills] = {}
 
     @property
     def is_long(self) -> bool:
-        return self._longest_s > LONG_SECONDS
+        return max(self._longest_s, self.own_s or 0.0) > LONG_SECONDS
 
     @property
     def calls_max(self) -> int:
@@ -94,6 +100,15 @@ class Timing:
 
     def has_run_at(self, seller: str) -> bool:
         return seller in self._bills
+
+    def note_own(self, seconds: float) -> None:
+        self._own_runs += 1
+        weight = max(1 / self._own_runs, 0.25)
+        self.own_s = weight * seconds + (1 - weight) * (self.own_s or 0.0)
+
+    def note_check(self, seconds: float) -> None:
+        self.checks += 1
+        self.check_seconds += seconds
 
     def note_overrun(self, seconds: float) -> None:
         """Record that a call was stopped after `seconds`, at the end of its allowance."""

@@ -11,6 +11,8 @@ import pytest
 from econode.errors import Error
 from econode.formats.file_list import decode_with_files
 from econode.pool.calls import Outcome
+from econode.pool.capture.offer import Offer
+from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.packages import Packages, StoredLock
 from econode.pool.capture.programs import Options, Programs
 from econode.pool.capture.store import Store
@@ -45,6 +47,7 @@ async def call(tmp_path, module):
         store = Store(lambda path: seller.put(path.read_bytes(), path.name), tmp_path)
         function = importlib.import_module(module).f
         made = Programs(Options(), store, Warner()).bind(function, {})((), {})
+        Offer(OfferRules(), store).supply(made)
         body = decode_with_files((await seller.execute(made.data)).output)[1]
         return read_result(made, Outcome(body)), seller.list_environments()
 
@@ -91,7 +94,7 @@ def f():
 
 def test_a_package_that_a_library_tries_at_its_import_is_added_before_any_call():
     def extend(packages):
-        return StoredLock(None, frozenset(packages))
+        return StoredLock(None, None, frozenset(packages))
 
-    packages = Packages(StoredLock(None, frozenset({"joblib"})), ["joblib"], extend)
+    packages = Packages(StoredLock(None, None, frozenset({"joblib"})), ["joblib"], extend)
     assert "numpy" in packages.prepare().packages

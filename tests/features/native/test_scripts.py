@@ -10,15 +10,16 @@ import pytest
 
 from econode.formats.file_list import decode_with_files
 from econode.pool.calls import Outcome
+from econode.pool.capture.offer import Offer
+from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.programs import Options, Programs
 from econode.pool.capture.store import Store
 from econode.pool.progress import Warner
-from econode.pool.queue import Queue
 from econode.pool.results.decoding import read_result
-from econode.pool.results.review import Placement
 from econode.pool.travelling import run_script
 from node.features.tasks.commands.run_native import _reword_warnings
 from tests.features.native.seller import needs_landlock, selling
+from tests.features.pool.parts import make_endings
 
 pytestmark = [pytest.mark.networks, needs_landlock, pytest.mark.usefixtures("index")]
 GIVEN = {"beside.py": b"TAX = 7\n", "data.txt": b"one\r\ntwo\n"}
@@ -83,13 +84,16 @@ def make_call(seller, source):
     def put(path):
         return seller.put(path.read_bytes(), path.name)
 
-    programs = Programs(Options(), Store(put, seller.home.parent), Warner())
+    store = Store(put, seller.home.parent)
+    programs = Programs(Options(), store, Warner())
     files = {name: programs.share(name) for name in GIVEN}
     with warnings.catch_warnings():
         warnings.resetwarnings()
-        return programs.bind(run_script, {})(
+        call = programs.bind(run_script, {})(
             (source, ["job.py", "x"], files["data.txt"], files), {}
         )
+    Offer(OfferRules(), store).supply(call)
+    return call
 
 
 async def run(seller, call):
@@ -100,7 +104,7 @@ async def run(seller, call):
     assert (reply.error, reply.notes.left, reply.notes.output) == (None, (), ())
     with _reword_warnings():
         warnings.simplefilter("always")
-        Placement(Queue(0), Warner()).review(call, outcome, reply)
+        make_endings(seller.home).review.is_final(call, outcome, reply)
     return reply.value
 
 

@@ -13,9 +13,9 @@ from pathlib import Path
 from types import ModuleType
 
 import numpy  # noqa: F401 (imported once for all scripts)
+from placing import keep_calls_home, send_calls_away
 
 from econode import Executor
-from econode.pool.queue import Queue
 
 AT_ONCE = 4
 
@@ -24,11 +24,9 @@ def open_pool(way):
     if way == "plain":
         return ProcessPoolExecutor(2, get_context("fork"))
     if way == "home":
-        Queue.count_spare = lambda *_: 0
+        keep_calls_home()
     else:
-        Queue.count_spare = lambda self, x, *_: 0 if x.is_pinned else len(self._waiting.get(x, ()))
-        Queue.is_for_own = lambda _, program: program.is_pinned
-        Queue.get_run_seconds = lambda *_: 0.0
+        send_calls_away()
         Executor._goes_direct = way == "direct"
     return Executor(local=1, checks="all", env=["NAMED"])
 

@@ -12,8 +12,9 @@ from multiprocessing import get_context
 from pathlib import Path
 from types import ModuleType
 
+from placing import send_calls_away
+
 import econode
-from econode.pool.queue import Queue
 from econode.pool.scheduling.records import Records
 
 PRELUDE = """
@@ -32,20 +33,14 @@ def run(pool): return list(pool.map(f, range(24)))
 """
 
 
-def count_spare(queue, program, *_):
-    if program.stays_home or queue.own_calls < 2:
-        return 0
-    return len(queue._waiting.get(program, ()))
-
-
 def open_pool(way, main):
     if way == "plain":
         return ProcessPoolExecutor(1, get_context("fork"), **main.POOL)
     Records.draw = lambda *_, **__: []  # only a first result is checked
+    Records.choose = lambda _, among: among[0]
     if way == "partner":
         return econode.Executor(local=0, **main.POOL, **main.OPTIONS)
-    Queue.count_spare = count_spare
-    Queue.is_for_own = lambda queue, program: program.is_pinned or queue.own_calls < 2
+    send_calls_away(after=2)
     return econode.Executor(1, **main.POOL, **main.OPTIONS)
 
 

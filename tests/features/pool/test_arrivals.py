@@ -11,12 +11,9 @@ from econode import FunctionFailed, values
 from econode.pool.calls import Outcome
 from econode.pool.capture.offer import list_offered
 from econode.pool.capture.offer_rules import read_rules
-from econode.pool.progress import Warner
-from econode.pool.queue import Queue
 from econode.pool.results.arrivals import Arrivals
-from econode.pool.results.endings import Endings
-from econode.pool.results.review import Placement
 from econode.runtime.function_call import RETURNED
+from tests.features.pool.parts import make_endings, send
 from tests.features.pool.test_faults import make_call
 
 
@@ -45,18 +42,16 @@ def end(folder, left=None, returned=None, *, runs_here=False, trusted=(), told=N
     call, returned = make_call(folder / "scratch"), returned or {}
     call.program.runs_here = runs_here
     call.reads.listing = list_offered(options.get("rules", read_rules(())))
-    call.begin()
     arrivals = Arrivals(Path("econode-results").absolute(), **options)
-    endings = Endings(
-        folder / "scratch", None, Placement(Queue(0), Warner(), (), trusted), arrivals
-    )
+    endings = make_endings(folder / "scratch", None, arrivals, trusted=trusted)
+    send(call, endings)
     files = [endings.make_path("file") for _ in returned]
     for path, content in zip(files, returned.values(), strict=True):
         path.write_bytes(content)
     notes = {"left": left or {}, "attached": [(name, False) for name in returned]}
     notes |= {"watched": True, **(told or {})}
     body = values.encode((RETURNED, files, notes), files.index)
-    endings.end(call, lambda: Outcome(body, files, "spot", "ab", "worker"))
+    endings.end(call, Outcome(body, files, "spot", "ab", "worker"))
     return call
 
 

@@ -11,14 +11,14 @@ import signal
 import subprocess
 import sys
 import threading
-from concurrent.futures.process import BrokenProcessPool
-from contextlib import closing, redirect_stdout
+from contextlib import closing, redirect_stdout, suppress
 from itertools import repeat
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import cloudpickle
 import numpy as np
+import psutil
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -27,34 +27,37 @@ from econode import values
 from econode.client.transport import finish
 from econode.errors import Error, FunctionFailed, NotReproducible, NotRunning
 from econode.formats.file_list import NamedFile, encode_with_files
+from econode.formats.pack_format import REJECTED, encode_results
 from econode.jobs.record import Record
 from econode.pool.calls import Call, Delivery, Outcome, Program
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.programs import Options, Programs
 from econode.pool.capture.store import Store
-from econode.pool.intake import Intake
 from econode.pool.local.own_machine import OwnWorker
 from econode.pool.local.own_pool import OwnPool, PoolOptions
+from econode.pool.local.runs import OwnRuns
 from econode.pool.local.shared_copies import SharedCopy
 from econode.pool.mapping import zip_arguments
 from econode.pool.pickling import Packer
 from econode.pool.progress import Warner
-from econode.pool.queue import Queue
 from econode.pool.remote.direct import Direct
 from econode.pool.remote.downloads import Downloads
 from econode.pool.remote.market import Market
+from econode.pool.remote.packs import read_given
 from econode.pool.remote.purse import Purse
 from econode.pool.remote.tasks import Network
 from econode.pool.remote.watcher import Watcher
 from econode.pool.results.cache import Cache, Placed
 from econode.pool.results.decoding import read_result
 from econode.pool.results.disputes import Disputes
-from econode.pool.results.endings import Endings
+from econode.pool.results.intake import Intake
 from econode.pool.results.notes import Notes, Speaker
-from econode.pool.results.review import Placement
-from econode.pool.sampling import Sampler
+from econode.pool.scheduling.actions import StartRun
+from econode.pool.scheduling.events import Cause, Returned
+from econode.pool.scheduling.model import Placement, Stage
 from econode.pool.scheduling.records import Records
 from econode.runtime.function_call import RAISED, RETURNED, TEXT_CHARS_MAX
+from tests.features.pool.parts import make_endings, send
 from tests.waiting import wait_until
 
 CODE = NamedFile(bytes(32), 1, "function")
@@ -71,102 +74,122 @@ class Gone:
 def make_call(folder, function=int):
     (folder / CODE.name).write_bytes(cloudpickle.dumps(function))
     data = encode_with_files([CODE], pickle.dumps(((), {})))
-    return Call(Program(CODE, CODE, True, frozenset()), data, {CODE: folder / CODE.name})
+    return Call(Program(CODE, CODE, frozenset(), runs_here=True), data, {CODE: folder / CODE.name})
 
 
-def make_disputes(folder, sealed=False):
-    endings = Endings(folder, None)
-    return Disputes(endings.placement.queue, endings, folder, 0.0, sealed)
+def make_intake(folder, endings, node=None):
+    disputes = Disputes(endings, folder, 0.0, False)
+    return Intake(endings, disputes, Downloads(node, endings), 0.0)
 
 
-def send(call, queue):
-    queue.put(call)
-    return queue.take_out(call.program)
-
-
-def doubt(call, output=None):
-    call.begin()
-    return call, NotReproducible("ab", "it differs", "worker", True, "", output, ())
+def doubt(call, endings, output=None):
+    return send(call, endings), NotReproducible("ab", "it differs", "worker", True, "", output, ())
 
 
 def test_a_call_of_an_earlier_run_fails_if_the_node_stays_away(tmp_path, monkeypatch):
     monkeypatch.setattr("econode.pool.remote.tasks.AWAY_SECONDS_MAX", 0)
-    endings, purse, call = Endings(tmp_path, None), Purse(), make_call(tmp_path)
+    endings, purse, call = make_endings(tmp_path), Purse(), make_call(tmp_path)
     market, record = Market(Gone(), {}), Record(Gone())
-    intake = Intake(endings, make_disputes(tmp_path), Downloads(Gone(), endings), None, True)
-    direct = Direct(Gone(), market, intake, Records(), purse, record, None, "spot")
-    network = Network(Gone(), market, intake, purse, direct, record, dict)
+    direct = Direct(Gone(), market, endings.dispatcher, purse, record, None, True)
+    network = Network(Gone(), market, make_intake(tmp_path, endings), purse, direct, record, dict)
     call.program.runs_here = False
     call.future.add_done_callback(lambda _: network.end())
-    network.adopt(call, Placed("ab", 0, 1))
+    network.adopt(send(call, endings), Placed("ab", 0, 1))
     with pytest.warns(UserWarning, match="until the node responds again"):
         finish(network.run())
     assert isinstance(call.future.exception(0), NotRunning)
 
 
 def test_a_dispute_can_be_stopped(tmp_path):
-    disputes, call = make_disputes(tmp_path), make_call(tmp_path, lambda: signal.pause())
-    disputes.settle([doubt(call)])
+    endings, call = make_endings(tmp_path), make_call(tmp_path, lambda: signal.pause())
+    disputes = Disputes(endings, tmp_path, 0.0, False)
+    disputes.settle([doubt(call, endings)])
     disputes.stop()
     assert isinstance(call.future.exception(0), NotReproducible)
 
 
-def test_a_slow_file_delays_only_its_call_which_then_runs_again(tmp_path, monkeypatch):
+def test_a_slow_file_delays_only_its_call_which_then_runs_again(tmp_path, monkeypatch, recwarn):
     class Slow:
         async def ask_json(self, *_, **__):
             return {"whole": False}
 
-    endings, got = Endings(tmp_path, None), []
-    downloads, calls = Downloads(Slow(), endings), [make_call(tmp_path) for _ in range(2)]
-    for call, files in zip(calls, ([CODE], []), strict=True):
-        result = Delivery(files, SEVEN, "spot", "ab", "worker")
-        downloads.fetch(send(call, endings.placement.queue), result, got.append)
-    assert [each.body for each in got] == [SEVEN]
-    monkeypatch.setattr("econode.pool.remote.downloads.warn", got.append)
+    endings = make_endings(tmp_path)
+    intake = make_intake(tmp_path, endings, Slow())
+    slow, quick = (send(make_call(tmp_path), endings) for _ in range(2))
+    for call, files in ((slow, [CODE]), (quick, [])):
+        call.program.runs_here = False
+        intake.take([(call, Delivery(files, SEVEN, "spot", "ab", "worker"))], 0.0)
+    assert quick.future.result(0) == 7
     monkeypatch.setattr("econode.pool.remote.downloads.WAIT_SECONDS", 0)
-    wait_until(lambda: got[-1] is None, "the end of the wait", 10)
-    assert "did not deliver a file" in got[1]
-    assert (endings.placement.queue.take_all(), downloads.withholding) == (calls[:1], ["worker"])
+    wait_until(lambda: slow.stage is Stage.WAITING, "the end of the wait", 10)
+    assert "did not deliver a file" in str(recwarn[0].message)
+    assert endings.dispatcher.scheduler.list_banned() == ["worker"]
 
 
-@given(st.lists(st.booleans(), min_size=1, max_size=30))
-def test_the_own_machine_keeps_a_process_pools_order_whatever_is_out(lends):
-    queue, program = Queue(1), Program(CODE, CODE, True, frozenset())
-    calls, begun = [Call(program, b"", {}) for _ in lends], []
-    for call in calls:
-        queue.put(call)
-    queue.close()
-    for is_lent in lends:
-        queue.take_out(program) if is_lent else begun.append(queue.await_own())
-    assert [*begun, *iter(queue.await_own, None)] == calls
+def test_a_sellers_reason_stays_text():
+    assert read_given(encode_results([(REJECTED, b"cno\x1b")]), 1)[0].detail == "no?"
 
 
-def test_the_first_result_counts_and_only_it_prints_and_leaves_files(tmp_path, capsys):
-    endings, call = Endings(tmp_path, None), make_call(tmp_path)
-    queue, late = endings.placement.queue, endings.make_path("late")
-    queue.put(call)
-    assert queue.take_out(call.program) is queue.await_own()
-    endings.rescue(call, OSError("its task failed"))
+def test_a_failure_at_a_seller_does_not_end_a_call_that_runs_here(tmp_path):
+    endings = make_endings(tmp_path, workers=1)
+    endings.dispatcher.on(StartRun, lambda _: None)
+    call = send(make_call(tmp_path), endings)
+    endings.dispatcher.tell(Returned(call, Cause.FAILED, OSError("its task failed")))
     endings.fail(call, OSError("its task was not reproducible"))
-    assert (call.future.done(), queue.take_all()) == (False, [])
-    endings.end(call, lambda: Outcome(SEVEN, (), "spot", "ab", "worker"))
-    endings.end(call, lambda: Outcome(b"", [late]), output=[("stdout", b"again")])
-    assert (call.future.result(0), call.future.checks, endings.checks) == (7, "spot", {"spot": 1})
-    assert (capsys.readouterr().out, list((tmp_path / "incoming").iterdir())) == ("", [])
+    assert (call.future.done(), call.stage) == (False, Stage.AT_HOME)
 
 
-def test_a_needless_run_is_killed_and_the_next_call_is_not(tmp_path, bind):
-    make_call = bind("import signal\ndef f(n): return n or print(n, flush=True) or signal.pause()")
+RACED = """
+import subprocess
+def f(name):
+    if not name: return 2
+    os.mkdir("work")
+    try:
+        print("lost")
+        open(name, "w").close()
+        script = "echo $$ >work/pid; until [ -e go ]; do sleep 0.05; done"
+        subprocess.run(f"sh -c '{script}'; true", shell=True)
+    finally:
+        os.remove("work/pid")
+        os.rmdir("work")
+"""
 
-    def beat(_):
-        beaten.future.cancel()
-        worker.drop_needless(0)
 
-    with closing(make_call.open_worker(beat)) as worker:
-        beaten, call = make_call(0), make_call(2)
-        with pytest.raises(BrokenProcessPool, match="signal 9"):
-            worker.run(beaten)
-        assert read_result(call, worker.run(call)).value == 2
+@pytest.fixture
+def race(tmp_path, bind):
+    """Delivers a seller's result with `out.txt` while this machine runs the same call."""
+
+    def race(own_file):
+        call = send(make_call(own_file), endings)
+        pid = Path("work/pid")
+        wait_until(lambda: pid.exists() and pid.read_text(), "the program", 30)
+        program = psutil.Process(int(pid.read_text()))
+        body = values.encode((RETURNED, 7, {"left": {"out.txt": b"theirs"}, "watched": True}))
+        endings.end(call, Outcome(body, (), "spot", "ab", "worker"))
+        return call.future, program
+
+    make_call = bind(RACED)
+    endings = make_endings(tmp_path, workers=1)
+    runs = OwnRuns([make_call.open_worker()], endings, None)
+    yield race
+    endings.dispatcher.submit(call := make_call(""))
+    assert call.future.result(30) == 2
+    runs.close()
+
+
+def test_a_run_that_loses_ends_cleanly_with_its_children(race, capsys):
+    future, program = race("half.tmp")
+    assert (future.result(0), Path("out.txt").read_text()) == (7, "theirs")
+    assert not any(map(os.path.exists, ("work", "half.tmp")))
+    with suppress(psutil.NoSuchProcess):
+        wait_until(lambda: program.status() == "zombie", "the program's end", 30)
+    assert capsys.readouterr().out == ""
+
+
+def test_a_run_that_has_begun_the_same_file_goes_on(race):
+    future, _ = race("out.txt")
+    Path("go").touch()
+    assert (future.result(30), future.checks, Path("out.txt").read_text()) == (None, "own", "")
 
 
 def test_tasks_are_polled_whatever_ends_the_event_stream():
@@ -182,13 +205,16 @@ def test_tasks_are_polled_whatever_ends_the_event_stream():
 @pytest.mark.filterwarnings("ignore:worker worker gave a wrong result")
 @pytest.mark.parametrize("sealed", [False, True])
 def test_the_size_of_a_sealed_file_blames_no_worker(tmp_path, sealed):
-    disputes = make_disputes(tmp_path, sealed)
+    endings = make_endings(tmp_path)
+    disputes = Disputes(endings, tmp_path, 0.0, sealed)
     call = make_call(tmp_path, lambda: (Path("out").write_text("x"), Path("out"))[1])
     body = values.encode((RETURNED, Path("out")), lambda _: 0)
-    disputes.settle([doubt(call, encode_with_files([NamedFile(bytes(32), 97, "out")], body))])
-    assert disputes._queue.await_own() is call
+    disputes.settle(
+        [doubt(call, endings, encode_with_files([NamedFile(bytes(32), 97, "out")], body))]
+    )
+    wait_until(lambda: call.stays_home, "the verdict", 30)
     disputes.stop()
-    assert disputes.wrong == ([] if sealed else ["worker"])
+    assert endings.dispatcher.scheduler.list_banned() == ([] if sealed else ["worker"])
 
 
 def test_a_full_disk_is_not_the_functions_result(tmp_path):
@@ -202,10 +228,10 @@ def test_a_full_disk_is_not_the_functions_result(tmp_path):
 def test_a_cache_that_cannot_be_written_loses_no_result(tmp_path):
     cache, call = Cache(tmp_path / "cache", "spot", 0.0), make_call(tmp_path)
     cache._ask("PRAGMA query_only = ON")
-    call.begin()
+    endings = make_endings(tmp_path, cache)
     with pytest.warns(UserWarning, match="cannot be written"):
         cache.note_placed(call, Placed("ab", 0, 1))
-    Endings(tmp_path, cache).end(call, lambda: Outcome(SEVEN, (), "spot", "ab", "worker"))
+    endings.end(send(call, endings), Outcome(SEVEN, (), "spot", "ab", "worker"))
     cache.close()
     assert call.future.result(0) == 7
 
@@ -292,10 +318,10 @@ def test_a_strangers_notes_change_no_result_and_stay_in_their_folder(notes):
     with TemporaryDirectory() as folder, redirect_stdout(io.StringIO()) as printed:
         call = make_call(Path(folder))
         call.program.runs_here = False
-        call.begin()
+        endings = make_endings(Path(folder, "out"))
         body = values.encode((RETURNED, 7, notes))
         call.context = call.context._replace(folder=f"{folder}/program")
-        Endings(Path(folder, "out"), None).end(call, lambda: Outcome(body, (), "spot", "ab", "x"))
+        endings.end(send(call, endings), Outcome(body, (), "spot", "ab", "x"))
         assert isinstance(call.future.exception(0), FunctionFailed) or call.future.result() == 7
         assert set(os.listdir(folder)) <= {CODE.name, "out", "program"}
     assert "\x1b" not in printed.getvalue()
@@ -331,18 +357,13 @@ def bind(tmp_path, monkeypatch):
 
 
 def test_a_settled_call_is_not_run_again_with_the_rest_of_its_pack(tmp_path):
-    queue = Queue(1)
-    endings = Endings(tmp_path, None, Placement(queue, Warner()))
-    disputes = Disputes(queue, endings, tmp_path, 0.0, False)
-    settled, other = (doubt(make_call(tmp_path), encode_with_files([], SEVEN)) for _ in range(2))
+    endings = make_endings(tmp_path)
+    output = encode_with_files([], SEVEN)
+    settled, other = (doubt(make_call(tmp_path), endings, output) for _ in range(2))
     other[1].disputed = False
-    send(settled[0], queue), send(other[0], queue)
     with pytest.warns(UserWarning, match="wrong result"):
-        disputes._run(OwnWorker(tmp_path), [settled, other])
-    assert [(x, x.program.is_pinned) for x in queue.take_all()] == [
-        (settled[0], True),
-        (other[0], False),
-    ]
+        Disputes(endings, tmp_path, 0.0, False)._run(OwnWorker(tmp_path), [settled, other])
+    assert [x.stays_home for x in endings.dispatcher.list_calls(Stage.WAITING)] == [True, False]
 
 
 def test_a_listener_that_raises_gives_no_call_the_result_of_another(tmp_path, bind):
@@ -367,10 +388,10 @@ def test_the_cache_notices_what_was_absent_and_has_come(tmp_path, monkeypatch, b
         kept = worker.run(make_call())
     monkeypatch.setenv("SCALE", "2")
     Path("scale").touch()
-    queue, call = Queue(1), bind(f"def f(): return {look}")()
+    endings, call = make_endings(tmp_path), bind(f"def f(): return {look}")()
     with pytest.warns(UserWarning, match=r"(?i)reads .*scale"):
-        Endings(tmp_path, None, Placement(queue, Warner())).end(call, lambda: kept, is_new=False)
-    assert (call.future.done(), queue.take_all()) == (False, [call])
+        endings.end(send(call, endings), kept, is_new=False)
+    assert (call.future.done(), call.stage) == (False, Stage.WAITING)
 
 
 def test_the_original_of_a_shared_file_cannot_be_truncated(tmp_path, bind):
@@ -399,35 +420,30 @@ def test_a_strangers_exception_cannot_unfold_a_range(tmp_path):
 
 
 def test_nothing_more_is_bought_until_a_failed_call_is_tried_at_home(tmp_path):
-    queue, failed, waiting = Queue(0), make_call(tmp_path), make_call(tmp_path)
-    endings = Endings(tmp_path, None, Placement(queue, Warner()))
-    program = failed.program = waiting.program
-    queue.put(waiting)
+    endings = make_endings(tmp_path)
+    failed = send(make_call(tmp_path), endings)
     body = values.encode((RAISED, "OSError", "OSError", "no", ""))
-    endings.end(failed, lambda: Outcome(body, (), "spot", "ab", "worker"))
-    assert (queue.count_spare(program), queue.await_own()) == (0, failed)
-    endings.end(failed, lambda: Outcome(body))  # the function's own error
-    assert queue.count_spare(program) == 1
+    endings.end(failed, Outcome(body, (), "spot", "ab", "worker"))
+    assert (failed.program.placement, failed.stays_home) == (Placement.ON_HOLD, True)
+    endings.end(failed, Outcome(body))  # the function's own error
+    assert failed.program.placement is Placement.ANYWHERE
 
 
-def sample(folder, monkeypatch, *replies, downloads=Downloads):
+def sample(folder, monkeypatch, *replies):
     """The futures of one task's calls, which give 0 here. Chance draws none; the first check takes
     the first call."""
     monkeypatch.setattr(Records, "draw", lambda *_, **__: [])
     monkeypatch.setattr(Records, "choose", lambda _, pairs: pairs[0])
-    endings, program, pairs = Endings(folder, None), Program(CODE, CODE, False, frozenset()), []
-    queue = endings.placement.queue
+    endings = make_endings(folder, workers=1)
+    program = Program(CODE, CODE, frozenset(), runs_here=False)
+    pairs = []
     for reply in replies:
         call, result = make_call(folder), Delivery([], values.encode(reply), "accepted", "ab", "x")
         call.program = program
-        queue.put(call)
-        pairs.append((queue.take_out(program), result))
-    queue.close()
-    Sampler(endings, downloads(None, endings), "spot", 0.0, True, Records()).take(pairs, 0.0)
-    assert queue.list_programs() == []
-    with closing(OwnWorker(folder)) as worker:
-        for check in iter(queue.await_own, None):
-            check(worker)
+        pairs.append((send(call, endings), result))
+    with closing(OwnRuns([OwnWorker(folder)], endings, lambda _: None)):
+        make_intake(folder, endings).take(pairs, 0.0)
+        wait_until(lambda: not endings.dispatcher.has_calls, "the checks", 30)
     return [call.future for call, _ in pairs]
 
 
@@ -440,26 +456,3 @@ def sample(folder, monkeypatch, *replies, downloads=Downloads):
 )
 def test_no_excuse_spares_a_lone_seller_its_first_check(tmp_path, monkeypatch, replies):
     assert isinstance(sample(tmp_path, monkeypatch, *replies)[-1].exception(0), NotReproducible)
-
-
-@pytest.mark.parametrize("value", [0, 7])
-def test_another_call_is_checked_if_the_sampled_one_ends_at_home(tmp_path, monkeypatch, value):
-    class Overtaken(Downloads):
-        def fetch(self, call, result, then):
-            self.fetch = super().fetch
-            self._endings.end(call, lambda: Outcome(SEVEN))
-            then(None)
-
-    last = sample(tmp_path, monkeypatch, *[(RETURNED, value)] * 3, downloads=Overtaken)[-1]
-    assert isinstance(last.exception(0), NotReproducible) if value else last.result(0) == 0
-
-
-def test_a_first_result_is_checked_also_if_slow_calls_are_all_out():
-    queue, program = Queue(1), Program(CODE, CODE, True, frozenset())
-    queue.note_run(program, 60)
-    spared = []
-    for _ in range(4):
-        queue.put(Call(program, b"", {}))
-        queue.take_out(program)
-        spared.append(queue.can_spare(program))
-    assert spared == [False, False, False, True]

@@ -1,13 +1,15 @@
 """A feeder loses no input while its node is away."""
 
+import ast
 from contextlib import suppress
 
 import pytest
 
 from econode.client.transport import finish
 from econode.errors import NotRunning
-from econode.jobs.scheduler import Room
+from econode.jobs.scheduler import Pace, Room, Scheduler
 from econode.work import make_feeder
+from tests.system.network import ROOT
 
 
 class Returning:
@@ -29,3 +31,16 @@ def test_each_input_gets_a_task_or_its_fault_after_a_failed_upload(inputs):
         with suppress(NotRunning):
             parcels += finish(feeder.advance(Room(1, 3)))
     assert [item.given for each in parcels for item in each.inputs] == inputs
+
+
+def test_only_the_jobs_package_writes_a_schedulers_fields():
+    fields, written = set(vars(Scheduler(Pace()))), []
+    for path in (*ROOT.glob("econode/**/*.py"), *ROOT.glob("node/**/*.py")):
+        if path.parent.name != "jobs" and "scheduler" in (text := path.read_text()):
+            written += [
+                f"{path}:{each.lineno}"
+                for each in ast.walk(ast.parse(text))
+                if isinstance(each, ast.Attribute) and isinstance(each.ctx, ast.Store)
+                if each.attr in fields and ast.unparse(each.value).endswith("scheduler")
+            ]
+    assert written == []

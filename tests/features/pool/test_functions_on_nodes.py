@@ -20,10 +20,10 @@ from msgspec.structs import replace
 
 import econode
 from econode.machine.machine_size import count_cores
-from econode.pool.queue import Queue
 from node.home.built_in import NATIVE
 from node.problem import Problem
 from tests.features.native.seller import needs_landlock
+from tests.features.pool.placing import send_calls_away
 from tests.system.lossy import read_facts
 from tests.system.network import Network, make_environment, wait_until
 
@@ -175,12 +175,7 @@ def test_a_coin_is_not_reproducible_and_the_error_names_the_way_out(open_pool):
 
 
 def test_a_coin_that_partners_dispute_is_tossed_at_home(open_pool, monkeypatch):
-    monkeypatch.setattr(
-        Queue,
-        "count_spare",
-        lambda queue, x, *_: len(queue._waiting.get(x, ())) * (not x.stays_home),
-    )
-    monkeypatch.setattr(Queue, "is_for_own", lambda _, program: program.is_pinned)
+    send_calls_away(monkeypatch.setattr)
     with pytest.warns(UserWarning, match="in each run"), open_pool(local=1, checks="all") as pool:
         assert 0 <= pool.submit(lambda: random.SystemRandom().random()).result() < 1
     assert (pool.checks, pool.spent > 0) == ({"own": 1}, True)

@@ -137,7 +137,7 @@ def test_long_calls_go_out_before_the_first_has_ended(node, open_pool, monkeypat
             for each in node.ask("GET", "/v1/tasks", params={"limit": 500})["tasks"]
         )
 
-    monkeypatch.setattr("econode.pool.remote.tasks.TRIAL_SECONDS", 3_600)
+    monkeypatch.setattr("econode.pool.scheduling.sending.TRIAL_SECONDS", 3_600)
     with pytest.raises(KeyboardInterrupt), open_pool(local=2) as pool:  # noqa: PT012
         futures = [pool.submit(time.sleep, 3_600) for _ in range(4)]
         wait_until(lambda: count_open() == 2, "two tasks", 30)

@@ -76,7 +76,7 @@ def test_a_seller_that_takes_only_tasks_helps_in_a_long_map(market, monkeypatch)
         time.sleep(0.1)  # simulated work
         return number
 
-    monkeypatch.setattr("econode.pool.remote.direct.BACKLOG_SECONDS", 0.5)
+    monkeypatch.setattr("econode.pool.scheduling.sending.BACKLOG_SECONDS", 0.5)
     with econode.connect(market.nodes[0].home.path) as node:
         with econode.Executor(local=0, node=node) as pool:
             assert list(pool.map(echo, range(120))) == list(range(120))

@@ -9,16 +9,14 @@ import json
 import os
 
 import econode
-from econode.pool.queue import Queue
+from tests.features.pool.placing import send_calls_away
 
 WAY = os.environ["WAY"]
 OPTIONS = {"defaults": {}, "partner": {"local": 0, "files": "."}, "mixed": {"files": "."}}
 OPTIONS["tasks"] = OPTIONS["mixed"]
 
 if WAY in ("mixed", "tasks"):
-    Queue.count_spare = lambda self, x, *_: 0 if x.stays_home else len(self._waiting.get(x, ()))
-    Queue.is_for_own = lambda _, program: program.is_pinned
-    Queue.get_run_seconds = lambda *_: 0.0
+    send_calls_away()
     econode.Executor._goes_direct = WAY == "mixed"
 
 

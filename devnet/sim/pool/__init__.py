@@ -1,0 +1,1 @@
+"""Simulates jobs of an Executor: the real scheduler, with made-up machines and a virtual clock."""

@@ -1,0 +1,111 @@
+"""Stands in for the buyer's node and the sellers: runs packs and tasks, and bills them."""
+
+import heapq
+from dataclasses import dataclass
+from typing import NamedTuple, cast
+
+from devnet.sim.pool.plan import RATE, Plan, SellerPlan
+from econode.pool.scheduling.actions import SendPack
+from econode.pool.scheduling.events import Failed, Fault, PackEnded, Quote
+from econode.pool.scheduling.model import Item
+
+_PACK_SECONDS = 1.0
+"""A seller begins no further call of a pack after this time."""
+_TASK_DELAY_SECONDS = 0.5
+_STALL_FACTOR = 10
+
+
+@dataclass(slots=True, eq=False)
+class Call(Item):
+    number: int
+    seconds: float
+
+
+class Result(NamedTuple):
+    """Liars do not collude: each has a wrong `value` of its own."""
+
+    peer: str
+    value: str = "right"
+
+
+class Market:
+    def __init__(self, plan: Plan) -> None:
+        self.sellers = {each.peer: each for each in plan.sellers}
+        self.spent = self.held = 0.0
+        self.under_way = 0
+        self._budget = plan.budget
+        self._free_s = {each.peer: [0.0] * each.slots for each in plan.sellers}
+        self._ready_s: dict[str, float] = {}
+        self.gone: set[str] = set()
+
+    @property
+    def free(self) -> float:
+        return self._budget - self.spent - self.held
+
+    def list_quotes(self) -> list[Quote]:
+        return [
+            Quote(x.peer, x.slots, RATE) for x in self.sellers.values() if x.peer not in self.gone
+        ]
+
+    def _find_start(self, seller: SellerPlan, now: float) -> float:
+        ready_s = self._ready_s.setdefault(seller.peer, now + seller.start_s)
+        return max(now + seller.round_trip_s / 2, ready_s, self._free_s[seller.peer][0])
+
+    def fit_allowance(self, send: SendPack) -> float | None:
+        """The seconds that the budget allows a pack; None if too few are free."""
+        least_s = min(send.least_s, send.allowance_s)
+        if self.free < least_s * RATE:
+            return None
+        slots = sum(each.slots for each in self.sellers.values())
+        return max(
+            least_s, min(send.allowance_s, self.free / RATE / max(1, slots - self.under_way))
+        )
+
+    def run_pack(self, send: SendPack, allowance_s: float, now: float) -> tuple[float, PackEnded]:
+        """Return when a pack ends at the buyer, and how."""
+        pack = send.pack
+        seller = self.sellers[pack.account.seller.peer]
+        kind = seller.kind if now >= seller.turns_s else "honest"
+        start_s = self._find_start(seller, now)
+        answers: list[Result | Failed | None] = [None] * len(pack.items)
+        if kind == "busy" or self._free_s[seller.peer][0] > now + send.patience_s:
+            return now + send.patience_s, PackEnded(pack, answers)
+        if kind in ("leaves", "stalls"):
+            end_s = start_s + allowance_s * (kind == "stalls")
+            return end_s, PackEnded(pack, Failed(Fault.LEFT, "the connection was lost"))
+        if kind == "garbles":
+            return start_s, PackEnded(pack, Failed(Fault.GARBLED))
+        if kind in ("crashes", "unfit"):
+            answers[0] = Failed(Fault.ITEM if kind == "crashes" else Fault.UNFIT)
+            return start_s, PackEnded(pack, answers)
+        billed_s = 0.0
+        for index, call in enumerate(cast(list[Call], pack.items)):
+            billed_s += call.seconds * seller.slowness
+            answers[index] = _compute(seller, kind)
+            if billed_s > allowance_s:
+                billed_s = allowance_s
+                answers[index] = Failed(Fault.OVERRUN)
+            if billed_s >= min(_PACK_SECONDS, allowance_s):
+                break
+        heapq.heapreplace(self._free_s[seller.peer], start_s + billed_s)
+        ended = PackEnded(pack, answers, billed_s * RATE, billed_s, allowance_s)
+        return start_s + billed_s + seller.round_trip_s / 2, ended
+
+    def find_bidder(self, excluded: set[str], now: float) -> SellerPlan | None:
+        for seller in self.sellers.values():
+            is_busy = seller.kind == "busy" or self._free_s[seller.peer][0] > now
+            if not (is_busy or seller.peer in excluded or seller.peer in self.gone):
+                return seller
+        return None
+
+    def run_task(self, seller: SellerPlan, call: Call, now: float) -> tuple[float, Result | None]:
+        """Return when a task ends, and its result; None if its seller is lost."""
+        kind = seller.kind if now >= seller.turns_s else "honest"
+        seconds = call.seconds * (_STALL_FACTOR if kind == "stalls" else seller.slowness)
+        end_s = self._find_start(seller, now) + _TASK_DELAY_SECONDS + seconds
+        heapq.heapreplace(self._free_s[seller.peer], end_s)
+        return end_s, _compute(seller, kind) if kind in ("honest", "lies", "unfit") else None
+
+
+def _compute(seller: SellerPlan, kind: str) -> Result:
+    return Result(seller.peer, seller.peer) if kind == "lies" else Result(seller.peer)

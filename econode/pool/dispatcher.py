@@ -1,0 +1,151 @@
+"""Connects the scheduler with the clock and the threads of an Executor.
+
+Any thread may report an event. The scheduler handles it under one lock, and the same thread then
+carries out the actions, so a short call passes through no further thread.
+"""
+
+import os
+import random
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from types import MethodType
+from typing import Any, TypeVar, cast
+
+from econode.pool.calls import Call, CallFuture, Program
+from econode.pool.progress import Warner
+from econode.pool.scheduling.actions import Action, PutInTask, SendPack, StartRun, Warn
+from econode.pool.scheduling.checking import Agree
+from econode.pool.scheduling.events import Ended, Event, Submitted, TaskWanted, Tick
+from econode.pool.scheduling.model import Item, Policy, Stage
+from econode.pool.scheduling.records import Records
+from econode.pool.scheduling.scheduler import Scheduler
+from econode.pool.termination import start_thread
+
+A = TypeVar("A", bound=Action)
+
+
+class Dispatcher:
+    """The condition `changed` guards `scheduler`. It is notified when calls begin to wait, and when
+    all have ended. `on_fault` gets any exception of an action."""
+
+    def __init__(self, policy: Policy, agree: Agree) -> None:
+        self.changed = threading.Condition(threading.RLock())
+        self.scheduler = Scheduler(policy, Records(random.Random(os.urandom(32))), agree)
+        self.warn = Warner()
+        self.on_fault: Callable[[Exception], None] = _raise
+        self.is_closed = False
+        self.submissions = 0
+        self._state = self.scheduler.state
+        self._performers: dict[type, Callable[[Any], None]] = {Warn: lambda x: self.warn(*x)}
+        self._note_cancelled = lambda call: self.tell(Ended(call))
+        self._thread = threading.local()
+
+    def on(self, kind: type[A], perform: Callable[[A], None]) -> None:
+        self._performers[kind] = perform
+
+    @property
+    def has_calls(self) -> bool:
+        return bool(self._state.items)
+
+    @property
+    def is_drained(self) -> bool:
+        return self.is_closed and not self._state.items
+
+    def close(self) -> None:
+        """Record that no new calls will come."""
+        with self.changed:
+            self.is_closed = True
+            self.changed.notify_all()
+
+    def check_open(self) -> None:
+        if self.is_closed:
+            raise RuntimeError("cannot schedule new futures after shutdown")
+
+    def list_calls(self, *stages: Stage) -> list[Call]:
+        """List the calls that have not ended; with `stages`, only those in one of them."""
+        with self.changed:
+            return [cast(Call, x) for x in self._state.items if not stages or x.stage in stages]
+
+    def list_programs(self) -> list[Program]:
+        """List the programs that have waiting calls."""
+        with self.changed:
+            return [cast(Program, each) for each in self._state.workloads if each.waiting]
+
+    def submit(
+        self,
+        call: Call,
+        stage: Stage = Stage.WAITING,
+        *,
+        has_more: bool = False,
+        follow: Callable[[CallFuture], None] = lambda _: None,
+    ) -> None:
+        """Add a call. `follow` gets its future once it is accepted. Raises RuntimeError."""
+        with self.changed:
+            self.check_open()
+            follow(call.future)
+            call.future.on_cancel = MethodType(self._note_cancelled, call)
+            self.submissions += 1
+            actions = self._handle(Submitted(call.program, call, has_more, stage))
+            if stage is not Stage.WAITING:
+                call.future.begin()
+            elif len(call.program.waiting) == 1:
+                self.changed.notify_all()
+        self._perform(actions)
+
+    def tell(self, event: Event) -> None:
+        """Report an event. The caller must not hold `changed`."""
+        with self.changed:
+            actions = self._handle(event)
+        self._perform(actions)
+
+    def tick_if_due(self) -> None:
+        if time.monotonic() >= self.scheduler.wake_s:
+            self.tell(Tick())
+
+    def take_for_task(self, program: Program) -> Call | None:
+        with self.changed:
+            actions = self._handle(TaskWanted(program))
+        self._perform([each for each in actions if not isinstance(each, PutInTask)])
+        return next((cast(Call, x.item) for x in actions if isinstance(x, PutInTask)), None)
+
+    def _handle(self, event: Event) -> list[Action]:
+        actions = self.scheduler.handle(event, time.monotonic())
+        for action in actions:
+            for item in _list_begun(action):
+                cast(Call, item).future.begin()
+        if self.is_drained:
+            self.changed.notify_all()
+        return actions
+
+    def _perform(self, actions: list[Action]) -> None:
+        """Carry out actions. Those that they cause follow in the same loop, to bound the stack."""
+        if (due := getattr(self._thread, "due", None)) is not None:
+            due.extend(actions)
+            return
+        due = self._thread.due = deque(actions)
+        try:
+            while due:
+                action = due.popleft()
+                try:
+                    self._performers[type(action)](action)
+                except Exception as error:  # a future that never ends would hang its program
+                    self.on_fault(error)
+        finally:
+            self._thread.due = None
+            if due:  # a notebook may keep using the Executor after Ctrl-C
+                start_thread(self._perform, list(due))
+
+
+def _list_begun(action: Action) -> list[Item]:
+    """The items whose futures can no longer be cancelled after this action."""
+    if isinstance(action, SendPack):
+        return action.pack.items
+    if isinstance(action, StartRun):
+        return [action.run.item]
+    return [action.item] if isinstance(action, PutInTask) else []
+
+
+def _raise(error: Exception) -> None:
+    raise error

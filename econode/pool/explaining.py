@@ -1,0 +1,38 @@
+"""Words the scheduler's findings on a job: why partners were idle, and how much was checked."""
+
+from collections import defaultdict
+
+from econode.pool.results.notes import clean
+from econode.pool.scheduling.scheduler import Scheduler
+
+WORTH_TELLING_SECONDS = 30.0
+_IDLE_SHARE, _LISTED_SHARE = 0.5, 0.02
+_LINES = 15
+
+
+def list_notes(scheduler: Scheduler) -> list[str]:
+    """The details that `econode job show` lists."""
+    notes = [
+        f"{share:.0%} of the time of {peer} was idle: {clean(reason)}"
+        for share, peer, reason in scheduler.idleness.list_idle()[:_LINES]
+        if share >= _LISTED_SHARE
+    ]
+    checking = scheduler.checking
+    if checking.delivered:
+        notes.append(f"{checking.passed} of {checking.delivered} partners' results were checked")
+    return notes
+
+
+def explain_idleness(scheduler: Scheduler) -> str:
+    """One line on the idlest partner of a job that took a while; empty if all were well used."""
+    found = scheduler.idleness.list_idle()
+    shares: defaultdict[str, float] = defaultdict(float)
+    for each in found:
+        shares[each.peer] += each.share
+    if scheduler.idleness.seconds < WORTH_TELLING_SECONDS or not shares:
+        return ""
+    peer = max(shares, key=shares.__getitem__)
+    if shares[peer] <= _IDLE_SHARE:
+        return ""
+    reason = clean(next(each.reason for each in found if each.peer == peer))
+    return f"partner {peer} was {shares[peer]:.0%} idle during this job: {reason}"

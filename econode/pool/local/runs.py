@@ -1,0 +1,131 @@
+"""Carries out the scheduler's runs on the buyer's machine, each in a thread with a worker."""
+
+import threading
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import CancelledError
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from queue import SimpleQueue
+from typing import cast
+
+from econode.errors import Error, FunctionFailed
+from econode.pool.calls import Call, Outcome
+from econode.pool.local.own_machine import Interrupted, OwnWorker
+from econode.pool.results.endings import Endings
+from econode.pool.scheduling.actions import StartRun, StopRun
+from econode.pool.scheduling.events import Ended, RunEnded
+from econode.pool.scheduling.model import Run
+from econode.pool.termination import start_thread
+from econode.runtime.output import Event
+
+_YOUNG_SECONDS = 1.0
+"""A needless run may reach this age. Stopping it costs a process, and all its imports."""
+_UNWIND_SECONDS = 5.0
+"""How long a stopped call may take for its `finally` blocks, before it is killed."""
+
+
+@dataclass(slots=True)
+class _Running:
+    worker: OwnWorker
+    is_stopped: bool = False
+    has_returned: threading.Event = field(default_factory=threading.Event)
+
+
+class OwnRuns:
+    """`supply` gives a call the files with which it is sent, which its check must see too."""
+
+    def __init__(
+        self, workers: Sequence[OwnWorker], endings: Endings, supply: Callable[[Call], None]
+    ) -> None:
+        self._workers = workers
+        self._idle = list(workers)
+        """A stack, so that few checks need few processes."""
+        self._endings = endings
+        self._dispatcher = endings.dispatcher
+        self._supply = supply
+        self._due: SimpleQueue[Run | None] = SimpleQueue()
+        self._running: dict[Run, _Running] = {}
+        self._is_killed = False
+        self._dispatcher.on(StartRun, self._start)
+        self._dispatcher.on(StopRun, self._stop_later)
+        endings.stop_run = self.stop
+        self._threads = [start_thread(self._work) for _ in workers]
+
+    def _start(self, action: StartRun) -> None:
+        self._running[action.run] = _Running(self._idle.pop())
+        self._due.put(action.run)
+
+    def _stop_later(self, action: StopRun) -> None:
+        start_thread(self.stop, action.run)
+
+    def stop(self, run: Run) -> bool:
+        """Stop a run, and wait for its end. Returns False if it has, or will have, a result."""
+        running = self._running.get(run)
+        young_s = run.began_s + _YOUNG_SECONDS - time.monotonic()
+        if running is None or running.has_returned.wait(young_s):
+            return False
+        call = cast(Call, run.item)
+        while not running.worker.interrupt(call):  # its process is still starting
+            if running.has_returned.wait(_YOUNG_SECONDS):
+                return False
+        if not running.has_returned.wait(_UNWIND_SECONDS):
+            running.worker.interrupt(call, kills=True)
+            running.has_returned.wait()
+        return running.is_stopped
+
+    def kill(self) -> None:
+        """Kill all runs, and start no further one."""
+        self._is_killed = True
+        for worker in self._workers:
+            worker.stop()
+
+    def close(self) -> None:
+        """Let the processes exit. Call it once all calls have ended."""
+        for worker in self._workers:
+            worker.stop_checks()
+        for _ in self._threads:
+            self._due.put(None)
+        for thread in self._threads:
+            thread.join()
+        for thread in [start_thread(worker.close) for worker in self._workers]:
+            thread.join()
+
+    def _work(self) -> None:
+        while run := self._due.get():
+            call = cast(Call, run.item)
+            running = self._running[run]
+            held: list[Event] = []
+            outcome = self._run(run, running.worker, None if run.is_alone else held.append)
+            running.is_stopped = outcome is None
+            running.has_returned.set()
+            if outcome is not None and not run.is_imitation:
+                self._endings.end(call, outcome, output=held)
+            elif call.future.cancelled():
+                self._dispatcher.tell(Ended(call))
+            self._idle.append(self._running.pop(run).worker)
+            self._dispatcher.tell(RunEnded(run, outcome))
+
+    def _run(
+        self, run: Run, worker: OwnWorker, listen: Callable[[Event], None] | None
+    ) -> Outcome | BaseException | None:
+        call = cast(Call, run.item)
+        try:
+            if run.is_imitation:
+                self._supply(call)
+                return worker.check(call, self._endings.make_path)
+            if call.future.done():
+                return None
+            if not run.is_alone:
+                call.has_run_beside = True
+            if run.check is None:
+                return worker.run(call, listen)
+            with suppress(Error, OSError):  # then the call is not sent, and needs no check
+                self._supply(call)
+            return replace(worker.run(call, listen, seeks_writes=True), ended_ns=time.time_ns())
+        except Interrupted:
+            return None
+        except FunctionFailed as failed:
+            return CancelledError() if self._is_killed else failed
+        except Exception as error:  # a future that never ends would hang its program
+            return error

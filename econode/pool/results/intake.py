@@ -1,0 +1,117 @@
+"""Carries out the scheduler's actions on sellers' results: comparing, disputing and using them.
+
+It also reports the outcomes of tasks to the scheduler.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from functools import partial
+from typing import cast
+
+from econode.errors import Error, NotReproducible
+from econode.formats.file_list import encode_with_files
+from econode.pool.calls import Call, Delivery, Outcome
+from econode.pool.remote.downloads import Downloads, is_withheld
+from econode.pool.results.comparing import Comparer, compare_deliveries
+from econode.pool.results.disputes import Disputes
+from econode.pool.results.endings import Endings
+from econode.pool.scheduling.actions import Compare, Dispute, Release
+from econode.pool.scheduling.events import Cause, Compared, Returned, TaskDelivered, Verdict
+from econode.pool.scheduling.model import Item
+from econode.pool.termination import start_thread
+
+ACCEPTED = "accepted"
+"""The value of `checks` for a task's result that no other seller has checked."""
+_REMEDY = 'for work that cannot repeat, use Executor(checks="none")'
+
+
+class Intake:
+    """Any thread may call it."""
+
+    def __init__(
+        self, endings: Endings, disputes: Disputes, downloads: Downloads, tolerance: float
+    ) -> None:
+        self.endings = endings
+        self._dispatcher = endings.dispatcher
+        self._disputes = disputes
+        self._downloads = downloads
+        self._tolerance = tolerance
+        self._comparer = Comparer(endings, tolerance)
+        self._dispatcher.on(Compare, self._compare)
+        self._dispatcher.on(Release, self._release)
+        self._dispatcher.on(Dispute, self._dispute)
+
+    def take(self, outcomes: Iterable[tuple[Call, Delivery | Error]], seconds: float) -> None:
+        """Report the outcomes of one task. `seconds` is the time that each call took."""
+        is_checked = self._dispatcher.scheduler.state.policy.checks != "none"
+        doubted = []
+        delivered: dict[tuple[str, str], dict[Item, Delivery]] = {}
+        for call, each in outcomes:
+            if isinstance(each, Delivery):
+                label = "" if each.checks == ACCEPTED else each.checks
+                delivered.setdefault((each.executor, label), {})[call] = each
+            elif not isinstance(each, NotReproducible):
+                self._dispatcher.tell(Returned(call, Cause.FAILED, each))
+            elif is_checked or not call.program.runs_here:
+                each.remedy = _REMEDY if is_checked else each.remedy
+                doubted.append((call, each))
+            else:
+                self.endings.review.pin(call.program, "returns files that differ between runs")
+                self._dispatcher.tell(Returned(call))
+        for (seller, label), results in delivered.items():
+            self._dispatcher.tell(TaskDelivered(seller, results, label, seconds))
+        if doubted:
+            self._disputes.settle(doubted)
+
+    def _compare(self, action: Compare) -> None:
+        check = action.check
+        self._downloads.fetch(check.result, lambda: check.is_open, partial(self._judge, action))
+
+    def _judge(self, action: Compare, theirs: Outcome | Exception) -> None:
+        answer = partial(Compared, action.check, len(action.runs))
+        if isinstance(theirs, Exception):
+            self._dispatcher.tell(answer(Verdict.UNFETCHED, theirs))
+            return
+        try:
+            event = answer(self._comparer.judge(cast(Call, action.check.item), theirs, action.runs))
+        except NotReproducible as error:
+            event = answer(Verdict.DIFFERS, error)
+        except Exception as error:  # a future that never ends would hang its program
+            event = answer(Verdict.UNCHECKABLE, error)
+        self.endings.discard(theirs.files)  # the node keeps them for the release
+        self._dispatcher.tell(event)
+
+    def _release(self, action: Release) -> None:
+        call = cast(Call, action.item)
+        use = partial(self._use, call, action.label)
+        self._downloads.fetch(action.result, lambda: not call.future.done(), use)
+
+    def _use(self, call: Call, label: str, outcome: Outcome | Exception) -> None:
+        if isinstance(outcome, Exception):
+            cause = Cause.LOST if is_withheld(outcome) else Cause.FAILED
+            self._dispatcher.tell(Returned(call, cause, outcome))
+        elif call.run is None:
+            self.endings.end(call, replace(outcome, checks=label))
+        else:  # stopping this machine's run may take seconds
+            start_thread(self.endings.end, call, replace(outcome, checks=label))
+
+    def _dispute(self, action: Dispute) -> None:
+        errors = []
+        for item, result in action.results.items():
+            is_disputed = item is action.item
+            difference = ""
+            detail = "a result of its pack differs between two sellers"
+            if is_disputed:
+                rival = next(iter(action.rivals.values()))
+                difference = compare_deliveries(result, rival, self._tolerance)
+                detail = f"its result differs between two sellers ({difference})"
+            found = (result.executor, is_disputed, difference, _encode(result), ())
+            error = NotReproducible("", f"{item.workload.name}: {detail}", *found)
+            error.remedy = _REMEDY
+            errors.append((cast(Call, item), error))
+        rivals = {peer: _encode(result) for peer, result in action.rivals.items()}
+        self._disputes.settle(errors, {cast(Call, action.item): rivals})
+
+
+def _encode(result: Delivery) -> bytes:
+    return encode_with_files(result.files, result.body)

@@ -1,0 +1,423 @@
+"""Draws checks, runs them, and holds sellers' results until they have passed.
+
+A pack's sample is drawn when the pack is sent, and runs meanwhile. Nothing that its seller gets
+shows which items were drawn. A result is released once these have passed:
+
+- the sample of its own pack;
+- a first check of its seller for this workload, unless that would undo the gain;
+- unless the seller is trusted, the samples of all packs that the seller has delivered before.
+"""
+
+from collections.abc import Callable, Sequence
+from itertools import combinations
+from math import inf
+from typing import Any
+
+from econode.errors import TaskFailed
+from econode.formats import failure_codes
+from econode.pool.scheduling.actions import Compare, Dispute, Distrust, Release, Warn
+from econode.pool.scheduling.events import Cause, Compared, Failed, Verdict
+from econode.pool.scheduling.model import (
+    BY_BUYER,
+    UNCHECKED,
+    Account,
+    Batch,
+    Check,
+    Checker,
+    Item,
+    Pack,
+    Placement,
+    Presence,
+    Run,
+    Stage,
+)
+from econode.pool.scheduling.records import Records, weigh
+from econode.pool.scheduling.roster import Roster
+from econode.pool.scheduling.sampling import SHORT_SECONDS, Sampling, estimate_seconds
+from econode.pool.scheduling.state import State
+
+Agree = Callable[[Any, Any], bool]
+"""Whether two sellers' results are equal, within the job's tolerance."""
+
+
+class Checking:
+    """`delivered` counts the results of packs and of lone sellers' tasks, and `passed` those that
+    were run again and agreed."""
+
+    def __init__(self, state: State, records: Records, roster: Roster, agree: Agree) -> None:
+        self._state = state
+        self._records = records
+        self._roster = roster
+        self._agree = agree
+        self._sampling = Sampling(state, records)
+        self._holding: dict[Account, None] = {}
+        self.delivered = self.passed = 0
+
+    # --- drawing ----------------------------------------------------------------------------------
+
+    def draw_for_pack(self, pack: Pack) -> None:
+        account = pack.account
+        self._launch(self._draw(account, pack.items, estimate_seconds(account.workload), True))
+
+    def draw_first(self, account: Account, items: Sequence[Item]) -> None:
+        """Pick the account's first check among items that have just been sent, if it needs one."""
+        if self._state.policy.checks != "spot" or any(each.is_first for each in account.checks):
+            return
+        item_s = estimate_seconds(account.workload)
+        is_late = not self._state.policy.checks_early
+        checker = self._sampling.choose_first_checker(
+            account, item_s, is_direct=True, is_late=is_late
+        )
+        drawn = [check for check in account.checks if check.checker is checker]
+        undrawn = [item for item in items if item.check is None]
+        if drawn:
+            self._make_first(self._records.choose(drawn))
+        elif checker is not None and undrawn:
+            check = self._open(self._records.choose(undrawn), account, checker, item_s)
+            self._launch([check])
+            self._make_first(check)
+
+    def _make_first(self, check: Check) -> None:
+        check.is_first = True
+        if check in self._state.home_checks:
+            self._state.home_checks.move_to_end(check, last=False)
+
+    def _draw(
+        self, account: Account, items: Sequence[Item], item_s: float, is_direct: bool
+    ) -> list[Check]:
+        mode = self._state.policy.checks
+        if mode == "all":
+            return [self._open(item, account, Checker.SELLER, item_s) for item in items]
+        checker = self._sampling.choose_checker(account, item_s, is_direct)
+        if mode == "none" or checker is None:
+            return []
+        if checker is Checker.HOME and not self._sampling.has_room(account, item_s):
+            return []
+        seller = account.seller
+        one_in_min = self._sampling.find_one_in_min(account, checker, item_s)
+        drawn = self._records.draw(seller.peer, items, seller.pending_weight, one_in_min)
+        return [self._open(item, account, checker, item_s) for item in drawn]
+
+    def _open(self, item: Item, account: Account, checker: Checker, item_s: float) -> Check:
+        check = item.check = Check(item, account, checker, 1 if item_s == inf else weigh(item_s))
+        account.checks[check] = None
+        account.seller.pending_weight += check.weight
+        if item.batch is not None:
+            _attach(check, item.batch, item.batch.results[item])
+        return check
+
+    def _launch(self, checks: list[Check]) -> None:
+        """Begin checks of one account by one kind of checker."""
+        if checks and checks[0].checker is Checker.SELLER:
+            self._ask_seller(checks)
+            return
+        for check in checks:
+            if check.batch is not None:
+                self._compare(check)
+            elif self._state.policy.checks_early:
+                self._state.home_checks[check] = self._state.now
+
+    # --- results ----------------------------------------------------------------------------------
+
+    def hold(self, batch: Batch, results: dict[Item, Any]) -> None:
+        """Take in the results of a pack or a task. Ended items' results may still be checked."""
+        state = self._state
+        account = batch.account
+        if not self._is_usable(batch):
+            for item in reversed(results):
+                state.queue(item)
+            return
+        for item, result in results.items():
+            if item.stage is not Stage.ENDED:
+                state.move(item, Stage.HELD)
+                item.batch = batch
+                batch.results[item] = result
+            if item.check is not None:
+                _attach(item.check, batch, result)
+        account.held[batch] = None
+        self._holding[account] = None
+        if batch.label:
+            account.passed_by.add(Checker.SELLER)
+            return
+        self.delivered += len(results)
+        if not batch.is_direct:
+            self._draw(account, list(batch.results), batch.item_s, False)
+        for check in batch.checks:
+            if check.checker is Checker.HOME:
+                self._compare(check)
+        self._count_votes([check for check in batch.checks if check.checker is Checker.SELLER])
+
+    def _is_usable(self, batch: Batch) -> bool:
+        if batch.account.workload.error is not None:
+            return False
+        if batch.label.startswith("all"):
+            return True
+        if self._state.policy.checks == "all" and not batch.is_direct:
+            return False  # an earlier run of the program has opened this task
+        return batch.account.seller.presence is not Presence.BANNED
+
+    def release_passed(self) -> None:
+        for account in list(self._holding):
+            is_trusted = self._records.is_trusted(account.seller.peer)
+            for batch in list(account.held):
+                if batch.checks and is_trusted:
+                    continue
+                if batch.checks or (batch.results and self._awaits_first(batch)):
+                    break
+                del account.held[batch]
+                for item in list(batch.results):
+                    self._release(batch, item, self._label(batch))
+            if not account.held:
+                del self._holding[account]
+
+    def _awaits_first(self, batch: Batch) -> bool:
+        """Whether a batch must wait for its account's first check. Draws one if need be."""
+        account = batch.account
+        pending = [check for check in account.checks if check.is_first]
+        if any(check.batch for check in pending):
+            return True
+        item_s = min(batch.item_s, account.workload.timing.own_s or inf)
+        checker = self._sampling.choose_first_checker(
+            account, item_s, is_direct=batch.is_direct, is_late=not pending
+        )
+        if checker is None:
+            return bool(pending)
+        # The pending check's item may be far longer than these, so an idle worker tries one too.
+        has_idle = self._state.idle_workers > len(self._state.home_checks)
+        if not pending or has_idle or (checker is Checker.SELLER and item_s < SHORT_SECONDS):
+            if pending and has_idle and self._sampling.can_check_here(account.workload):
+                checker = Checker.HOME
+            check = self._open(self._records.choose(list(batch.results)), account, checker, item_s)
+            check.is_first = True
+            check.is_spare = bool(pending)
+            self._launch([check])
+        return True
+
+    def _label(self, batch: Batch) -> str:
+        account = batch.account
+        mode = self._state.policy.checks
+        if mode == "none":
+            return UNCHECKED
+        if batch.label or mode == "all":
+            return batch.label or "all_within_tolerance"
+        has_others = batch.is_direct and self._sampling.list_others(account)
+        if Checker.SELLER in account.passed_by and has_others:
+            return "spot_within_tolerance"
+        if self._sampling.can_check_here(account.workload):
+            return BY_BUYER
+        self._warn_unchecked(account, "this machine is not set up to run it")
+        return UNCHECKED
+
+    def _warn_unchecked(self, account: Account, why: str) -> None:
+        name = account.workload.name
+        told = f"nobody checks the results of {name}: there is only one seller, and {why}"
+        self._state.actions.append(Warn(told, name))
+
+    def _release(self, batch: Batch, item: Item, label: str) -> None:
+        self._state.actions.append(Release(item, batch.results[item], label))
+        self._state.move(item, Stage.RELEASED)
+        batch.account.seller.released += not label.startswith("all")
+
+    def _pass(self, check: Check, seconds: float) -> None:
+        account = check.account
+        self.passed += not (check.batch and check.batch.label)
+        account.passed_by.add(check.checker)
+        self._records.note_passed(account.seller.peer, seconds)
+        self._state.close_check(check)
+        for other in [each for each in account.checks if each.is_first]:
+            if other.checker is check.checker or check.checker is Checker.HOME or check.is_first:
+                other.is_first = False
+                if other.is_spare and not other.runs and not other.rivals:
+                    self._state.close_check(other)
+
+    # --- checks on this machine -------------------------------------------------------------------
+
+    def start_next(self) -> bool:
+        """Start a waiting check on an idle worker. Returns False if none waits."""
+        state = self._state
+        while state.home_checks:
+            check, since_s = state.home_checks.popitem(last=False)
+            if self._sampling.is_too_late(check, state.now - since_s):
+                state.close_check(check)
+                continue
+            item = check.item
+            is_useful = item.workload.runs_here and item in item.workload.out
+            check.run = Run(item, state.now, False, check, is_imitation=not is_useful)
+            state.start_run(check.run)
+            return True
+        return False
+
+    def note_run(self, check: Check, run: Run) -> None:
+        check.run = None
+        check.runs.append(run)
+        if check.is_open and check.batch is not None:
+            self._compare(check)
+
+    def _compare(self, check: Check) -> None:
+        if not check.is_comparing:
+            check.is_comparing = True
+            check.account.workload.being_read.add(check)
+            self._state.actions.append(Compare(check, tuple(check.runs)))
+
+    def note_verdict(self, compared: Compared) -> None:
+        state = self._state
+        check, runs, verdict, error = compared
+        account = check.account
+        check.is_comparing = False
+        account.workload.being_read.discard(check)
+        if verdict is Verdict.DIFFERS and check.is_open and self._can_vote(check):
+            check.checker = Checker.SELLER
+            self._ask_seller([check])
+        elif verdict is Verdict.DIFFERS:  # it counts even if nothing waits for the check any more
+            self._stop_buying(account, error)
+        elif verdict is Verdict.PASSED:
+            account.workload.timing.note_check(check.runs[0].seconds)
+            self._pass(check, check.runs[0].seconds)
+        elif not check.is_open:
+            return
+        elif verdict is Verdict.NEEDS_RUN:
+            if runs < len(check.runs):
+                self._compare(check)
+            elif check.run is None:
+                state.home_checks.setdefault(check, state.now)
+        elif verdict is Verdict.UNFETCHED:  # else withholding a file would evade the check
+            state.retry(check.item, Cause.LOST, error)
+            state.discard_held(account)
+        else:
+            self._release_unchecked(check, verdict, error)
+
+    def _can_vote(self, check: Check) -> bool:
+        """Whether other sellers can decide on a result that differs from this machine's. Else one
+        liar could fail a job that only sellers run."""
+        if check.item.workload.runs_here or check.asked:
+            return False
+        return bool(
+            check.batch and check.batch.is_direct and self._sampling.list_others(check.account)
+        )
+
+    def _release_unchecked(
+        self, check: Check, verdict: Verdict, error: BaseException | None
+    ) -> None:
+        batch = check.batch
+        assert batch is not None
+        self._state.close_check(check)
+        items = [check.item] if check.item in batch.results else []
+        is_checked = bool(batch.label) or self._state.policy.checks == "all"
+        if verdict is Verdict.UNCHECKABLE:
+            items = [item for item in batch.results if item.check is None]
+            if items and not is_checked:
+                self._warn_unchecked(check.account, str(error))
+        for item in items:
+            self._release(batch, item, self._label(batch) if is_checked else UNCHECKED)
+
+    def _stop_buying(self, account: Account, error: BaseException | None) -> None:
+        """Two machines cannot show which of them is right, so the seller is not banned."""
+        state = self._state
+        workload = account.workload
+        workload.error = workload.error or error
+        placement = Placement.HOME if workload.runs_here else Placement.NOWHERE
+        state.place(workload, placement, "gave another result on a partner")
+        self._records.note_failed(account.seller.peer, is_outvoted=False)
+        state.actions.append(Distrust(account.seller.peer))
+        for each in workload.accounts.values():
+            state.discard_held(each)
+        if not workload.runs_here:
+            for item in list(workload.waiting):
+                state.queue(item)
+
+    # --- checks by other sellers ------------------------------------------------------------------
+
+    def _ask_seller(self, checks: list[Check]) -> None:
+        """Send checks to the least busy other seller, and to a trusted one if there is any."""
+        asked = {seller for check in checks for seller in check.asked}
+        able = [x for x in self._sampling.list_others(checks[0].account) if x.seller not in asked]
+        trusted = [each for each in able if self._records.is_trusted(each.seller.peer)]
+        if not able:
+            for check in checks:
+                self._do_without_seller(check)
+            return
+        account = min(
+            trusted or able, key=lambda x: (x.seller.busy_turns, x.seller.packs / x.seller.slots)
+        )
+        pack = Pack(account, [check.item for check in checks], self._state.now, checks)
+        for check in checks:
+            check.pack = pack
+        self._state.send(pack)
+
+    def note_votes(self, pack: Pack, answers: list[Any]) -> None:
+        seller = pack.account.seller
+        results = {
+            check: answer
+            for check, answer in zip(pack.checks, answers, strict=True)
+            if answer is not None and not isinstance(answer, Failed)
+        }
+        for check in pack.checks:
+            check.pack = None
+            if check in results and seller.presence is not Presence.BANNED:
+                check.rivals[seller.peer] = results[check]
+            if check in results or not results:
+                check.asked.add(seller)
+        self._count_votes(pack.checks)
+
+    def _count_votes(self, checks: list[Check]) -> None:
+        undecided: dict[frozenset[object], list[Check]] = {}
+        for check in checks:
+            if check.is_open and check.batch and not check.pack and not self._decide(check):
+                undecided.setdefault(frozenset(check.asked), []).append(check)
+        for group in undecided.values():
+            if still_open := [check for check in group if check.is_open]:
+                self._ask_seller(still_open)
+
+    def _decide(self, check: Check) -> bool:
+        """End a check by the other sellers' results. Returns False if it needs another vote."""
+        workload = check.account.workload
+        rivals = check.rivals
+        differing = [peer for peer in rivals if not self._agree(check.result, rivals[peer])]
+        if len(differing) < len(rivals):
+            if check.runs:
+                told = f"two partners agree on a result of {workload.name} that differs here"
+                self._state.actions.append(Warn(f"{told}; theirs is used"))
+            self._pass(check, min(estimate_seconds(workload), check.account.item_s or 0.0))
+            for peer in differing:
+                self._roster.ban(peer)
+        elif any(self._agree(*pair) for pair in combinations(rivals.values(), 2)):
+            self._roster.ban(check.account.seller.peer)
+        elif rivals and workload.runs_here:
+            self._dispute(check)
+        return not check.is_open
+
+    def _do_without_seller(self, check: Check) -> None:
+        state = self._state
+        if not check.is_open or check.batch is None:  # another seller may come before the result
+            return
+        if check.rivals:
+            self._dispute(check)
+        elif state.policy.checks != "all" and self._sampling.can_check_here(check.item.workload):
+            check.checker = Checker.HOME
+            check.runs.clear()  # the driver has discarded their files
+            self._compare(check)
+        elif state.policy.checks != "all":
+            error = RuntimeError("no other could run it")
+            self._release_unchecked(check, Verdict.UNCHECKABLE, error)
+        else:
+            detail = "no other seller could check its result"
+            state.retry(check.item, Cause.LOST, TaskFailed("", detail, failure_codes.SELLERS_LEFT))
+
+    def _dispute(self, check: Check) -> None:
+        batch = check.batch
+        assert batch is not None
+        results = {**batch.results, check.item: check.result}
+        for each in list(batch.checks):
+            self._state.close_check(each)
+        for item in list(batch.results):
+            self._state.move(item, Stage.RELEASED)
+        check.account.passed_by.clear()  # its other results wait for a new first check
+        if not check.item.workload.runs_here:
+            self._records.note_failed(check.account.seller.peer, is_outvoted=False)
+        self._state.actions.append(Dispute(results, check.item, check.rivals))
+
+
+def _attach(check: Check, batch: Batch, result: Any) -> None:
+    check.batch = batch
+    check.result = result
+    batch.checks[check] = None

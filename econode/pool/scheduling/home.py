@@ -1,0 +1,62 @@
+"""Decides what this machine's idle workers run, once no check waits for them.
+
+They take waiting items in the order of a process pool. When none waits, they repeat an item that a
+seller has, but only if that is expected to end sooner.
+"""
+
+from math import ceil, inf
+
+from econode.pool.scheduling.model import Item, Placement, Run, Stage, Workload
+from econode.pool.scheduling.state import State
+
+_START_SECONDS = 1.0
+"""The assumed delay of a seller that has not answered yet."""
+_RISKED_SHARE = 0.07
+"""Waiting for an overdue seller may make a job longer than at home alone by this share."""
+
+
+def start_next(state: State) -> bool:
+    """Start a run on an idle worker. Returns False if there is nothing worth running."""
+    workloads = [workload for workload in state.workloads if workload.runs_here]
+    workloads.sort(key=lambda workload: workload.placement is not Placement.HOME)
+    for waiting in (state.sent_home, *(workload.waiting for workload in workloads)):
+        if waiting:
+            state.start_run(Run(next(iter(waiting)), state.now))
+            return True
+    for workload in workloads:
+        if workload.out and (item := _find_repeat(state, workload)):
+            state.start_run(Run(item, state.now, is_alone=False))
+            return True
+    return False
+
+
+def _find_repeat(state: State, workload: Workload) -> Item | None:
+    burst = workload.burst
+    burst.idle_since_s = min(burst.idle_since_s, state.now)
+    own_s = workload.timing.own_s or workload.timing.call_s
+    if own_s is None or workload.placement is Placement.HOME:
+        return next(reversed(workload.out))
+    if state.now >= burst.repeat_s:
+        # This machine may idle for the time that sellers have saved it, and a little more.
+        workers = state.policy.workers
+        rounds = burst.done_away // workers + _RISKED_SHARE * ceil(burst.submitted / workers)
+        latest_s = burst.idle_since_s + rounds * own_s
+        next_s = inf
+        for item in reversed(workload.out):
+            expected_s = _expect_end(item, own_s)
+            overdue_s = max(expected_s, min(expected_s + own_s, latest_s))
+            if state.now + own_s < expected_s or state.now >= overdue_s:
+                return item
+            next_s = min(next_s, overdue_s)
+        burst.repeat_s = next_s
+    state.wake_at(burst.repeat_s)
+    return None
+
+
+def _expect_end(item: Item, own_s: float) -> float:
+    if item.pack is None:
+        return item.since_s + (own_s + _START_SECONDS if item.stage is Stage.IN_TASK else 0.0)
+    account = item.pack.account
+    if account.item_s is None:
+        return item.since_s + _START_SECONDS + own_s * len(item.pack.items)
+    return item.since_s + account.delay_s + account.item_s * len(item.pack.items)

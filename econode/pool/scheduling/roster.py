@@ -1,0 +1,134 @@
+"""Keeps the status of each seller, from the node's list and from how its packs end."""
+
+from collections.abc import Sequence
+from math import inf
+
+from econode.pool.scheduling.actions import Distrust, Warn
+from econode.pool.scheduling.events import Failed, Fault, PackEnded, SellersListed
+from econode.pool.scheduling.model import Account, Fitness, Presence, Seller, Workload
+from econode.pool.scheduling.records import Records
+from econode.pool.scheduling.state import State
+
+REFUSED_SECONDS = 30.0
+"""After the node has refused to buy in one way, that way is not tried for this long."""
+_BUSY_SECONDS = 0.5
+_CHECKS_MIN = 3
+_OUTVOTED = "it gave a wrong result"
+
+
+class Roster:
+    def __init__(self, state: State, records: Records) -> None:
+        self._state = state
+        self._records = records
+
+    def _set(self, seller: Seller, presence: Presence, reason: str, seconds: float = inf) -> None:
+        if seller.presence is not Presence.BANNED:
+            seller.presence = presence
+            seller.reason = reason
+            seller.until_s = self._state.now + seconds
+
+    def end_pauses(self) -> None:
+        for seller in self._state.sellers.values():
+            if seller.until_s <= self._state.now:
+                self._set(seller, Presence.ACTIVE, "")
+            self._state.wake_at(seller.until_s)
+
+    def update(self, listed: SellersListed) -> None:
+        state = self._state
+        preferred = [quote for quote in listed.quotes if not quote.is_avoided]
+        state.is_trading = listed.is_trading
+        state.has_task_sellers = any(not quote.slots for quote in preferred)
+        # Avoided sellers are a last resort. Those that take only tasks need the committee.
+        has_choice = any(quote.slots or listed.is_trading for quote in preferred)
+        for peer in state.sellers.keys() - {quote.peer for quote in listed.quotes}:
+            self._set(state.sellers[peer], Presence.ABSENT, "it no longer sells")
+        for quote in listed.quotes:
+            seller = state.get_seller(quote.peer)
+            seller.slots = quote.slots or seller.slots
+            seller.rate = quote.rate
+            if not quote.slots:
+                self._set(seller, Presence.ABSENT, quote.note)
+            elif quote.is_avoided and has_choice:
+                self._set(seller, Presence.ABSENT, f"{_OUTVOTED} within the last week")
+            elif seller.presence is Presence.ABSENT:
+                self._set(seller, Presence.ACTIVE, "")
+
+    def ban(self, peer: str, *, is_outvoted: bool = True) -> None:
+        state = self._state
+        seller = state.get_seller(peer)
+        if seller.presence is Presence.BANNED:
+            return
+        self._set(seller, Presence.BANNED, _OUTVOTED if is_outvoted else "it withheld a file")
+        for workload in state.workloads:
+            state.discard_held(state.get_account(workload, peer))
+        if is_outvoted:
+            self._records.note_failed(peer, is_outvoted=True)
+            told = f"worker {peer} gave a wrong result"
+            if seller.released:
+                told += f"; {seller.released} results that it gave before had only spot checks"
+            state.actions += [Distrust(peer), Warn(told)]
+
+    def exclude(self, account: Account, reason: str) -> None:
+        """Send the seller no further item of the workload, not even in a task."""
+        account.fitness = Fitness.EXCLUDED
+        account.reason = reason
+
+    def _give_up(self, account: Account, reason: str) -> None:
+        self.exclude(account, reason)
+        peer = account.seller.peer
+        told = f"worker {peer} {reason}, and gets no more calls of {account.workload.name}"
+        self._state.actions.append(Warn(told, peer))
+
+    def note_fault(self, account: Account, failed: Failed) -> None:
+        if failed.fault is Fault.LEFT:
+            self._set(account.seller, Presence.ABSENT, failed.detail)
+        elif failed.fault is Fault.REFUSED:
+            self._set(account.seller, Presence.PAUSED, failed.detail, REFUSED_SECONDS)
+        elif failed.fault is Fault.GARBLED:
+            self._give_up(account, f"sent a response that cannot be read ({failed.detail})")
+        elif failed.fault is Fault.UNFIT and account.fitness is Fitness.FIT:
+            account.fitness = Fitness.TASKS_ONLY
+            account.reason = f"cannot take direct calls ({failed.detail})"
+
+    def note_answers(self, ended: PackEnded, answers: Sequence[object]) -> None:
+        """Learn a seller's load, speed and cost from a pack that it has answered."""
+        account = ended.pack.account
+        seller = account.seller
+        timing = account.workload.timing
+        ran = sum(answer is not None for answer in answers)
+        faults = {answer.fault: answer for answer in answers if isinstance(answer, Failed)}
+        seller.busy_turns = 0 if ran else seller.busy_turns + 1
+        if not ran and seller.presence is Presence.ACTIVE:
+            self._set(seller, Presence.BUSY, "it was busy with other work", _BUSY_SECONDS)
+        if Fault.UNFIT in faults:
+            self.note_fault(account, faults[Fault.UNFIT])
+        elif Fault.OVERRUN in faults and ended.billed_s < 0.9 * ended.allowance_s:
+            self._give_up(account, "stops calls before their time is up")
+        elif Fault.OVERRUN in faults:
+            timing.note_overrun(ended.billed_s)
+        elif ran and not faults:
+            timing.note_time(ran, ended.billed_s)
+            item_s = ended.billed_s / ran
+            account.item_s = (item_s + (account.item_s or item_s)) / 2
+            delay_s = self._state.now - ended.pack.sent_s - ended.billed_s
+            account.delay_s = min(account.delay_s, max(0.0, delay_s))
+        if ended.billed_s:
+            results = ran - sum(isinstance(answer, Failed) for answer in answers)
+            timing.note_bill(seller.peer, seller.slots, results, ended.credits)
+            self._compare_cost(account.workload, account)
+
+    def _compare_cost(self, workload: Workload, billed: Account) -> None:
+        """Drop a seller whose items cost far more than the other sellers'.
+
+        A lone seller is compared with this machine's checks, since only those items ran on both
+        machines. If this machine takes no items, the last seller stays whatever it costs.
+        """
+        timing = workload.timing
+        own_credits = None
+        if workload.runs_here and timing.checks >= _CHECKS_MIN:
+            own_credits = timing.check_seconds / timing.checks * billed.seller.rate
+        working = [account.seller.peer for account in self._state.list_able(workload)]
+        if billed.seller.peer not in working:
+            return
+        if excess := timing.find_excess(billed.seller.peer, working, own_credits):
+            self._give_up(billed, f"costs {excess:.0f} times the usual for a call")

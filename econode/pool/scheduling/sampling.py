@@ -1,0 +1,109 @@
+"""Decides how many of a seller's results are checked, and by which machine.
+
+A seller's record sets the rate. Checks of items that are not tiny are thinned further, so that they
+cost a bounded share and the checkers keep up. A suspect seller gets no such relief.
+"""
+
+from math import ceil, inf
+
+from econode.pool.scheduling.check_rate import ONE_IN_MAX
+from econode.pool.scheduling.model import Account, Check, Checker, Workload
+from econode.pool.scheduling.records import Records
+from econode.pool.scheduling.state import State
+
+TINY_SECONDS, SHORT_SECONDS, LONG_SECONDS = 0.25, 2.0, 30.0
+_ONE_IN_MIN = 4
+_BACKLOG_SECONDS = 0.5
+_ROUNDS_MIN = 4
+"""With fewer long items for each worker, one check on this machine would undo the gain."""
+
+
+class Sampling:
+    def __init__(self, state: State, records: Records) -> None:
+        self._state = state
+        self._records = records
+
+    def can_check_here(self, workload: Workload) -> bool:
+        return workload.is_installed and self._state.policy.workers > 0
+
+    def list_others(self, account: Account) -> list[Account]:
+        return [each for each in self._state.list_able(account.workload) if each is not account]
+
+    def choose_checker(self, account: Account, item_s: float, is_direct: bool) -> Checker | None:
+        """Choose who checks the sample. A long check at another seller would take a slot from the
+        job, while this machine's cores are idle or give a usable result."""
+        workload = account.workload
+        others = self.list_others(account) if is_direct else []
+        if not self.can_check_here(workload):
+            return Checker.SELLER if others else None
+        if workload.runs_here:  # two new sellers may be one dishonest party
+            others = [each for each in others if self._records.is_trusted(each.seller.peer)]
+        return Checker.SELLER if others and item_s < SHORT_SECONDS else Checker.HOME
+
+    def choose_first_checker(
+        self, account: Account, item_s: float, *, is_direct: bool, is_late: bool
+    ) -> Checker | None:
+        """Choose who must confirm a result before any of the account's is used; None if nobody.
+
+        If this machine runs the workload too, only it can notice that results depend on its state.
+        """
+        workload = account.workload
+        if self._state.policy.checks == "none" or Checker.HOME in account.passed_by:
+            return None
+        if account.passed_by and not workload.runs_here:
+            return None
+        has_others = is_direct and bool(self.list_others(account))
+        is_short = item_s < SHORT_SECONDS
+        if workload.runs_here:
+            rounds = workload.burst.submitted / self._state.policy.workers
+            is_cheap = is_short or rounds >= _ROUNDS_MIN
+        else:
+            is_cheap = not (has_others and is_short) and not (is_late and item_s > LONG_SECONDS)
+        if has_others and not is_short:
+            is_cheap = is_cheap and self._count_backlog_rounds() <= self._count_waves(workload)
+        if is_cheap and self.can_check_here(workload):
+            return Checker.HOME
+        return Checker.SELLER if has_others and not account.passed_by else None
+
+    def find_one_in_min(self, account: Account, checker: Checker, item_s: float) -> float:
+        """At most one in so many results is checked, whatever the seller's record asks for."""
+        if item_s < TINY_SECONDS or self._records.is_suspect(account.seller.peer):
+            return 1
+        if checker is Checker.SELLER:
+            return _ONE_IN_MIN
+        if not (slots := self._count_slots(account.workload)) or not account.seller.packs:
+            return ONE_IN_MAX if item_s > LONG_SECONDS else _ONE_IN_MIN  # drawn after a task
+        slowness = max(1.0, (account.workload.timing.own_s or 0.0) / item_s)
+        return max(_ONE_IN_MIN, slowness * slots / self._state.policy.workers)
+
+    def has_room(self, account: Account, item_s: float) -> bool:
+        """Whether this machine can take another check without falling behind."""
+        rounds = len(self._state.home_checks) // self._state.policy.workers
+        is_quick = rounds * (account.workload.timing.own_s or item_s) < _BACKLOG_SECONDS
+        return not rounds or is_quick or self._records.is_suspect(account.seller.peer)
+
+    def is_too_late(self, check: Check, waited_s: float) -> bool:
+        """Whether a check has waited so long for this machine that it would prolong the job."""
+        workload = check.account.workload
+        item_s = estimate_seconds(workload)
+        if check.is_first or check.runs or self._records.is_suspect(check.account.seller.peer):
+            return False
+        return item_s >= TINY_SECONDS and waited_s > 0.1 * item_s and not workload.waiting
+
+    def _count_slots(self, workload: Workload) -> int:
+        return sum(account.seller.slots for account in self._state.list_able(workload))
+
+    def _count_waves(self, workload: Workload) -> int:
+        return ceil(len(workload.waiting) / self._count_slots(workload))
+
+    def _count_backlog_rounds(self) -> int:
+        state = self._state
+        firsts = sum(check.is_first for check in state.home_checks)
+        return (firsts + len(state.runs)) // max(1, state.policy.workers)
+
+
+def estimate_seconds(workload: Workload) -> float:
+    """The time of an item; infinite until one has ended. A seller cannot make items seem longer
+    than they are here, and so have fewer checked."""
+    known = (workload.timing.call_s, workload.timing.own_s)
+    return min((seconds for seconds in known if seconds is not None), default=inf)

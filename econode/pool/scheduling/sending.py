@@ -1,0 +1,179 @@
+"""Decides which waiting items leave this machine, in packs or in tasks."""
+
+from math import ceil, inf
+
+from econode.pool.scheduling import timing as timings
+from econode.pool.scheduling.actions import CancelPack
+from econode.pool.scheduling.model import Account, Item, Pack, Placement, Presence, Stage, Workload
+from econode.pool.scheduling.state import State
+
+ALONE_SECONDS = 2.0
+"""This machine works alone for this long. Work that it finishes sooner is not worth a task."""
+WORTH_SECONDS = 0.05
+"""Work that this machine finishes within this time is not worth a pack."""
+BACKLOG_SECONDS = 5.0
+"""Sellers that take only tasks help once the others have work for more than this time."""
+TRIAL_SECONDS = 20.0
+"""For this long, a workload gets few tasks unless one of its items has ended."""
+SENT_BYTES_PER_SECOND = 50_000_000
+"""The assumed upload speed. Work that is done before its files would arrive is not sent."""
+PACK_BYTES = 1 << 20
+_NEEDLESS_SECONDS = 2.0
+"""How long a needless pack may go on. Cancelling it ends a sandbox that later packs could use."""
+_BUSY_TURNS = 2
+
+
+def count_spare(state: State, workload: Workload, worth_s: float) -> int:
+    """Count the waiting items that are worth sending: none if they end here within `worth_s`."""
+    count = len(workload.waiting) if workload.placement is Placement.ANYWHERE else 0
+    if not (count and workload.runs_here):
+        return count
+    sending_s = 0.0
+    if not workload.has_worked:
+        sending_s = next(reversed(workload.waiting)).measure_bytes()[1] / SENT_BYTES_PER_SECOND
+    if state.now < (due_s := workload.first_s + ALONE_SECONDS + sending_s):
+        state.wake_at(due_s)
+        return 0
+    own_s = inf if workload.timing.own_s is None else workload.timing.own_s
+    # The items that run now may be far longer than those that have ended.
+    if (youngest := next(reversed(state.runs), None)) is not None:
+        own_s = max(own_s, state.now - youngest.began_s)
+    if count * own_s < state.policy.workers * (worth_s + sending_s):
+        state.wake_at(state.now + ALONE_SECONDS)
+        return 0
+    return count
+
+
+def list_direct(state: State, workload: Workload) -> list[Account]:
+    """List the accounts that get the workload in packs. Without any, it needs tasks."""
+    timing = workload.timing
+    is_long = timing.is_long
+    if workload.runs_here and timing.own_s is None:
+        has_run_long = state.now - workload.first_s > timings.LONG_SECONDS and not timing.call_s
+        is_long = is_long or has_run_long or state.policy.must_outlive
+    if is_long and state.is_trading and state.now >= workload.no_tasks_until_s:
+        return []
+    able = state.list_able(workload)
+    return [] if state.policy.checks == "all" and len(able) < 2 else able
+
+
+def list_serving(state: State, workload: Workload) -> list[Account]:
+    """List the accounts that get packs, unless all are busy and other sellers take tasks."""
+    direct = list_direct(state, workload)
+    are_busy = all(account.seller.busy_turns >= _BUSY_TURNS for account in direct)
+    return [] if are_busy and state.has_task_sellers else direct
+
+
+def wants_tasks(state: State, workload: Workload) -> bool:
+    if workload.placement is not Placement.ANYWHERE:
+        return False
+    if not (serving := list_serving(state, workload)):
+        return True
+    work_s = (workload.timing.call_s or 0) * count_spare(state, workload, ALONE_SECONDS)
+    return state.has_task_sellers and work_s > BACKLOG_SECONDS * _count_slots(state, serving)
+
+
+def count_trial_tasks(state: State, workload: Workload) -> int | None:
+    """The most open tasks of a workload on trial; None after the trial. Each task costs fees."""
+    if workload.is_tried or state.now >= workload.first_task_s + TRIAL_SECONDS:
+        return None
+    return state.policy.workers if workload.runs_here else 1
+
+
+def _count_slots(state: State, accounts: list[Account]) -> int:
+    own = state.policy.workers if accounts[0].workload.runs_here else 0
+    return own + sum(account.seller.slots for account in accounts)
+
+
+def send_pack(state: State, workload: Workload) -> Pack | None:
+    """Send the workload's next pack, if items wait and a seller has room."""
+    spare = count_spare(state, workload, WORTH_SECONDS)
+    # The first results may show that the workload must stay on this machine.
+    if not spare or (workload.being_read and not workload.has_worked):
+        return None
+    if (plan := _plan_pack(state, workload, spare)) is None:
+        return None
+    account, count = plan
+    pack = Pack(account, [], state.now)
+    size = 0
+    while len(pack.items) < count and size < PACK_BYTES:
+        item = state.take_for_sellers(workload, Stage.IN_PACK)
+        item.pack = pack
+        pack.items.append(item)
+        size += item.measure_bytes()[0]
+    state.send(pack)
+    return pack
+
+
+def _plan_pack(state: State, workload: Workload, spare: int) -> tuple[Account, int] | None:
+    timing = workload.timing
+    able = [
+        account
+        for account in list_direct(state, workload)
+        if account.seller.presence is Presence.ACTIVE and not is_too_slow(state, account)
+    ]
+    if not able:
+        return None
+    slots = _count_slots(state, able)
+    free = sum(max(0, account.seller.slots - account.seller.packs) for account in able)
+    # A second pack waits behind each running one while there is plenty of short work.
+    has_plenty = timing.calls_max > 1 and spare > timing.calls_max * slots
+    depth = 2 if has_plenty and not free else 1
+    if not (roomy := [each for each in able if each.seller.packs < depth * each.seller.slots]):
+        return None
+
+    def rank(account: Account) -> tuple[int, bool, float, int]:
+        seller = account.seller
+        return seller.busy_turns, not timing.has_run_at(seller.peer), seller.rate, seller.packs
+
+    is_little = spare * (timing.call_s or 0) < timings.PACK_SECONDS and not workload.runs_here
+    share = ceil(spare / (max(1, free) if is_little else slots))
+    return min(roomy, key=rank), min(timing.calls_max, share)
+
+
+def is_too_slow(state: State, account: Account) -> bool:
+    """Whether this machine would end all waiting items before the seller ends one. Short items
+    do not count, since their first bills are mostly imports."""
+    workload = account.workload
+    own_s = workload.timing.own_s or 0.0
+    if not workload.runs_here or own_s < ALONE_SECONDS or account.item_s is None:
+        return False
+    return account.item_s > own_s * (1 + ceil(len(workload.waiting) / state.policy.workers))
+
+
+def send_elsewhere(state: State, failed: Pack, item: Item) -> bool:
+    """Send an item that has failed to a second seller, whose limits may be higher."""
+    others = [each for each in list_direct(state, item.workload) if each is not failed.account]
+    if failed.is_retry or item.workload.runs_here or not others:
+        return False
+    account = min(others, key=lambda each: each.seller.packs / each.seller.slots)
+    item.pack = Pack(account, [item], state.now, is_retry=True)
+    state.send(item.pack)
+    return True
+
+
+def cancel_needless(state: State) -> None:
+    """Cancel the packs that nothing waits for, unless they will end soon.
+
+    A seller's first pack of short items goes on, since it may be installing packages.
+    """
+    for pack in state.packs:
+        if pack.is_cancelled or _is_needed(pack):
+            continue
+        timing = pack.account.workload.timing
+        due_s = pack.sent_s + _NEEDLESS_SECONDS
+        if (timing.call_s or timing.own_s or inf) > _NEEDLESS_SECONDS:
+            due_s = state.now
+        elif not timing.has_run_at(pack.account.seller.peer):
+            continue
+        if state.now < due_s:
+            state.wake_at(due_s)
+        else:
+            pack.is_cancelled = True
+            state.actions.append(CancelPack(pack))
+
+
+def _is_needed(pack: Pack) -> bool:
+    if pack.checks:
+        return any(check.is_open for check in pack.checks)
+    return any(item.stage is not Stage.ENDED or item.check for item in pack.items)

@@ -1,0 +1,19 @@
+"""Parts of an Executor for tests without a node."""
+
+from operator import eq
+
+from econode.pool.dispatcher import Dispatcher
+from econode.pool.results.endings import Endings
+from econode.pool.results.review import Review
+from econode.pool.scheduling.model import Policy, Stage
+
+
+def make_endings(folder, cache=None, arrivals=None, *, trusted=(), workers=0):
+    dispatcher = Dispatcher(Policy(workers), eq)
+    return Endings(folder, cache, dispatcher, Review(dispatcher, (), trusted), arrivals)
+
+
+def send(call, endings):
+    """Submit a call as one that a seller has."""
+    endings.dispatcher.submit(call, Stage.IN_TASK)
+    return call

@@ -1,0 +1,32 @@
+"""Makes the scheduler send calls to partners, however short they are."""
+
+from econode import Executor
+from econode.pool.scheduling import home, sending
+from econode.pool.scheduling.model import Placement
+
+
+def send_calls_away(patch=setattr, *, after=0):
+    """The own machine takes the first `after` calls, and then only those that must stay."""
+    start_next = home.start_next
+    taken = []
+
+    def start_only_needed(state):
+        is_pinned = any(x.placement is Placement.HOME and x.waiting for x in state.workloads)
+        if (state.sent_home or is_pinned or len(taken) < after) and start_next(state):
+            taken.append(True)
+            return True
+        return False
+
+    def count_all(_, workload, worth_s):
+        may_leave = workload.placement is Placement.ANYWHERE and len(taken) >= after
+        return len(workload.waiting) if may_leave else 0
+
+    if not after:  # else an early check would give the result of each lone call
+        make_policy = Executor._make_policy
+        patch(Executor, "_make_policy", lambda *x: make_policy(*x)._replace(checks_early=False))
+    patch(home, "start_next", start_only_needed)
+    patch(sending, "count_spare", count_all)
+
+
+def keep_calls_home():
+    sending.count_spare = lambda *_: 0

@@ -1,0 +1,213 @@
+"""The scheduler against simulated sellers that are big, slow, gone or dishonest."""
+
+import ast
+from collections import Counter
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from devnet.sim.pool.market import Market, Result
+from devnet.sim.pool.plan import Plan, SellerPlan
+from devnet.sim.pool.run import run_seeds
+from devnet.sim.pool.world import World
+from econode.pool import explaining, scheduling
+from econode.pool.scheduling import actions, checking, home, sampling, state
+from econode.pool.scheduling.model import Fitness
+
+
+def run(seconds, *sellers, **options):
+    named = [replace(each, peer=f"{each.kind}{number}") for number, each in enumerate(sellers)]
+    return World(Plan(tuple(seconds), tuple(named), **options)).run()
+
+
+def seller(kind="honest", **more):
+    return SellerPlan("", kind=kind, **more)
+
+
+def list_actions(world, kind):
+    return [action for _, action in world.log if isinstance(action, kind)]
+
+
+def count_sent(world):
+    packs = [each.pack for each in list_actions(world, actions.SendPack)]
+    return Counter(pack.account.seller.peer for pack in packs for _ in pack.items)
+
+
+def is_right(world):
+    return all(x == "own" or getattr(x, "value", "") == "right" for x in world.ends.values())
+
+
+def list_excluded(world):
+    return [peer for peer, x in world.workload.accounts.items() if x.fitness is Fitness.EXCLUDED]
+
+
+@pytest.mark.timeout(1_800)
+@pytest.mark.parametrize("count", [400, pytest.param(10_000, marks=pytest.mark.full)])
+def test_seeded_jobs_keep_the_invariants_and_are_no_slower_than_at_home(count):
+    report = run_seeds(range(count))
+    assert report.violations == {}
+    assert report.has_passed, report.slower
+
+
+def attach_without_holding(check, batch, result):
+    check.batch = batch
+    check.result = result
+
+
+DEFECTS = {
+    "no first check": (sampling.Sampling, "choose_first_checker", lambda *_, **__: None),
+    "results are not held": (checking, "_attach", attach_without_holding),
+    "lost calls are forgotten": (state.State, "retry", lambda *_: None),
+    "stalls are waited for": (home, "_find_repeat", lambda *_: None),
+    "any vote passes": (checking.Checking, "_decide", lambda self, x: not self._pass(x, 0)),
+    "allowances ignore the budget": (Market, "fit_allowance", lambda _, x: x.allowance_s),
+}
+
+
+@pytest.mark.parametrize("defect", DEFECTS)
+def test_the_simulation_finds_a_planted_defect(monkeypatch, defect):
+    monkeypatch.setattr(*DEFECTS[defect])
+    blocks = (range(first, first + 25) for first in range(0, 250, 25))
+    failing = next(block for block in blocks if not run_seeds(block).has_passed)
+    monkeypatch.undo()
+    assert run_seeds(failing).has_passed
+
+
+def test_the_scheduler_imports_no_clock_thread_or_client():
+    allowed = {"collections", "collections.abc", "dataclasses", "enum", "heapq", "itertools"}
+    allowed |= {"math", "random", "statistics", "typing", "econode.errors", "econode.formats"}
+    for path in Path(scheduling.__file__).parent.glob("*.py"):
+        for node in ast.walk(ast.parse(path.read_text())):
+            if isinstance(node, ast.Import | ast.ImportFrom):
+                name = getattr(node, "module", node.names[0].name)
+                assert name in allowed or name.startswith(scheduling.__name__), path
+
+
+@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize(
+    ("slots", "count", "seconds"), [([64], 256, 20), ([16] * 4, 256, 20), ([64], 640, 1)]
+)
+def test_new_partners_are_filled_and_checked(slots, count, seconds, seed):
+    world = run([seconds] * count, *(seller(slots=x) for x in slots), seed=seed)
+    assert world.plan.compute_ideal_seconds() / world.seconds > (0.95 if seconds > 1 else 0.8)
+    assert all(account.passed_by for account in world.workload.accounts.values())
+    assert explaining.explain_idleness(world.scheduler) == ""
+
+
+def test_every_slot_is_used_before_any_call_has_ended():
+    world = run([50] * 100, seller(slots=64), runs_here=True)
+    assert sum(isinstance(x, actions.SendPack) for at, x in world.log if at < 3) == 64
+
+
+def test_the_first_check_can_be_any_call_of_the_first_wave():
+    worlds = [run([5] * 8, seller(slots=8, passed=99), seed=seed) for seed in range(60)]
+    assert {list_actions(x, actions.StartRun)[0].run.item.number for x in worlds} == set(range(8))
+
+
+def test_a_long_first_check_does_not_hold_short_results():
+    for seed in range(10):
+        world = run([500, 1], seller(slots=2, passed=99), seed=seed)
+        assert next(at for at, x in world.log if isinstance(x, actions.Release)) < 3
+
+
+@pytest.mark.parametrize(("kind", "runs", "seconds"), [("honest", 1, 28), ("stalls", 2, 55)])
+def test_a_partners_call_is_repeated_only_once_it_is_overdue(kind, runs, seconds):
+    world = run([25, 25], seller(kind), workers=1, runs_here=True)
+    assert len(list_actions(world, actions.StartRun)) == runs
+    assert world.seconds < seconds
+
+
+def test_the_own_machine_keeps_a_process_pools_order_whatever_is_out():
+    world = run([1] * 30, seller("stalls", slots=9), workers=1, runs_here=True, checks="none")
+    assert [x.run.item for x in list_actions(world, actions.StartRun)] == world.calls
+
+
+@pytest.mark.parametrize(("count", "is_checked"), [(3, False), (4, True)])
+def test_the_own_machine_repeats_a_long_first_result_unless_the_calls_are_few(count, is_checked):
+    world = run([50] * count, seller(slots=4, passed=99), workers=1, runs_here=True)
+    assert any(x.run.check for x in list_actions(world, actions.StartRun)) == is_checked
+
+
+def test_a_new_liar_is_outvoted_and_the_node_is_told():
+    world = run([0.01] * 500, seller("lies"), seller(), seller(), workers=0)
+    assert is_right(world)
+    assert world.scheduler.records.read_news()["outvoted"] == ["lies0"]
+
+
+def test_a_liar_that_this_machine_finds_does_not_fail_a_job_that_others_can_do():
+    world = run([5] * 50, seller("lies"), seller(), seller())
+    assert is_right(world)
+    assert world.scheduler.list_banned() == ["lies0"]
+
+
+def test_two_sellers_that_differ_give_no_result_and_nobody_is_outvoted():
+    world = run([0.01] * 2, seller("lies"), seller(), workers=0)
+    assert not any(isinstance(each, Result) for each in world.ends.values())
+    assert world.scheduler.list_banned() == []
+
+
+def test_checks_become_rare_as_a_record_grows():
+    def count_checks(passed):
+        return run([0.01] * 640, *[seller(passed=passed)] * 2).scheduler.checking.passed
+
+    assert 2 <= count_checks(1_000) < 55 < count_checks(0)
+
+
+def test_a_seller_that_costs_far_more_than_the_others_is_dropped():
+    world = run([0.01] * 5_000, seller(slowness=50), seller(), seller(), checks="none")
+    (warning,) = list_actions(world, actions.Warn)
+    assert "honest0 costs 50 times the usual" in warning.text
+    assert count_sent(world)["honest0"] < 600
+
+
+@pytest.mark.parametrize(("slowness", "excluded"), [(50, ["honest0"]), (2, [])])
+def test_a_lone_seller_is_compared_with_the_checks_of_its_own_calls(slowness, excluded):
+    world = run([0.05] * 2_000, seller(slowness=slowness), workers=1, runs_here=True)
+    assert list_excluded(world) == excluded
+
+
+def test_long_calls_do_not_make_their_seller_dear():
+    one_long = run([0.01] * 700 + [25] + [0.01] * 1_300, seller(), seller(), checks="none")
+    later_long = run([0.01] * 400 + [1] * 400, seller(), seller("leaves", turns_s=1.5))
+    assert list_excluded(one_long) == list_excluded(later_long) == []
+
+
+def test_a_call_that_fails_at_one_seller_gets_a_second_and_no_third():
+    assert is_right(run([0.01] * 20, seller("crashes"), seller(), checks="none"))
+    world = run([0.01], *[seller("crashes")] * 3, checks="none")
+    assert [each.code for each in world.ends.values()] == ["run-failed"]
+    assert count_sent(world).total() == 2
+
+
+def test_a_check_waits_for_its_seller_as_long_as_a_call_may_run():
+    world = run([20], seller(), seller(), checks="all")
+    assert [each.patience_s for each in list_actions(world, actions.SendPack)] == [2, 600]
+
+
+def test_a_call_that_overruns_gets_more_time_and_a_long_one_is_left_to_tasks():
+    world = run([0.01, 1_000], seller(), checks="none")
+    assert [each.allowance_s for each in list_actions(world, actions.SendPack)] == [600, 30, 300]
+    assert is_right(world)
+
+
+def test_a_call_whose_sellers_all_leave_fails_after_four_runs():
+    world = run([1], *[seller("leaves")] * 9)
+    assert "the connection was lost" in str(*world.ends.values())
+    assert count_sent(world).total() == 4
+
+
+def test_an_unfit_seller_gets_tasks():
+    world = run([1] * 3, seller("unfit"))
+    assert is_right(world)
+    assert count_sent(world).total() == 1
+
+
+@pytest.mark.parametrize(
+    ("kind", "count", "reason"),
+    [("honest", 6, "too few calls"), ("garbles", 90, "cannot be read"), ("leaves", 90, "was lost")],
+)
+def test_one_line_says_why_a_partner_was_idle(kind, count, reason):
+    world = run([40] * count, seller(kind, slots=32), runs_here=True)
+    assert reason in explaining.explain_idleness(world.scheduler)
+    assert reason in explaining.list_notes(world.scheduler)[0]
