@@ -41,14 +41,13 @@ _WRITES = os.O_WRONLY | os.O_RDWR
 _CHANGES = {"os.remove": 1, "os.rename": 2, "os.truncate": 1, "os.chmod": 1, "os.rmdir": 1}
 """Audit events that change files, each with its number of path arguments."""
 _ATTRIBUTES = ("os.chmod", "os.utime")
-_LINKS = ("os.link", "os.symlink")
 _NETWORK = ("socket.__new__", "socket.getaddrinfo")
 _COMMANDS = ("subprocess.Popen", "os.system")
 _LISTS = ("os.listdir", "os.scandir")
 _TEMPORARY = ("tempfile.mkstemp", "tempfile.mkdtemp")
 _EVENTS = frozenset(
     {"open", "sqlite3.connect", "os.mkdir", *_LISTS, *_TEMPORARY, *_CHANGES, *_NETWORK, *_COMMANDS}
-    | {*_ATTRIBUTES, *_LINKS}
+    | {*_ATTRIBUTES}
 )
 _UNWATCHED = frozenset({"linecache", "tokenize", "inspect", "zoneinfo", "gettext", "zipimport"})
 _PASSING = frozenset({"os", "posixpath", "pathlib", "getpass", "collections", "_collections_abc"})
@@ -314,11 +313,7 @@ class Surroundings:
     def _on_event(self, event: str, args: tuple[Any, ...]) -> None:
         if event in _ATTRIBUTES:
             self._on_attributes(event, args)
-        if event in _LINKS:
-            if self._home is None and isinstance(args[1], str | bytes | os.PathLike):
-                path = os.path.abspath(os.fsdecode(args[1]))
-                FAILURES.add(WRITE, path.removeprefix(self._folder))  # a sandbox makes no links
-        elif event in _TEMPORARY:
+        if event in _TEMPORARY:
             self._made.add(os.path.basename(os.fsdecode(args[0])))
         elif event in _NETWORK:
             is_lookup, is_pair = event.endswith("info"), event.endswith("new__") and args[1] == 1

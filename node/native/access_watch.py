@@ -4,7 +4,7 @@ Python cannot see what compiled libraries and child programs open. So the kernel
 such system call before it runs (seccomp's user notification). If the path is missing or out of
 reach, the node writes a report into a pipe, which `econode.runtime.failures` reads.
 
-This is no wall: the system call always goes on, and Landlock decides. The paths are hostile. The
+This is no wall: no right depends on a path that is read here. The paths are hostile. The
 node only tests whether they exist, which the sandbox may do too.
 """
 
@@ -76,7 +76,9 @@ class AccessWatch:
             path = _resolve(thread, folder, given)
             if call.is_open:
                 kind = _name_access(arguments[index + 1])
-            if given and (failure := self._judge(kind, path, given)):
+            if call.is_refused:
+                found.append((kind, path.removeprefix(f"{self._work}/")))
+            elif given and (failure := self._judge(kind, path, given)):
                 found.append(failure)
         return found
 

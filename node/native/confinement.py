@@ -116,7 +116,7 @@ def confine(
     for descriptor in tether:
         os.close(descriptor)
     options = {"guards_truncation": abi < TRUNCATION_SINCE, "programs": programs}
-    _add_filter(build_filter(platform.machine(), os.getpid(), **options))
+    _add_filter(build_filter(platform.machine(), os.getpid(), is_watched=has_listener, **options))
     return programs
 
 

@@ -56,8 +56,7 @@ Landlock would allow them on any file of the node's user, and an error would bre
 success to mean that the file exists.
 """
 _REFUSED = """
-    socket:41:198 fork:57: vfork:58: execve:59:221 execveat:322:281 link:86: linkat:265:37
-    symlink:88: symlinkat:266:36 setsid:112:157 setpgid:109:154
+    socket:41:198 fork:57: vfork:58: execve:59:221 execveat:322:281 setsid:112:157 setpgid:109:154
 """
 KILL, _KILL_THREAD = "kill:62:129", "tgkill:234:131"
 _TRUNCATE_BY_PATH = "truncate:76:45"
@@ -76,6 +75,8 @@ class Watched(NamedTuple):
     paths: dict[int, str]
     is_at: bool = False
     is_open: bool = False
+    is_refused: bool = False
+    """Whether the node answers EPERM. If the filter did that, the node would not see the call."""
 
 
 WATCHED = {
@@ -88,6 +89,10 @@ WATCHED = {
     "unlinkat:263:35": Watched({1: READ}, is_at=True),
     "rename:82:": Watched({0: READ, 1: WRITE}),
     "renameat:264:38": Watched({1: READ, 3: WRITE}, is_at=True),
+    "link:86:": Watched({1: WRITE}, is_refused=True),
+    "linkat:265:37": Watched({3: WRITE}, is_at=True, is_refused=True),
+    "symlink:88:": Watched({1: WRITE}, is_refused=True),
+    "symlinkat:266:36": Watched({2: WRITE}, is_at=True, is_refused=True),
     "execve:59:221": Watched({0: START}),
     "exit_group:231:94": Watched({}),
 }
@@ -161,7 +166,9 @@ def number_calls(calls: Iterable[str], machine: str) -> dict[int, str]:
     return {find_number(call, machine): call for call in calls if call.split(":")[column]}
 
 
-def build_filter(machine: str, pid: int, *, guards_truncation: bool, programs: bool) -> bytes:
+def build_filter(
+    machine: str, pid: int, *, guards_truncation: bool, programs: bool, is_watched: bool = False
+) -> bytes:
     """Build the BPF program of the filter for the process `pid`.
 
     Unlisted calls fail with ENOSYS, on which libraries fall back to older calls. With
@@ -169,7 +176,8 @@ def build_filter(machine: str, pid: int, *, guards_truncation: bool, programs: b
     version of Landlock checks.
 
     With `programs` the process may start others, and signal any single process. Landlock's scope or
-    `build_asking_filter` must then keep its signals inside the sandbox.
+    `build_asking_filter` must then keep its signals inside the sandbox. If the process `is_watched`
+    through that filter, the node refuses its links; they fail too if the node does not answer.
     """
     column, convention = MACHINES[machine]
     steps = [(_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, convention), _answer(_END), (_LOAD, 0, 0, 0)]
@@ -183,6 +191,8 @@ def build_filter(machine: str, pid: int, *, guards_truncation: bool, programs: b
         add(_FOR_PROGRAMS, [_answer(_ALLOW)])
     add(_TRUNCATE_BY_PATH, [_answer(_ERROR | errno.EACCES if guards_truncation else _ALLOW)])
     add(_IGNORED, [_answer(_ERROR)])
+    links = " ".join(call for call, watched in WATCHED.items() if watched.is_refused)
+    add(links, [_answer(_ALLOW if is_watched else _ERROR | errno.EPERM)])
     add(_REFUSED, [_answer(_ERROR | errno.EPERM)])
     add(_UNSUPPORTED, [_answer(_ERROR | errno.EOPNOTSUPP)])
     by_path = _choose([(4, _ALL, (0,)), (5, _ALL, (0,))], _ERROR | errno.EPERM, _ERROR)

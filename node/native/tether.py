@@ -99,7 +99,10 @@ def _answer_requests(listener: int, group: int, watch: AccessWatch | None) -> No
             if watch is not None:
                 is_waiting = partial(_is_waiting, listener, ticket)
                 watch.inspect(caller, watched[call], arguments, is_waiting)
-            respond(flags=_CONTINUE)
+            if WATCHED[watched[call]].is_refused:
+                respond(errno.EPERM)
+            else:
+                respond(flags=_CONTINUE)
         count += 1
         if count % _BURST_REQUESTS == 0:
             time.sleep(_BURST_PAUSE_S)

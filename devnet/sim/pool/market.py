@@ -2,13 +2,18 @@
 
 import heapq
 from dataclasses import dataclass
+from math import inf
 from typing import NamedTuple, cast
+
+from protocols.calls.allowance import Fund, fit_allowance
 
 from devnet.sim.pool.plan import RATE, Plan, SellerPlan
 from econode.pool.scheduling.actions import SendPack
 from econode.pool.scheduling.events import Failed, Fault, PackEnded, Quote
 from econode.pool.scheduling.model import Item
+from protocols.calls.rates import MICRO, Rates
 
+_RATES = Rates(0, 0, round(RATE * MICRO / 1_000))
 _PACK_SECONDS = 1.0
 """A seller begins no further call of a pack after this time."""
 _TASK_DELAY_SECONDS = 0.5
@@ -53,13 +58,13 @@ class Market:
 
     def fit_allowance(self, send: SendPack) -> float | None:
         """The seconds that the budget allows a pack; None if too few are free."""
-        least_s = min(send.least_s, send.allowance_s)
-        if self.free < least_s * RATE:
-            return None
+        if self._budget == inf:
+            return send.allowance_s
         slots = sum(each.slots for each in self.sellers.values())
-        return max(
-            least_s, min(send.allowance_s, self.free / RATE / max(1, slots - self.under_way))
-        )
+        fund = Fund(int((self._budget - self.spent) * MICRO), round(self.held * MICRO), slots)
+        asked_ms, least_ms = int(1_000 * send.allowance_s), int(1_000 * send.least_s)
+        allowance_ms = fit_allowance(_RATES, 0, asked_ms, least_ms, [fund])
+        return allowance_ms / 1_000 if allowance_ms else None
 
     def run_pack(self, send: SendPack, allowance_s: float, now: float) -> tuple[float, PackEnded]:
         """Return when a pack ends at the buyer, and how."""

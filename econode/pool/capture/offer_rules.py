@@ -8,6 +8,8 @@ environments are left out.
 import os
 import re
 from collections.abc import Sequence
+from contextlib import suppress
+from functools import lru_cache
 from typing import NamedTuple
 
 Given = Sequence[str | os.PathLike[str]] | str | os.PathLike[str]
@@ -62,6 +64,15 @@ class OfferRules(NamedTuple):
             path = os.path.dirname(path)
         return True
 
+    def find_withheld(self, folder: str) -> str:
+        """Name an entry of an offered folder that sellers' listings lack because its name looks
+        private. Dotfiles do not count, since patterns skip them anyway."""
+        with suppress(OSError):
+            for name in _list_private(folder, os.stat(folder).st_mtime_ns):
+                if not self.covers(os.path.join(folder, name)):
+                    return name
+        return ""
+
     def admits(self, path: str) -> bool:
         """Whether an entry of an offered folder is offered too.
 
@@ -75,6 +86,11 @@ class OfferRules(NamedTuple):
             target = os.path.realpath(path)
             return os.path.isfile(target) and real.covers(target)
         return not (os.path.isdir(path) and any(os.path.exists(f"{path}/{x}") for x in _MARKS))
+
+
+@lru_cache(256)
+def _list_private(folder: str, changed_ns: int) -> list[str]:
+    return [name for name in os.listdir(folder) if not name.startswith(".") and _is_private(name)]
 
 
 def _is_private(name: str) -> bool:

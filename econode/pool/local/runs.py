@@ -32,6 +32,12 @@ class _Running:
     has_returned: threading.Event = field(default_factory=threading.Event)
 
 
+def _gives_result(run: Run) -> bool:
+    """Whether no seller's result replaces this run's, so that its prints can be shown at once."""
+    is_drawn = run.check is not None and not run.check.is_spare
+    return run.is_alone or (is_drawn and not run.is_imitation)
+
+
 class OwnRuns:
     """`supply` gives a call the files with which it is sent, which its check must see too."""
 
@@ -63,7 +69,7 @@ class OwnRuns:
         """Stop a run, and wait for its end. Returns False if it has, or will have, a result."""
         running = self._running.get(run)
         young_s = run.began_s + _YOUNG_SECONDS - time.monotonic()
-        if running is None or running.has_returned.wait(young_s):
+        if running is None or _gives_result(run) or running.has_returned.wait(young_s):
             return False
         call = cast(Call, run.item)
         while not running.worker.interrupt(call):  # its process is still starting
@@ -96,7 +102,7 @@ class OwnRuns:
             call = cast(Call, run.item)
             running = self._running[run]
             held: list[Event] = []
-            outcome = self._run(run, running.worker, None if run.is_alone else held.append)
+            outcome = self._run(run, running.worker, None if _gives_result(run) else held.append)
             running.is_stopped = outcome is None
             running.has_returned.set()
             if outcome is not None and not run.is_imitation:

@@ -86,6 +86,8 @@ def explain_missing(call: Call, name: str, rules: OfferRules) -> str:
     shown = repr(name[:200])
     if is_offered(call, name, rules):
         return f"uses {shown}, which was made after the call had left"
+    if name.startswith("/dev/shm/"):
+        return f"shares state with other processes ({shown})"
     if name.endswith((".py", ".pyc")):
         return f"needs {shown}; a module travels only if an import statement names it"
     remedy = '`files="."` lets them read it'

@@ -236,6 +236,8 @@ class Review:
         if kind == READ and call.has_run_beside and not call.reads.is_older(path):
             return ""
         if kind == LISTED and is_offered(call, name, self._rules):
+            if withheld := self._rules.find_withheld(path):
+                return f"lists {shown}, where {withheld!r} looks private (name it in `files`)"
             return ""
         return explain_missing(call, name, self._rules)
 

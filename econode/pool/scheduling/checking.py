@@ -250,7 +250,8 @@ class Checking:
     def note_run(self, check: Check, run: Run) -> None:
         check.run = None
         check.runs.append(run)
-        if check.is_open and check.batch is not None:
+        # The check of a workload's last item is closed by now, but its pass still counts.
+        if check.batch is not None and (check.is_open or not run.is_imitation):
             self._compare(check)
 
     def _compare(self, check: Check) -> None:

@@ -1,12 +1,13 @@
 """Makes the scheduler send calls to partners, however short they are."""
 
-from econode import Executor
 from econode.pool.scheduling import home, sending
+from econode.pool.scheduling.checking import Checking
 from econode.pool.scheduling.model import Placement
+from econode.pool.scheduling.records import Records
 
 
 def send_calls_away(patch=setattr, *, after=0):
-    """The own machine takes the first `after` calls, and then only those that must stay."""
+    """The own machine takes the first `after` calls, then first checks and calls that stay."""
     start_next = home.start_next
     taken = []
 
@@ -22,8 +23,8 @@ def send_calls_away(patch=setattr, *, after=0):
         return len(workload.waiting) if may_leave else 0
 
     if not after:  # else an early check would give the result of each lone call
-        make_policy = Executor._make_policy
-        patch(Executor, "_make_policy", lambda *x: make_policy(*x)._replace(checks_early=False))
+        patch(Checking, "draw_first", lambda *_: None)
+    patch(Records, "draw", lambda *_: [])
     patch(home, "start_next", start_only_needed)
     patch(sending, "count_spare", count_all)
 

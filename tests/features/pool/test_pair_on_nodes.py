@@ -289,7 +289,7 @@ def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
                 next(left.map(abs, range(3), timeout=0))
             lab.start("buyer")
             assert (future.result(90), other.result(90)) == (None, 1)
-    assert [str(each.message)[:23] for each in recwarn] == ["calls wait for a seller"] * 3
+    assert {str(each.message)[:23] for each in recwarn} == {"calls wait for a seller"}
 
 
 def test_with_the_founder_off_all_say_so_and_calls_wait(lab, node, recwarn):

@@ -65,7 +65,9 @@ def expected(tmp_path_factory):
     return {name: outcome for name, (outcome, _) in found.items()}
 
 
-@pytest.mark.parametrize("way", ["defaults", "mixed", "partner", "tasks"])
+@pytest.mark.parametrize(
+    "way", ["defaults", "mixed", "partner", pytest.param("tasks", marks=pytest.mark.full)]
+)
 def test_all_tutorials_give_the_same(lab, expected, tmp_path, way):  # noqa: F811
     names = [name for name in TUTORIALS if way != "partner" or not name.startswith("here_")]
     places = {"ECONODE_HOME": str(lab.folder / "buyer"), "ECONODE_CACHE": str(lab.folder / "cache")}
