@@ -85,6 +85,7 @@ def _tell(job: "JobShown", json: bool) -> None:
         work = f"{each.calls} calls in {each.run_ms / 1_000:.1f} s"
         direct = f"{work} for {each.paid:.2f} credits at {each.seller}"
         pairs.append(("direct", direct) if each.seller else ("own machine", work))
+    pairs += [("note", note) for note in job.notes]
     show(job, json, lambda: common.render_pairs(pairs))
 
 

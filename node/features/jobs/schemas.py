@@ -8,6 +8,7 @@ from node.schemas.answer import Answer
 from node.schemas.service import RunId
 
 NAME_CHARS_MAX, REASON_CHARS_MAX = 100, 500
+NOTES_MAX = 16
 Kind = Literal["map", "submit", "graph", "executor"]
 State = Literal["running", "stopped", "done", "failed", "cancelled"]
 _Count = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
@@ -30,12 +31,13 @@ class JobOrder(Answer, frozen=True, forbid_unknown_fields=True):
     budget: _Count | None = None
 
 
-class JobReport(Answer, frozen=True, forbid_unknown_fields=True):
+class JobReport(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """A program's count of its job's inputs: all, those with a result, and those that failed.
 
     Without counts the node goes by the tasks. `closed`: the program will submit nothing more.
     `reason` says why an input last failed, and `waits` why the remaining ones cannot run now.
-    `own_calls` and `own_ms` count the work of an Executor's own machine.
+    `own_calls` and `own_ms` count the work of an Executor's own machine. `notes` are lines for the
+    job's owner, such as why a seller was left idle; they replace those of the last report.
     """
 
     run: RunId
@@ -47,6 +49,7 @@ class JobReport(Answer, frozen=True, forbid_unknown_fields=True):
     waits: _Reason = ""
     own_calls: _Count = 0
     own_ms: _Count = 0
+    notes: Annotated[tuple[_Reason, ...], msgspec.Meta(max_length=NOTES_MAX)] = ()
 
 
 class JobMachine(Answer, frozen=True):
@@ -71,7 +74,7 @@ class JobShown(Answer, frozen=True):
     `machines`; `held` is what the `open_tasks` and the direct calls under way may still cost. In
     the state `stopped`, no task is open and the program has been silent for a minute. `reason` says
     why an input or a task last failed, and `waits` why a running job does not get on. `left_ms`
-    assumes the present attempt's speed.
+    assumes the present attempt's speed. `notes` are those of the program's last report.
     """
 
     id: str
@@ -92,6 +95,7 @@ class JobShown(Answer, frozen=True):
     reason: str
     waits: str
     machines: tuple[JobMachine, ...] = ()
+    notes: tuple[str, ...] = ()
 
 
 class JobPage(Answer, frozen=True):

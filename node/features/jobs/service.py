@@ -160,6 +160,7 @@ class Jobs:
                 order = replace(order, budget=record.order.budget)
             record.order, record.report, record.changed_ms = order, report, now_ms
             record.is_cancelled, record.failed = False, 0
+            record.notes = ()
         self._runs[order.run] = job
         self._store.put(id_, record)
         return job
@@ -189,7 +190,8 @@ class Jobs:
             use.calls += told.own_calls - before.own_calls
             use.run_ms += (run_ms := max(0, told.own_ms - before.own_ms))
             use.note_busy(max(job.record.created_ms, now_ms - run_ms), now_ms)
-        job.record.report = told
+        job.record.notes = told.notes
+        job.record.report = replace(told, notes=())
         job.record.changed_ms = job.heard_ms = now_ms
         self._store.put(job.record.id, job.record)
         return job.describe(read_clock_ms())

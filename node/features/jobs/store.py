@@ -91,6 +91,8 @@ class Record(msgspec.Struct):
     """
     machines: dict[str, Use] = {}
     """The calls without a task, by the seller's PeerId; `machines.OWN` is the program's machine."""
+    notes: tuple[str, ...] = ()
+    """The last report's notes. Release 0.3.0 could not read a `report` that contains them."""
 
 
 @dataclass(slots=True, eq=False)
@@ -168,6 +170,7 @@ class Job:
             reason="" if state == "done" else report.reason or record.reason,
             waits=waits,
             machines=tuple(use.describe(name) for name, use in record.machines.items()),
+            notes=record.notes,
         )
 
     def _explain_wait(self, now_ms: int) -> str:

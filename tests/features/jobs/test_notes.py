@@ -1,0 +1,42 @@
+"""A job keeps and shows the notes of its program's last report."""
+
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from node.features.jobs.commands import _tell
+from node.features.jobs.schemas import NOTES_MAX, REASON_CHARS_MAX, JobOrder, JobReport
+from node.features.jobs.service import Jobs
+from node.features.jobs.store import Record
+
+RUN = "ab" * 16
+
+
+@pytest.fixture
+def jobs(tmp_path):
+    jobs = Jobs(SimpleNamespace(home=SimpleNamespace(path=tmp_path)))
+    jobs.begin(b"job", None, JobOrder(RUN, "job"))
+    return jobs
+
+
+def test_notes_are_printed_as_plain_lines_until_the_next_report(jobs, capsys):
+    _tell(jobs.report(JobReport(RUN, notes=("idle", "a\x1b[2J\nb"))), False)
+    lines = capsys.readouterr().out.splitlines()
+    assert [line.split() for line in lines[-2:]] == [["note", "idle"], ["note", "a?[2J?b"]]
+    assert msgspec.to_builtins(jobs.report(JobReport(RUN)))["notes"] == ()
+
+
+def test_stored_jobs_fit_releases_with_and_without_notes(jobs):
+    jobs.report(JobReport(RUN, notes=("idle",)))
+    stored = msgspec.to_builtins(jobs.get_run(RUN).record)
+    assert "notes" not in stored["report"]
+    assert msgspec.convert(stored, Record).notes == ("idle",)
+    del stored["notes"]
+    assert msgspec.convert(stored, Record).notes == ()
+
+
+@pytest.mark.parametrize("notes", [["x"] * (NOTES_MAX + 1), ["x" * (REASON_CHARS_MAX + 1)]])
+def test_notes_are_bounded(notes):
+    with pytest.raises(msgspec.ValidationError, match="notes"):
+        msgspec.convert({"run": RUN, "notes": notes}, JobReport)
