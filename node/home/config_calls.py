@@ -49,9 +49,10 @@ class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Credits,
         Meta(
             description="The most unspent cover in all tabs together."
-            " One tab holds 1,000 credits at most."
+            " One tab holds 1,000 credits at most, or that much for each slot of a seller of"
+            " functions."
         ),
-    ] = 5_000
+    ] = 25_000
     fund_ahead: Annotated[
         bool,
         Meta(

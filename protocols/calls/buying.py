@@ -36,9 +36,14 @@ class Tab:
         return self.cover - round_up(self.amount)
 
     @property
+    def left(self) -> int:
+        """The millionths of the cover that are not spent yet."""
+        return self.cover * MICRO - self.amount
+
+    @property
     def free(self) -> int:
         """The millionths of the cover that are neither spent nor reserved for calls under way."""
-        return self.cover * MICRO - self.amount - self._reserved_sum
+        return self.left - self._reserved_sum
 
     def adopt(self, statement: bytes) -> None:
         """Continue from a total that this buyer signed earlier, unless it is lower than the current
@@ -48,11 +53,14 @@ class Tab:
         if (total.amount, total.calls) >= (self.amount, self.calls):
             self.calls, self.amount, self.signed = total.calls, total.amount, statement
 
-    def begin(self, claimed: int = 0) -> bytes:
+    def begin(self, claimed: int = 0, escrowed: int = 0) -> bytes:
         """Sign the total that starts a new session. If the buyer has lost its record, this is the
         lowest total that is consistent with the cover and with what the seller has `claimed`.
+
+        `escrowed` is the cover in escrow if the tab may be wide, and otherwise 0.
         """
-        self.amount = max(self.amount, Cover(self.terms.tab, self.cover, claimed).total_min)
+        cover = Cover(self.terms.tab, self.cover, claimed, None, escrowed)
+        self.amount = max(self.amount, cover.total_min)
         self.signed = self.terms.sign(self._key, self.calls, self.amount)
         return self.signed
 

@@ -48,6 +48,9 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     If `rates` is None, the seller declines for the reason in `detail`. `slots`, the number of calls
     that it runs at once, is set only for a capability that is paid by time. `context` is set only
     if the seller accepts calls with `limits`; it is the model's context length, or 0 if unknown.
+
+    With `wide_tabs`, the seller honours any unspent cover that is in escrow. With `per_core`, its
+    rate for time applies to each core that a call reserves.
     """
 
     capability: Digest
@@ -56,6 +59,8 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     detail: _Detail = ""
     slots: Annotated[int, msgspec.Meta(ge=1, le=WINDOW_MAX)] | msgspec.UnsetType = msgspec.UNSET
     context: Annotated[int, msgspec.Meta(ge=0, le=CONTEXT_MAX)] | msgspec.UnsetType = msgspec.UNSET
+    wide_tabs: bool | msgspec.UnsetType = msgspec.UNSET
+    per_core: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class BeginSession(msgspec.Struct, frozen=True, tag="call-begin"):

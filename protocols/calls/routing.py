@@ -39,6 +39,10 @@ class Record:
     paused_until_ms: int = 0
     note: str = ""
     """Why the seller last declined or failed."""
+    has_wide_tabs: bool = False
+    """Whether the seller honours any unspent cover that is in escrow."""
+    bills_cores: bool = False
+    """Whether its rate for time applies to each core that a call reserves."""
 
     def note_first_byte(self, waited_us: int, now_ms: int) -> None:
         before = self.first_byte_us if now_ms < self.measured_ms + MEMORY_MS else None

@@ -21,9 +21,11 @@ from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
 PURPOSE = b"econode/calls/v1"
 """The `purpose` field of a `prepay` operation that pays for calls."""
 UNSPENT_MAX = 1_000
-"""The most unspent cover of a tab, in credits. A buyer prepays no more, and a seller honours no
-more at the beginning of a session.
+"""The most unspent cover of an ordinary tab, in credits. A wide tab holds up to this much for each
+of its seller's slots; it needs escrow, and a seller whose quotes allow it.
 """
+SLOTS_MAX = 256
+"""The most slots of one seller that count towards a wide tab's cover."""
 
 
 class Total(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -48,16 +50,19 @@ class Cover(NamedTuple):
     """The highest total that the seller has claimed."""
     ends_ms: int | None = None
     """When the tab expires; None for a tab that was paid in advance, without escrow."""
+    escrowed: int = 0
+    """The part of `credits` that is still in escrow."""
 
     @property
     def total_min(self) -> int:
-        """The lowest total that an honest buyer can have: it leaves at most UNSPENT_MAX unspent."""
-        return max(self.claimed, (self.credits - UNSPENT_MAX - 1) * MICRO)
+        """The lowest total that an honest buyer can have: of the credits that the seller has
+        received, at most UNSPENT_MAX are unspent."""
+        return max(self.claimed, (self.credits - self.escrowed - UNSPENT_MAX - 1) * MICRO)
 
 
 def read_cover(books: Books, buyer: bytes, seller: bytes) -> Cover:
     if tab := books.tabs.get(buyer, seller):
-        return Cover(tab.number, tab.cover, tab.total, tab.ends_ms)
+        return Cover(tab.number, tab.cover, tab.total, tab.ends_ms, tab.cover - tab.paid)
     return Cover(*divmod(count_prepaid(books.cells, buyer, seller, PURPOSE), SERIES_UNIT))
 
 

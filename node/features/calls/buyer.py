@@ -92,6 +92,8 @@ class Order:
     """A seller that sends no output for this long has failed."""
     explain: Callable[[Unpaid], Problem] = explain_rejection
     """Makes the caller's error from a seller's rejection."""
+    cores: int = 1
+    """The number of cores whose time the call pays for."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,10 +178,17 @@ class Buyer:
         self.deals = Deals(node, self.markets)
         self._prepayments = Prepayments(node, self.deals)
         self.scout = Scout(node, self._wire, self._dial)
-        self._spending = Spending()
+        self._spending = node.services.share(Spending())
         self._conversations: dict[bytes, bytes] = {}
         self._calls = self.spent = self._failed = 0
         self._looked = float("-inf")
+
+    async def load(self) -> None:
+        self.deals.wide_tabs.load()
+
+    def list_warnings(self) -> list[str]:
+        trouble = self.deals.wide_tabs.trouble
+        return [trouble] if trouble else []
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -206,14 +215,6 @@ class Buyer:
 
     def on_away(self, peer: bytes) -> None:
         self.deals.on_away(peer)
-
-    def find_left(self) -> int:
-        """The most that one call may cost the current request's API token, in millionths."""
-        cap, left = (
-            self._node.config.calls.credits_max * MICRO,
-            self._spending.find_left(ASKER.get()),
-        )
-        return cap if left is None else min(cap, left)
 
     def _dial(self) -> None:
         since = trio.current_time() - IDLE_SECONDS
@@ -315,6 +316,7 @@ class Buyer:
         rates, limits = record.rates, search.limits[record.seller]
         assert session is not None
         assert rates is not None
+        rates = rates.scale_to_cores(order.cores)
         on_end = partial(self._note_end, search, record, most)
         exchange, call = Exchange(order.make_meter(order.data), rates, on_end), deal.tab.open(most)
         if limits is not None:
@@ -466,7 +468,7 @@ class Buyer:
             elif objection := order.judge(seller, record.rates):
                 record.note = objection
             elif search.tries[seller] < 2 and not has_failed:
-                able.append((record, record.rates))
+                able.append((record, record.rates.scale_to_cores(order.cores)))
         cap = self._node.config.calls.credits_max * MICRO
         left = self._spending.find_left(search.asker)
         budget = cap if left is None else min(cap, left)

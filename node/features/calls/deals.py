@@ -19,6 +19,7 @@ from identity.errors import InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id
 from node.features.calls.market import Market, make_plain
 from node.features.calls.totals import Totals
+from node.features.calls.wide_tabs import WideTabs
 from node.features.calls.wire import Wire
 from node.logger.lines import about
 from node.machine.beat import read_trio_ms
@@ -108,6 +109,7 @@ class Deals:
     def __init__(self, node: NodeContext, markets: dict[bytes, Market]) -> None:
         self._node, self._wire, self._totals = node, node.services[Wire], node.services[Totals]
         self._markets = markets
+        self.wide_tabs = WideTabs(node.home.path)
         self.all: dict[bytes, Deal] = {}
         self._held_bytes = 0
         self.nursery: trio.Nursery | None = None
@@ -128,6 +130,11 @@ class Deals:
         deal.tab.cover = cover.credits
         return deal
 
+    def quotes_wide_tabs(self, seller: bytes) -> bool:
+        """Whether a seller has said that it honours any unspent cover in escrow."""
+        records = (market.records.get(seller) for market in self._markets.values())
+        return any(record and record.has_wide_tabs for record in records)
+
     def wake(self) -> None:
         """Wake the calls that wait for a seller, so that they choose again."""
         for market in self._markets.values():
@@ -146,7 +153,9 @@ class Deals:
         tab = deal.tab
         if deal.session == session and not deal.is_ready and self.get(tab.terms.seller) is deal:
             cover = self._totals.read_cover(tab.terms.buyer, tab.terms.seller)
-            self._totals.put(tab.terms, tab.begin(cover.claimed))
+            is_wide = tab.terms.seller in self.wide_tabs or self.quotes_wide_tabs(tab.terms.seller)
+            total = tab.begin(cover.claimed, cover.escrowed if is_wide else 0)
+            self._totals.put(tab.terms, total)
             self._wire.send(tab.terms.seller, messages.BeginSession(session, tab.signed))
 
     async def _begin_later(self, deal: Deal, session: int) -> None:

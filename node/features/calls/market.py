@@ -69,6 +69,8 @@ class Market:
                 record.note = ""
             record.rates, record.window, record.slots = quote.rates, quote.window, quote.slots or 1
             record.context = None if quote.context is UNSET else quote.context
+            record.has_wide_tabs = bool(quote.wide_tabs)
+            record.bills_cores = bool(quote.per_core)
 
     def explain(self) -> str:
         """Why each invited seller cannot take a call."""

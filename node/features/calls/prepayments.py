@@ -18,7 +18,7 @@ from node.services.once import ASKED
 from node.services.orders import order, require_rules
 from protocols.calls.buying import SPARE_MIN, Tab
 from protocols.calls.rates import round_up
-from protocols.calls.tabs import PURPOSE
+from protocols.calls.tabs import PURPOSE, SLOTS_MAX, UNSPENT_MAX
 from protocols.economy.cells.rules import PREPAID_DEPOSIT
 from protocols.economy.operations.cells import Prepay
 from protocols.economy.operations.tabs import FundTab
@@ -29,6 +29,9 @@ ORDER_SECONDS_MAX = 20.0
 """The longest time that a call waits for the committee to record its prepayment."""
 FREE_SHARE = 4
 """Cover beyond the present need takes at most 1/FREE_SHARE of the account's free credits."""
+KEPT_PARTS = 5
+"""Cover for packs leaves 1/KEPT_PARTS of the account's credits, and of `[calls] prepaid_max`, to
+other uses."""
 _AGAIN_SECONDS = 2.0
 
 
@@ -50,19 +53,36 @@ class _Payment:
     problem: Problem | None = None
 
 
+@dataclass(slots=True)
+class Demand:
+    """The direct packs (batches of function calls) that are admitted for one seller.
+
+    `held` is the most that they may cost, in millionths of a credit. `slots` is the number of packs
+    that the seller runs at once, and `all_slots` the number at all sellers together.
+    """
+
+    slots: int
+    all_slots: int
+    held: int = 0
+
+
 class Prepayments:
     """Makes prepayments in the background, at most one at a time for each seller."""
 
     def __init__(self, node: NodeContext, deals: Deals) -> None:
         self._node, self._deals, self._totals = node, deals, node.services[Totals]
         self._payments: dict[bytes, _Payment] = {}
+        self.demands: dict[bytes, Demand] = {}
+        """By seller with packs under way. The feature `functions` keeps it up to date."""
         node.services.share(self)
 
     def cover(self, tab: Tab, most: int, nursery: trio.Nursery) -> Problem | None:
         """Prepay in the background, if that is due before a call that may cost `most`. Returns the
         reason if the call lacks cover and cannot get it."""
         seller, (lacking, wanted) = tab.terms.seller, tab.plan_prepayment(most)
-        if not wanted:
+        demand = self.demands.get(seller)
+        is_short = demand is not None and demand.held > tab.left
+        if not wanted and not is_short:
             return None
         if (payment := self._payments.get(seller)) is not None and (
             payment.problem is None or trio.current_time() - payment.since < _AGAIN_SECONDS
@@ -74,10 +94,56 @@ class Prepayments:
             credits = self._afford(tab, lacking, wanted)
         except Problem as problem:
             return problem if lacking else None
-        if lacking or 2 * credits >= SPARE_MIN:
+        for_packs = self._plan_for_packs(tab, demand) if demand and is_short else 0
+        credits = max(credits, for_packs)
+        if lacking or for_packs or 2 * credits >= SPARE_MIN:
             self._payments[seller] = _Payment(credits)
             nursery.start_soon(self._pay, seller)
         return None
+
+    def find_reach(self, tab: Tab, demand: Demand) -> int:
+        """The most unspent credits to which a tab may be filled for packs.
+
+        The sellers share the account's credits and the owner's limit in proportion to their slots.
+        """
+        main, seller = self._node.main, tab.terms.seller
+        limit = self._node.config.calls.prepaid_max
+        unspent = sum(self.list_unspent().values())
+        pending = sum(
+            payment.credits
+            for other, payment in self._payments.items()
+            if other != seller and payment.problem is None
+        )
+        free = main.chain.state.stake.get(self._node.key.public, "free")
+        free -= main.chain.state.parameters.operation_fee + self._find_deposit(tab)
+        whole = min(free + unspent, limit)
+        kept = whole // KEPT_PARTS
+        part = (whole - kept) * demand.slots // demand.all_slots
+        possible = tab.unspent + whole - unspent - pending
+        ceiling = UNSPENT_MAX
+        if self._may_widen(seller):
+            wide = min(UNSPENT_MAX * min(demand.slots, SLOTS_MAX), possible - kept)
+            ceiling = max(ceiling, wide)
+        return min(part, possible, ceiling)
+
+    def _may_widen(self, seller: bytes) -> bool:
+        if not self._node.main.committee.rules.escrowed_tabs or self._deals.wide_tabs.trouble:
+            return False
+        return self._deals.quotes_wide_tabs(seller)
+
+    def _plan_for_packs(self, tab: Tab, demand: Demand) -> int:
+        """The credits to add so that a tab covers its packs, and half as many again."""
+        target = min(round_up(demand.held * 3 // 2), self.find_reach(tab, demand))
+        if target > UNSPENT_MAX and not self._deals.wide_tabs.add(tab.terms.seller):
+            target = UNSPENT_MAX
+        return max(0, target - tab.unspent)
+
+    def _find_deposit(self, tab: Tab) -> int:
+        """The credits that the tab's next funding locks as a deposit."""
+        books = self._node.main.chain.state.books
+        if books.rules.escrowed_tabs:
+            return 0 if books.tabs.get(tab.terms.buyer, tab.terms.seller) else TAB_DEPOSIT
+        return 0 if tab.cover else PREPAID_DEPOSIT
 
     def list_unspent(self) -> dict[bytes, int]:
         """The unspent credits in each of this buyer's tabs, by seller."""
@@ -101,8 +167,8 @@ class Prepayments:
         await self._order(seller)
         tab = self._deals.get(seller).tab
         if tab.cover and not tab.signed:  # `Totals` lists only tabs with a signed total
-            claimed = self._totals.read_cover(tab.terms.buyer, seller).claimed
-            self._totals.put(tab.terms, tab.begin(claimed))
+            cover = self._totals.read_cover(tab.terms.buyer, seller)
+            self._totals.put(tab.terms, tab.begin(cover.claimed, cover.escrowed))
         self._deals.wake()
         return payment.problem is None
 
@@ -124,9 +190,7 @@ class Prepayments:
         is too much.
         """
         state, me = self._node.main.chain.state, self._node.key.public
-        deposit = 0 if tab.cover else PREPAID_DEPOSIT
-        if state.books.rules.escrowed_tabs:
-            deposit = 0 if state.books.tabs.get(me, tab.terms.seller) else TAB_DEPOSIT
+        deposit = self._find_deposit(tab)
         extra = state.parameters.operation_fee + deposit
         if (free := state.stake.get(me, "free")) < lacking + extra:
             parts = f"fee and a deposit of {deposit}" if deposit else "fee"

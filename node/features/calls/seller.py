@@ -14,6 +14,8 @@ from functools import partial
 import trio
 from msgspec import UNSET
 
+from econode.formats.direct_packs import read_head
+from econode.formats.pack_format import InvalidPack
 from identity.errors import InvalidBytes, InvalidSchema
 from node.features.calls.totals import Totals
 from node.features.calls.wares import CallFailed, Ware, Wares, Work
@@ -163,11 +165,20 @@ class Seller:
     def _quote(self, buyer: bytes, capability: bytes) -> messages.Quote:
         ware = self._offer(buyer, capability)
         if isinstance(ware, str):
-            return messages.Quote(capability, None, 1, ware)
-        slots = min(ware.jobs, messages.WINDOW_MAX) if self._wares.is_timed(capability) else UNSET
+            return messages.Quote(capability, None, 1, ware, wide_tabs=True)
+        is_timed = self._wares.is_timed(capability)
+        slots = min(ware.jobs, messages.WINDOW_MAX) if is_timed else UNSET
         model, window = self._wares.models.get(capability), choose_window(ware.jobs)
         context = UNSET if model is None else model.context
-        return messages.Quote(capability, ware.rates, window, slots=slots, context=context)
+        return messages.Quote(
+            capability,
+            ware.rates,
+            window,
+            slots=slots,
+            context=context,
+            wide_tabs=True,
+            per_core=is_timed or UNSET,
+        )
 
     def _begin(self, buyer: bytes, begin: messages.BeginSession) -> None:
         node, totals = self._node, self._totals
@@ -232,7 +243,7 @@ class Seller:
         window = max(sale.windows.get(capability, 0), choose_window(ware.jobs))
         sale.windows[capability] = window
         taken = sum(each.capability == capability for each in sale.runs.values())
-        if run.rates != ware.rates or taken > window:
+        if not self._accepts_rates(run, ware, data) or taken > window:
             self._wire.send(buyer, self._quote(buyer, capability))
             self._fail(sale, number, "repriced", "its rates or its window have changed")
             return
@@ -252,6 +263,17 @@ class Seller:
         if meter.has_limits:
             run.work.announce = partial(self._announce, buyer, sale.session, number)
         self._nursery.start_soon(self._work, sale, number, run, ware)
+
+    def _accepts_rates(self, run: _Run, ware: Ware, data: bytes) -> bool:
+        """Whether a call names the ware's rates, or those for all the cores that it reserves.
+        Buyers of release 0.3.0 always name the rates of one core."""
+        if run.rates == ware.rates:
+            return True
+        try:
+            cores = read_head(data).cores if self._wares.is_timed(run.capability) else 1
+        except InvalidPack:
+            return False
+        return run.rates == ware.rates.scale_to_cores(cores)
 
     async def _announce(self, buyer: bytes, session: int, number: int) -> None:
         self._wire.send(buyer, messages.Started(session, number))

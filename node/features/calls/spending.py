@@ -24,9 +24,15 @@ _FLUSH_SECONDS = 0.1
 @dataclass(slots=True)
 class _Purse:
     reserved: int = 0
-    """The credits reserved for the token's calls under way."""
+    """The whole credits that are reserved from the token's limit for `held`."""
+    held: int = 0
+    """The millionths that the token's calls under way may cost."""
     change: int = 0
     """The unused millionths of the last whole credit that was charged to the token."""
+
+    def count_credits(self, amount: int) -> int:
+        """The whole credits that it takes, beside the change, to pay `amount` millionths."""
+        return round_up(max(0, amount - self.change))
 
 
 class Spending:
@@ -60,8 +66,9 @@ class Spending:
             return None
         grant = asker.grant
         grant.begin_period(read_clock_ms())
-        others = grant.reserved - self._get(asker).reserved
-        return max(0, asker.grant.limit - grant.spent - others) * MICRO
+        purse = self._get(asker)
+        others = grant.reserved - purse.reserved
+        return max(0, asker.grant.limit - grant.spent - others) * MICRO + purse.change
 
     def refuse(self, asker: Asker | None, most: int) -> None:
         """Raise the spending-limit Problem for a call that may cost more than `find_left`."""
@@ -77,11 +84,13 @@ class Spending:
         """
         if asker is None:
             return True
-        purse, credits, left = self._get(asker), round_up(most), self.find_left(asker)
-        if left is not None and purse.reserved and credits + purse.reserved > left // MICRO:
+        purse, left = self._get(asker), self.find_left(asker)
+        if left is not None and purse.held and purse.held + most > left:
             return False
+        credits = purse.count_credits(purse.held + most) - purse.reserved
         asker.book.reserve(asker.grant, credits)
         purse.reserved += credits
+        purse.held += most
         return True
 
     def settle(self, asker: Asker | None, most: int, price: int) -> None:
@@ -91,13 +100,16 @@ class Spending:
         if asker is None:
             return
         purse = self._get(asker)
-        asker.book.release(asker.grant, round_up(most))
-        purse.reserved -= round_up(most)
-        if credits := round_up(max(0, price - purse.change)):
+        credits = purse.count_credits(price)
+        purse.change += credits * MICRO - price
+        purse.held -= most
+        released = purse.reserved - purse.count_credits(purse.held)
+        asker.book.release(asker.grant, released)
+        purse.reserved -= released
+        if credits:
             asker.book.spend(asker.grant, credits)
             self._spender = asker
             self._news.set()
-        purse.change += credits * MICRO - price
 
     def _get(self, asker: Asker) -> _Purse:
         purse = self._purses.get(asker.grant.id) or _Purse()

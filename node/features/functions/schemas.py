@@ -32,9 +32,10 @@ class SellersRequest(Answer, frozen=True, forbid_unknown_fields=True):
 class FunctionSeller(Answer, frozen=True):
     """A seller of functions, and this node's record of it.
 
-    `slots` are the direct packs that it runs at once; with 0 it takes only tasks, and `note` says
-    why. `rate` is its price of a second, in credits. `passed` counts its passed checks. It is
-    `suspect` if it or an account that invited it was outvoted, and `avoided` for a week after that.
+    `slots` are the direct packs with the request's needs that it runs at once; with 0 it takes only
+    tasks, and `note` says why. `rate` is its price of a second of such a pack, in credits. `passed`
+    counts its passed checks. It is `suspect` if it or an account that invited it was outvoted, and
+    `avoided` for a week after that.
     """
 
     peer: str

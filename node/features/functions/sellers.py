@@ -12,6 +12,7 @@ from statistics import median_low
 
 import trio
 
+from crdt.facts.resources import Needs
 from econode.runtime.function_call import CAPABILITY
 from identity.keys import compute_peer_id
 from node.features.calls.buyer import Buyer
@@ -30,6 +31,7 @@ from node.schemas.needs import read_needs
 from node.schemas.peer_ids import read_peer_id
 from node.services.trading import describe_trading
 from protocols.calls.rates import MICRO, Rates
+from protocols.calls.routing import Record
 from protocols.calls.timed import compute_functions_id
 
 DIRECT_MAX, LISTED_MAX = 16, 256
@@ -95,6 +97,27 @@ class Sellers:
             return f"it asks more than {RATE_FACTOR} times the usual price of a second"
         return ""
 
+    def count_slots(self, record: Record, needs: Needs | None) -> int:
+        """The number of packs with these needs that a seller runs at once."""
+        if needs is None or not any(needs.amounts):
+            return record.slots
+        agent = self._node.main.chain.state.books.agents.get(record.seller)
+        if agent is None or not agent.resources:
+            return record.slots
+        pairs = zip(agent.resources.amounts, needs.amounts, strict=True)
+        return min(record.slots, *(whole // needed for whole, needed in pairs if needed))
+
+    def count_paid_cores(self, market: Market, needs: Needs | None) -> int:
+        """The number of cores for whose time a pack with these needs pays.
+
+        A seller of release 0.3.0 bills one core. While such a seller could run the pack, all are
+        paid for one, because an Executor drops a seller that costs several times the usual.
+        """
+        if needs is None or needs.cores <= 1:
+            return 1
+        able = [x for x in market.records.values() if x.rates and self.count_slots(x, needs)]
+        return needs.cores if all(each.bills_cores for each in able) else 1
+
     def _note_verdicts(self, told: SellersRequest) -> None:
         """Record the check results that a program reports.
 
@@ -136,7 +159,8 @@ class Sellers:
         ]
         fit.sort(key=lambda key: key not in market.invited)
         sellers = (
-            self._describe(native, market, x, prices[x], is_trading) for x in fit[:LISTED_MAX]
+            self._describe(native, market, x, prices[x], needs or None, is_trading)
+            for x in fit[:LISTED_MAX]
         )
         return FunctionSellers(tuple(sellers), *amounts, is_trading)
 
@@ -152,7 +176,13 @@ class Sellers:
                 await market.lot.park()
 
     def _describe(
-        self, native: bytes, market: Market, seller: bytes, price: int, is_trading: bool
+        self,
+        native: bytes,
+        market: Market,
+        seller: bytes,
+        price: int,
+        needs: Needs | None,
+        is_trading: bool,
     ) -> FunctionSeller:
         record, note = market.records.get(seller), ""
         rates = record.rates if record else None
@@ -168,7 +198,9 @@ class Sellers:
             unspent = self._buyer.deals.get(seller).tab.unspent * MICRO
             if unspent < max(1, rates.per_output * _COVER_MS_MIN):
                 note = "its tab has no cover left, and the committee cannot add any now"
-        slots = record.slots if record and not note else 0
+        slots = self.count_slots(record, needs) if record and not note else 0
+        if rates and record and record.bills_cores:
+            rates = rates.scale_to_cores(self.count_paid_cores(market, needs))
         rate = rates.per_output * 1_000 / MICRO if rates else price / MICRO
         return FunctionSeller(
             compute_peer_id(seller), slots, rate, note, *self._records.read(seller)

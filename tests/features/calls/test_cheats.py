@@ -87,7 +87,7 @@ def test_a_seller_without_its_file_honours_no_more_than_can_be_unspent(tmp_path,
         assert (await call()).paid.price == PRICE
         assert sim.read_tab("alice")[0] == (sim.read_cover() - UNSPENT_MAX - 1) * MICRO + PRICE
 
-    play(tmp_path, story)
+    play(tmp_path, story, semantics=5)  # with escrow, its claims protect the seller
 
 
 def test_a_buyer_gets_nothing_beyond_its_cover(tmp_path, monkeypatch):
