@@ -8,6 +8,7 @@ import typer
 
 from devnet.bench.jobs.command import jobs
 from devnet.bench.owner_command import owner
+from devnet.bench.work.scale_command import scale
 from node.commands.common import JsonOption, hint, make_app, show
 
 if TYPE_CHECKING:
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 app = make_app("Benchmark this machine and the node. docs/performance.md explains each figure.")
 app.command("jobs")(jobs)
 app.command("owner")(owner)
+app.command("scale")(scale)
 
 DirectoryOption = Annotated[
     Path | None,

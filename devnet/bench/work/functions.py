@@ -54,6 +54,13 @@ def add_functions(
             )
 
 
+def time_lone_call(system: str, scale: float, directory: Path | None) -> float:
+    """The milliseconds of one call on a warm system, "econode" or "dask". Raises Problem."""
+    if system == "econode":
+        return _measure_own(scale, directory, "lone_call").get("lone_call")
+    return _measure(system, scale, {}, "lone_call").get("lone_call")
+
+
 def _measure_own(
     scale: float, directory: Path | None, *figures: str, delay_ms: float = 0
 ) -> Report:
