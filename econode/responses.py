@@ -367,7 +367,7 @@ class JobShown(TypedDict):
     `machines`; `held` is what the `open_tasks` and the direct calls under way may still cost. In
     the state `stopped`, no task is open and the program has been silent for a minute. `reason` says
     why an input or a task last failed, and `waits` why a running job does not get on. `left_ms`
-    assumes the present attempt's speed."""
+    assumes the present attempt's speed. `notes` are those of the program's last report."""
 
     id: str
     name: str
@@ -387,6 +387,7 @@ class JobShown(TypedDict):
     reason: str
     waits: str
     machines: list[JobMachine]
+    notes: list[str]
 
 
 class JobPage(TypedDict):
