@@ -21,7 +21,7 @@ from econode.pool.scheduling.events import Ended, Event, Submitted, TaskWanted, 
 from econode.pool.scheduling.model import Item, Policy, Stage
 from econode.pool.scheduling.records import Records
 from econode.pool.scheduling.scheduler import Scheduler
-from econode.pool.termination import start_thread
+from econode.pool.termination import run_uninterrupted, start_thread
 
 A = TypeVar("A", bound=Action)
 
@@ -82,13 +82,17 @@ class Dispatcher:
         follow: Callable[[CallFuture], None] = lambda _: None,
     ) -> None:
         """Add a call. `follow` gets its future once it is accepted. Raises RuntimeError."""
+        run_uninterrupted(self._submit, Submitted(call.program, call, has_more, stage), follow)
+
+    def _submit(self, event: Submitted, follow: Callable[[CallFuture], None]) -> None:
+        call = cast(Call, event.item)
         with self.changed:
             self.check_open()
             follow(call.future)
             call.future.on_cancel = MethodType(self._note_cancelled, call)
             self.submissions += 1
-            actions = self._handle(Submitted(call.program, call, has_more, stage))
-            if stage is not Stage.WAITING:
+            actions = self._handle(event)
+            if event.stage is not Stage.WAITING:
                 call.future.begin()
             elif len(call.program.waiting) == 1:
                 self.changed.notify_all()
@@ -96,6 +100,9 @@ class Dispatcher:
 
     def tell(self, event: Event) -> None:
         """Report an event. The caller must not hold `changed`."""
+        run_uninterrupted(self._tell, event)  # else Ctrl-C could lose an action
+
+    def _tell(self, event: Event) -> None:
         with self.changed:
             actions = self._handle(event)
         self._perform(actions)
@@ -134,7 +141,7 @@ class Dispatcher:
                     self.on_fault(error)
         finally:
             self._thread.due = None
-            if due:  # a notebook may keep using the Executor after Ctrl-C
+            if due:  # a callback or a signal handler of the program has raised
                 start_thread(self._perform, list(due))
 
 

@@ -347,7 +347,8 @@ class Executor(concurrent.futures.Executor):
             raise ValueError(f"expected a chunksize of at least 1, got {chunksize}")
         until_s = None if timeout is None else time.monotonic() + timeout
         seen: Seen = {}
-        make_call = self._programs.bind(fn, seen, is_chunked=chunksize > 1)
+        is_steady = buffersize is None and all(map(mapping.is_steady, iterables))
+        make_call = self._programs.bind(fn, seen, is_chunked=chunksize > 1, is_steady=is_steady)
         calls = mapping.make_calls(make_call, iterables, seen, chunksize)
         first = (self._submit(call, has_more=True) for call in islice(calls, buffersize))
         futures = mapping.take_or_cancel(first, self._abandon)

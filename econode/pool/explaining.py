@@ -7,13 +7,13 @@ from econode.pool.scheduling.scheduler import Scheduler
 
 WORTH_TELLING_SECONDS = 30.0
 _IDLE_SHARE, _LISTED_SHARE = 0.5, 0.02
-_LINES = 15
+_LINES, _REASON_CHARS = 15, 300
 
 
 def list_notes(scheduler: Scheduler) -> list[str]:
     """The details that `econode job show` lists."""
     notes = [
-        f"{share:.0%} of the time of {peer} was idle: {clean(reason)}"
+        f"{share:.0%} of the time of {peer} was idle: {clean(reason[:_REASON_CHARS])}"
         for share, peer, reason in scheduler.idleness.list_idle()[:_LINES]
         if share >= _LISTED_SHARE
     ]

@@ -47,17 +47,23 @@ def unchunk(chunks: Generator[Any, None, None]) -> Iterator[Any]:
             yield from chunk
 
 
+def is_steady(iterable: Iterable[Any]) -> bool:
+    """Whether iterating runs none of the user's code, which might change an earlier value."""
+    return isinstance(iterable, Collection | repeat)
+
+
 def zip_arguments(iterables: Sequence[Iterable[Any]], seen: Seen) -> Iterator[tuple[Any, ...]]:
     """Yield the arguments of each call.
 
     `seen` remembers large values that were already shared. An iterator may change an array and
     yield it again, so values that came from iterators are removed from `seen` after each call.
     """
-    steady = [isinstance(each, Collection | repeat) for each in iterables]
+    steady = [*map(is_steady, iterables)]
     kept = set(seen)
     for args in zip(*iterables, strict=False):
         yield args
         if not all(steady):
+            kept &= seen.keys()  # the id of a forgotten value may be reused
             kept.update(seen.keys() & map(id, compress(args, steady)))
             for key in seen.keys() - kept:
                 del seen[key]

@@ -302,6 +302,11 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 return own_modules.read, (value.__module__, value.__qualname__)
         return super().reducer_override(value)
 
+    def list_pickled(self) -> list[Any]:
+        """List the objects that were pickled, directly or through a stand-in."""
+        direct = (value for _, value in self.memo.copy().values())
+        return [*direct, *(value for value, _ in self._stand_ins.values())]
+
     def _becomes_file(self, value: Any) -> bool:
         if len(self._notes.paths) >= _LARGE_MAX or not _is_large(value):
             return False
@@ -454,7 +459,7 @@ def _has_sets(data: bytes, pickler: Pickler) -> bool:
     if not any(mark in data for mark in _SETS):
         return False
     # A large pickle has those bytes by chance.
-    return any(type(value) in (set, frozenset) for _, value in pickler.memo.copy().values())
+    return any(type(value) in (set, frozenset) for value in pickler.list_pickled())
 
 
 def is_plain(value: Any) -> bool:

@@ -7,6 +7,7 @@ own, that handler is not replaced.
 A program that ends normally waits for its Executors' calls before its exit handlers run.
 """
 
+import _signal  # type: ignore[import-not-found]  # the wrappers in `signal` are ten times slower
 import os
 import signal
 import threading
@@ -36,6 +37,22 @@ def masking(*, is_blocked: bool) -> Iterator[None]:
         yield
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+def run_uninterrupted(work: Callable[..., None], *args: object) -> None:
+    """Call a short function, and raise the KeyboardInterrupt of a Ctrl-C only afterwards."""
+    is_main = threading.current_thread() is threading.main_thread()
+    if not is_main or _signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
+        work(*args)
+        return
+    caught = []
+    _signal.signal(signal.SIGINT, lambda number, _: caught.append(number))
+    try:
+        work(*args)
+    finally:
+        _signal.signal(signal.SIGINT, signal.default_int_handler)
+        if caught:
+            raise KeyboardInterrupt
 
 
 def start_thread(work: Callable[..., object], *args: object) -> threading.Thread:

@@ -342,7 +342,8 @@ class Surroundings:
             return
         self._busy.has_noted = False
         path = os.path.abspath(os.fsdecode(given))
-        if self._home and flags & (os.O_TRUNC | os.O_EXCL) and not os.path.lexists(path):
+        is_in_project = self._home is not None and path.startswith(self._folder)
+        if is_in_project and flags & (os.O_TRUNC | os.O_EXCL) and not os.path.lexists(path):
             self.created.add(path)
         if flags & os.O_TRUNC and self._home is not None and self._home.is_output(path):
             self._written.add(path)  # a seller may replace this file, too

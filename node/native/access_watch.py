@@ -21,9 +21,11 @@ from node.native.system_calls import WATCHED, Watched
 
 _CURRENT_FOLDER = 0xFFFFFF9C  # AT_FDCWD
 _SYSTEM = re.compile(
-    r"/(proc|sys|dev|etc|usr(?!/src)|lib(32|64)?|s?bin|run(?!/media)|var/(cache|run))/|.*-packages/"
+    r"/(proc|sys|dev|etc|usr(?!/src)|lib(32|64)?|s?bin|run(?!/media)|var/(cache|run))/"
+    r"|.*/(site|dist)-packages/"
 )
 """Folders in which programs and libraries look for optional files of their own."""
+_SYSTEM_WRITES = re.compile(r"/(proc|sys|dev|var/cache/fontconfig)/|.*/__pycache__/")
 _SHARED_MEMORY = re.compile(r"/dev/shm/(?!sem\.|__KMP_)")
 """Named shared memory, except what multiprocessing and OpenMP create for themselves."""
 
@@ -74,6 +76,8 @@ class AccessWatch:
             given = _read_text(thread, arguments[index])
             folder = arguments[index - 1] & 0xFFFFFFFF if call.is_at else _CURRENT_FOLDER
             path = _resolve(thread, folder, given)
+            if not path.startswith("/"):  # the descriptor is no folder
+                continue
             if call.is_open:
                 kind = _name_access(arguments[index + 1])
             if call.is_refused:
@@ -99,7 +103,8 @@ class AccessWatch:
             if kind != READ and not os.path.isdir(os.path.dirname(path)):
                 return WRITE, name
             return None if kind == WRITE or os.path.lexists(path) else (kind, name)
-        is_system = _SYSTEM.match(f"{path}/") and not _SHARED_MEMORY.match(path)
+        ignored = _SYSTEM if kind == READ else _SYSTEM_WRITES
+        is_system = ignored.match(f"{path}/") and not _SHARED_MEMORY.match(path)
         is_above = self._work.startswith(os.path.join(path, ""))  # as `mkdir -p` visits them
         if not is_beside and (is_installed or is_system or is_above):
             return None

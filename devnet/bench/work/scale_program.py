@@ -46,7 +46,7 @@ def _time_sleep(system: str, slots: int, calls: int, call_ms: int) -> dict[str, 
     if system == "econode":
         with econode.Executor(local=0) as pool:
             seconds = _time(lambda: list(pool.map(work, numbers)), numbers)
-        return {"seconds": seconds, "check_rate": getattr(pool, "check_rate", -1.0)}
+        return {"seconds": seconds, "check_rate": pool.check_rate}
     distributed = importlib.import_module("distributed")
     processes = min(slots, _DASK_PROCESSES)
     cluster = distributed.LocalCluster(

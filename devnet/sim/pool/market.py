@@ -5,12 +5,11 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple, cast
 
-from protocols.calls.allowance import Fund, fit_allowance
-
 from devnet.sim.pool.plan import RATE, Plan, SellerPlan
 from econode.pool.scheduling.actions import SendPack
 from econode.pool.scheduling.events import Failed, Fault, PackEnded, Quote
 from econode.pool.scheduling.model import Item
+from protocols.calls.allowance import Fund, fit_allowance
 from protocols.calls.rates import MICRO, Rates
 
 _RATES = Rates(0, 0, round(RATE * MICRO / 1_000))

@@ -36,6 +36,8 @@ class Plan:
     budget: float = inf
     cancelled: frozenset[int] = frozenset()
     seed: int = 0
+    unfetched_share: float = 0.0
+    """The share of checked results whose files cannot be fetched."""
 
     def compute_home_seconds(self) -> float:
         """The job's time in a process pool."""
@@ -86,4 +88,5 @@ def draw_plan(seed: int) -> Plan:
         budget=chance.choice((inf, inf, inf, 1 + RATE * sum(seconds) * 2 * chance.random())),
         cancelled=frozenset(chance.choices(range(count), k=chance.choice((0, 0, 0, 3)))),
         seed=seed,
+        unfetched_share=chance.choice((0.0, 0.0, 0.0, 0.3)),
     )

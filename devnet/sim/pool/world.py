@@ -49,6 +49,7 @@ class World:
         self.log: list[tuple[float, actions.Action]] = []
         self._timers: list[tuple[float, int, Callable[[], None]]] = []
         self._order = count()
+        self._chance = random.Random(plan.seed)
         self._due: deque[actions.Action] = deque()
         self._runs: set[Run] = set()
         self._packs = Counter[str]()
@@ -158,6 +159,10 @@ class World:
             verdict = Verdict.PASSED
         elif any(run.outcome and run.is_imitation for run in runs):
             verdict = Verdict.DIFFERS
+        elif any(run.outcome for run in runs):
+            verdict = Verdict.DOUBTFUL
+        if check.batch and not runs and self._chance.random() < self.plan.unfetched_share:
+            verdict = Verdict.UNFETCHED
         self._tell(events.Compared(check, len(runs), verdict, ValueError("the results differ")))
 
     def _release(self, item: Item, result: Result, label: str) -> None:

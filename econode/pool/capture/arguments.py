@@ -33,9 +33,10 @@ class _Part:
 
 
 class ArgumentPacker:
-    """Pickles the arguments of one function's calls. `seen` also remembers their large parts."""
+    """Pickles the arguments of one function's calls. `seen` also remembers steady large parts."""
 
-    def __init__(self, packer: Packer, seen: Seen, *, is_chunked: bool) -> None:
+    def __init__(self, packer: Packer, seen: Seen, *, is_chunked: bool, is_steady: bool) -> None:
+        self._is_steady = is_steady
         self._is_chunked = is_chunked
         self._packer = packer
         self._seen = seen
@@ -84,14 +85,13 @@ class ArgumentPacker:
         """Find the large values, also within small containers, chunks and joblib's batches."""
         parts: dict[_Part, Shared] = {}
         visited: set[int] = set()
-        known = self._seen
+        known = self._seen if self._is_steady else {}
         for value in islice(values, _VISITS):  # the list grows meanwhile
             if _is_small_and_plain(value) or id(value) in visited or len(parts) == _PARTS:
                 continue
             visited.add(id(value))
             if type(value).__module__ == "joblib.parallel":
                 values += getattr(value, "items", ())
-                known = {}  # joblib's generator may change a value between two calls
             elif descends and id(value) not in known and _is_small_container(value):
                 values += value.values() if type(value) is dict else value
             elif entry := known.get(id(value)) or self._share_if_large(value):
@@ -122,8 +122,8 @@ def _is_small_container(value: Any) -> bool:
 def _list_objects(pickled: Pickled) -> dict[int, Any]:
     """The objects in a pickle for which it matters whether they are the same or copies, by id."""
     return {
-        key: value
-        for key, (_, value) in pickled.pickler.memo.copy().items()
+        id(value): value
+        for value in pickled.pickler.list_pickled()
         if not isinstance(value, _WITHOUT_IDENTITY) and type(value).__module__ != "numpy.dtypes"
     }
 

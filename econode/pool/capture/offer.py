@@ -121,7 +121,7 @@ class Offer:
         if len(files) == FILES_MAX:  # files from `Executor.share` have used up the limit
             return
         files.append(listed)
-        common = (name for name, count in call.program.missed.items() if count > 1)
+        common = (name for name, count in dict(call.program.missed).items() if count > 1)
         wanted = dict.fromkeys([*sorted(reads.missed), *reads.named, *common])
         sent = []
         for name in (each for each in wanted if listing.get(each, FOLDER) != FOLDER):

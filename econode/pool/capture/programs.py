@@ -160,11 +160,17 @@ class Programs:
         return Shared(file, path)
 
     def bind(
-        self, function: Callable[..., Any], seen: Seen, *, is_chunked: bool = False
+        self,
+        function: Callable[..., Any],
+        seen: Seen,
+        *,
+        is_chunked: bool = False,
+        is_steady: bool = False,
     ) -> Callable[..., Call]:
         """Pickle a function as it is now. Returns a function that makes a `Call` from arguments.
 
         With `is_chunked`, that function takes a list of the arguments of several calls.
+        `is_steady` says that the user's code cannot change an argument between two calls.
         """
         if not callable(function):
             raise TypeError(f"expected a function, got {type(function).__name__}")
@@ -192,7 +198,7 @@ class Programs:
         )
         self._store.pin(shared._path for _, shared in seen.values())
         self._store.pin(reach.needs.paths.values())
-        arguments = ArgumentPacker(self._packer, seen, is_chunked=is_chunked)
+        arguments = ArgumentPacker(self._packer, seen, is_chunked=is_chunked, is_steady=is_steady)
         return partial(self._make_call, bound, seen, arguments)
 
     def _read_settings(self, reach: Reach) -> Settings:

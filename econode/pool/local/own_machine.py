@@ -97,20 +97,30 @@ class _Process:
             self._child = self._child or self._start()
             return self._child
 
-    def end_call(self, number: int, *, for_good: bool = False) -> bool:
+    def end_call(
+        self, number: int, may_end: Callable[[], bool] = lambda: True, *, for_good: bool = False
+    ) -> bool:
         """Send the process a signal, and kill the programs that it has started. Called from another
-        thread. With `for_good`, no new process is started. Returns whether there was a process."""
+        thread. With `for_good`, no new process is started. Returns False if there is no process, or
+        if `may_end` objects while all are frozen."""
         with self._lock:
             self._is_stopped |= for_good
             if self._child is None:
                 return False
-            if self._child.poll() is None:
-                process = {self._child.pid}
-                send_signal(process, signal.SIGSTOP)
-                send_signal(freeze_descendants(self._child.pid), signal.SIGKILL)
+            if self._child.poll() is not None:
+                return True
+            process = {self._child.pid}
+            programs: set[int] = set()
+            send_signal(process, signal.SIGSTOP)
+            try:
+                programs = freeze_descendants(self._child.pid)
+                if not may_end():
+                    return False
+                send_signal(programs, signal.SIGKILL)
                 send_signal(process, number)
-                send_signal(process, signal.SIGCONT)
-            return True
+                return True
+            finally:
+                send_signal(process | programs, signal.SIGCONT)
 
     def close(self) -> int:
         """Let the process exit normally, or else kill it. Returns its exit code."""
@@ -207,8 +217,9 @@ class OwnWorker:
         try:
             reply = process.ask(request, listen)
         except ProcessBroke as broke:
-            if self._has_dropped:
-                raise Interrupted(broke.detail) from None
+            with self._lock:
+                if self._has_dropped:
+                    raise Interrupted(broke.detail) from None
             raise
         finally:
             with self._lock:
@@ -220,14 +231,17 @@ class OwnWorker:
                 raise FunctionFailed(f"a call has changed its read-only copy of {copy.original}")
         return reply
 
-    def interrupt(self, call: Call, *, kills: bool = False) -> bool:
+    def interrupt(
+        self, call: Call, may_end: Callable[[], bool] = lambda: True, *, kills: bool = False
+    ) -> bool:
         """Unwind or kill the run of `call`, which then raises Interrupted. Called from another
-        thread. Returns False if no process is running that call."""
+        thread. Returns False if no process is running that call, or `may_end` objects."""
         with self._lock:
             if self._running is None or self._running[0] is not call:
                 return False
-            self._has_dropped = True
-            return self._running[1].end_call(signal.SIGKILL if kills else INTERRUPT)
+            number = signal.SIGKILL if kills else INTERRUPT
+            self._has_dropped |= self._running[1].end_call(number, may_end)
+            return self._has_dropped
 
     def stop_checks(self) -> None:
         """Kill a running check. Called from another thread."""

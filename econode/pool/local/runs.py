@@ -65,15 +65,18 @@ class OwnRuns:
     def _stop_later(self, action: StopRun) -> None:
         start_thread(self.stop, action.run)
 
-    def stop(self, run: Run) -> bool:
-        """Stop a run, and wait for its end. Returns False if it has, or will have, a result."""
+    def stop(self, run: Run, may_stop: Callable[[], bool] = lambda: True) -> bool:
+        """Stop a run, and wait for its end. Returns False if it has, or will have, a result.
+
+        `may_stop` is asked while the run's processes are frozen.
+        """
         running = self._running.get(run)
         young_s = run.began_s + _YOUNG_SECONDS - time.monotonic()
         if running is None or _gives_result(run) or running.has_returned.wait(young_s):
             return False
         call = cast(Call, run.item)
-        while not running.worker.interrupt(call):  # its process is still starting
-            if running.has_returned.wait(_YOUNG_SECONDS):
+        while not running.worker.interrupt(call, may_stop):  # its process may still be starting
+            if not may_stop() or running.has_returned.wait(_YOUNG_SECONDS):
                 return False
         if not running.has_returned.wait(_UNWIND_SECONDS):
             running.worker.interrupt(call, kills=True)
@@ -85,6 +88,11 @@ class OwnRuns:
         self._is_killed = True
         for worker in self._workers:
             worker.stop()
+        for call in self._dispatcher.list_calls():
+            if (
+                call.run not in self._running
+            ):  # a signal handler's exception may have lost its start
+                self._endings.end(call, CancelledError())
 
     def close(self) -> None:
         """Let the processes exit. Call it once all calls have ended."""

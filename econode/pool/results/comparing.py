@@ -47,8 +47,11 @@ class Comparer:
         own, imitated = outcomes.get(False), outcomes.get(True)
         if imitated is not None:
             self._compare_imitation(call, own, imitated, theirs)
-        elif own is None or _compare(call, own, theirs, self._tolerance):
+        elif own is None:
             return Verdict.NEEDS_RUN
+        elif _compare(call, own, theirs, self._tolerance):
+            is_far = _compare(call, own, theirs, _OTHER_KERNELS)
+            return Verdict.DOUBTFUL if is_far else Verdict.NEEDS_RUN
         return Verdict.PASSED
 
     def _compare_imitation(

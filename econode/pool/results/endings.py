@@ -19,7 +19,7 @@ from typing import cast
 
 from econode.pool.calls import OWN, Call, Outcome
 from econode.pool.dispatcher import Dispatcher
-from econode.pool.results.arrivals import Arrivals
+from econode.pool.results.arrivals import Arrivals, list_written
 from econode.pool.results.cache import Cache
 from econode.pool.results.decoding import Reply, read_result
 from econode.pool.results.notes import Speaker
@@ -50,7 +50,7 @@ class Endings:
         self.speaker = Speaker()
         self.dispatcher = dispatcher
         self.review = review or Review(dispatcher)
-        self.stop_run: Callable[[Run], bool] = lambda _: False
+        self.stop_run: Callable[[Run, Callable[[], bool]], bool] = lambda *_: False
         """Stops a run on this machine. Returns False if that run gives the result instead."""
         dispatcher.on(Fail, lambda action: self.fail(cast(Call, action.item), action.error))
         dispatcher.on(Distrust, self._distrust)
@@ -142,9 +142,14 @@ class Endings:
         delivery = call, outcome, reply.notes, self.review.trusts(outcome)
         if runs_here:
             self.dispatcher.tell(Reserved(call))
-        # A run on this machine that has begun to write the same files goes on.
-        run = call.run
-        if run is not None and (self._arrivals.find_refusal(*delivery) or not self.stop_run(run)):
+
+        def may_stop() -> bool:
+            """A run that has begun the same files, or changes existing ones, must go on."""
+            names = (x for x in list_written(outcome, reply.notes) if not x.endswith("/"))
+            exists = any(os.path.lexists(os.path.join(call.context.folder, x)) for x in names)
+            return not (exists or reply.notes.removed or self._arrivals.find_refusal(*delivery))
+
+        if (run := call.run) is not None and not self.stop_run(run, may_stop):
             self.review.send_home(call)
             return None
         if not (outcome.files or reply.notes.left or reply.notes.removed):

@@ -158,6 +158,8 @@ class Checking:
 
     def release_passed(self) -> None:
         for account in list(self._holding):
+            if any(check.is_doubtful for check in account.checks):
+                continue
             is_trusted = self._records.is_trusted(account.seller.peer)
             for batch in list(account.held):
                 if batch.checks and is_trusted:
@@ -265,9 +267,11 @@ class Checking:
         check, runs, verdict, error = compared
         account = check.account
         check.is_comparing = False
+        check.is_doubtful = verdict is Verdict.DOUBTFUL
         account.workload.being_read.discard(check)
         if verdict is Verdict.DIFFERS and check.is_open and self._can_vote(check):
             check.checker = Checker.SELLER
+            check.is_doubtful = True
             self._ask_seller([check])
         elif verdict is Verdict.DIFFERS:  # it counts even if nothing waits for the check any more
             self._stop_buying(account, error)
@@ -275,8 +279,8 @@ class Checking:
             account.workload.timing.note_check(check.runs[0].seconds)
             self._pass(check, check.runs[0].seconds)
         elif not check.is_open:
-            return
-        elif verdict is Verdict.NEEDS_RUN:
+            self._warn_if_doubtful(check)
+        elif verdict in (Verdict.NEEDS_RUN, Verdict.DOUBTFUL):
             if runs < len(check.runs):
                 self._compare(check)
             elif check.run is None:
@@ -286,6 +290,23 @@ class Checking:
             state.discard_held(account)
         else:
             self._release_unchecked(check, verdict, error)
+
+    def close_account(self, account: Account) -> None:
+        """End the checks of a workload that has no items left."""
+        for check in list(account.checks):
+            self._warn_if_doubtful(check)
+            self._state.close_check(check)
+        account.held.clear()
+
+    def _warn_if_doubtful(self, check: Check) -> None:
+        seller = check.account.seller
+        if check.is_doubtful and seller.released and check.account.workload.error is None:
+            told = (
+                f"{check.item.workload.name} gives another result on worker {seller.peer} than on"
+                f" this machine; {seller.released} of that worker's results were used before"
+            )
+            self._records.note_failed(seller.peer, is_outvoted=False)
+            self._state.actions += [Distrust(seller.peer), Warn(told)]
 
     def _can_vote(self, check: Check) -> bool:
         """Whether other sellers can decide on a result that differs from this machine's. Else one
@@ -354,7 +375,7 @@ class Checking:
         }
         for check in pack.checks:
             check.pack = None
-            if check in results and seller.presence is not Presence.BANNED:
+            if check in results:
                 check.rivals[seller.peer] = results[check]
             if check in results or not results:
                 check.asked.add(seller)
@@ -372,7 +393,10 @@ class Checking:
     def _decide(self, check: Check) -> bool:
         """End a check by the other sellers' results. Returns False if it needs another vote."""
         workload = check.account.workload
+        sellers = self._state.sellers
         rivals = check.rivals
+        for peer in [peer for peer in rivals if sellers[peer].presence is Presence.BANNED]:
+            del rivals[peer]
         differing = [peer for peer in rivals if not self._agree(check.result, rivals[peer])]
         if len(differing) < len(rivals):
             if check.runs:

@@ -175,6 +175,8 @@ class Verdict(Enum):
     PASSED = auto()
     DIFFERS = auto()
     NEEDS_RUN = auto()
+    DOUBTFUL = auto()
+    """This machine's own run clearly differs, and an imitation of the seller's must decide."""
     INCONCLUSIVE = auto()
     """The result itself shows why it may differ, such as a missing file."""
     UNCHECKABLE = auto()

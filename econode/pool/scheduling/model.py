@@ -229,6 +229,7 @@ class Check:
     is_spare: bool = False
     """Whether it only stands in for a first check whose item is slow to come."""
     is_open: bool = True
+    is_doubtful: bool = False
     is_comparing: bool = False
     batch: Batch | None = None
     result: Any = None

@@ -188,7 +188,7 @@ class Scheduler:
         if not workload.burst.open:
             del state.workloads[workload]
             for account in workload.accounts.values():
-                state.discard_held(account)
+                self.checking.close_account(account)
 
     def _on_reserved(self, event: events.Reserved) -> None:
         if event.item.stage is not Stage.ENDED:

@@ -198,5 +198,5 @@ class State:
             for item in reversed(list(batch.results)):
                 self.queue(item)
         account.held.clear()
-        for check in list(account.checks):
+        for check in [each for each in account.checks if each.batch]:
             self.close_check(check)

@@ -56,6 +56,8 @@ def watching(tmp_path, monkeypatch):
         ("out/new", os.O_CREAT | os.O_TRUNC, "write"),
         ("../new", os.O_CREAT | os.O_TRUNC, "write"),
         ("/home/ann/data", os.O_RDONLY, "read"),
+        ("/usr/local/data/new", os.O_CREAT | os.O_TRUNC, "write"),
+        ("/home/ann/r-packages/data", os.O_RDONLY, "read"),
         ("/dev/shm/psm_1", os.O_RDWR, "read"),
     ],
 )

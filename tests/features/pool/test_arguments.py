@@ -1,6 +1,8 @@
 """Large arguments are uploaded only if their call leaves, and then once."""
 
 import os
+import subprocess
+import sys
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -15,6 +17,7 @@ from econode.pool.capture.store import Store
 from econode.pool.local.own_machine import OwnWorker
 from econode.pool.progress import Warner
 from econode.pool.results.decoding import read_result
+from tests.system.network import ROOT
 
 TABLE = {f"word{number}": [number] for number in range(20_000)}
 
@@ -37,7 +40,7 @@ def buyer(tmp_path):
     store = Store(put, tmp_path)
     worker = OwnWorker(tmp_path)
     programs = Programs(Options(), store, Warner())
-    bound = programs.bind(eval, {})
+    bound = programs.bind(eval, {}, is_steady=True)
     yield SimpleNamespace(make_call=make_call, run_away=run_away, uploaded=uploaded)
     worker.close()
 
@@ -68,3 +71,40 @@ def test_arguments_that_share_an_object_still_share_it(buyer):
     for other, path in (([], "x['word1']"), (TABLE["word1"], "y"), (dict(TABLE), "y['word1']")):
         assert buyer.run_away(buyer.make_call(f"x['word1'] is {path}", x=TABLE, y=other)) is True
     assert buyer.run_away(buyer.make_call("x is y", x=TABLE, y=TABLE)) is True
+    words = {"a", "b"}
+    assert buyer.run_away(buyer.make_call("x[0] is y", x=TABLE | {0: words}, y=words)) is True
+
+
+ALONE = {
+    "a buffer that a generator refills": """
+def refill():
+    for first in range(0, 60, 3):
+        buffer = np.empty(20_000)
+        for buffer[:] in range(first, first + 3): yield buffer
+assert list(pool.map(lambda _, x: x[0], np.ones((60, 20_000)), refill())) == list(range(60))
+""",
+    "a dict that changes during a lazy map": """
+table = dict.fromkeys(range(50_000), 0)
+for last in pool.map(lambda x: x[0], [table] * 6, buffersize=1): table[0] += 1
+assert last == 4
+""",
+    "Ctrl-C while the scheduler decides": """
+handle = pool._dispatcher.scheduler.handle
+def interrupted(event, now):
+    actions = handle(event, now)
+    if type(event).__name__ == "Submitted": signal.raise_signal(signal.SIGINT)
+    return actions
+pool._dispatcher.scheduler.handle = interrupted
+signal.signal(signal.SIGINT, signal.default_int_handler)
+try: pool.submit(abs, -1)
+except KeyboardInterrupt: pool._dispatcher.scheduler.handle = handle
+assert pool.submit(abs, -2).result() == 2
+""",
+}
+
+
+@pytest.mark.parametrize("name", ALONE)
+def test_each_call_gets_what_was_submitted(name):
+    start = "import signal, numpy as np; from tests.features.pool.alone import Executor"
+    program = f"{start}; pool = Executor(1){ALONE[name]}"
+    subprocess.run([sys.executable, "-c", program], cwd=ROOT, check=True, timeout=60)

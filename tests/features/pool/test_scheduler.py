@@ -141,6 +141,18 @@ def test_a_liar_that_this_machine_finds_does_not_fail_a_job_that_others_can_do()
     assert world.scheduler.list_banned() == ["lies0"]
 
 
+def test_a_known_seller_that_begins_to_lie_is_reported_once_any_run_differs():
+    caught = 0
+    for seed in range(60):
+        liar = seller("lies", slots=16, passed=99, turns_s=5)
+        world = run([5] * 60, liar, runs_here=True, seed=seed)
+        compared = list_actions(world, actions.Compare)
+        if any(each.runs and each.check.result.value != "right" for each in compared):
+            caught += 1
+            assert list_actions(world, actions.Distrust)
+    assert caught
+
+
 def test_two_sellers_that_differ_give_no_result_and_nobody_is_outvoted():
     world = run([0.01] * 2, seller("lies"), seller(), workers=0)
     assert not any(isinstance(each, Result) for each in world.ends.values())
