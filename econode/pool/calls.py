@@ -143,6 +143,8 @@ class Program(Workload):
     """The names of the exception classes that a call raised both in a sandbox and locally."""
     missed: Counter[str] = field(default_factory=Counter)
     """For each offered file, the number of calls that opened it before its content was sent."""
+    absent_modules: set[str] = field(default_factory=set)
+    """Optional modules that this machine lacks too. Each reply lists them again."""
     packages: Packages | None = None
     """Adds to `lock` the installed packages that the function needs without naming them."""
 

@@ -67,6 +67,8 @@ class Progress:
 
     def __init__(self, describe: Callable[[], str] | None) -> None:
         self._describe = describe
+        self._callbacks = self._count, self._note_ended
+        """Bound once, since each object of a waiting call adds work for the garbage collector."""
         self._changed = threading.Condition()
         self._submitted = self._ended = self._failed = self._cancelled = 0
         self._counts, self._reason = {"done": 0, "failed": 0}, ""
@@ -81,8 +83,8 @@ class Progress:
         A result is counted just before the future gets it, so that the bar has finished its line
         before the program can print the last result.
         """
-        future.before_result = self._count
-        Future.add_done_callback(future, self._note_ended)  # needs no unblocked signals
+        future.before_result, on_done = self._callbacks
+        Future.add_done_callback(future, on_done)  # needs no unblocked signals
         with self._changed:
             if self._ended == self._submitted:
                 self._began_s, self._ended_before = time.monotonic(), self._ended

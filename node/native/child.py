@@ -23,7 +23,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from importlib import machinery
+from importlib import import_module, machinery
 from typing import Any, BinaryIO, NoReturn
 
 if __name__ == "__main__":
@@ -266,6 +266,8 @@ def _main(config: dict[str, Any]) -> None:
     if "requests" in config:
         os.read(config["requests"], 1)
         apply_priority(Priority(*config["priority"]), os.getpid())
+        # Later, each file of this import would cost a round trip to the node.
+        import_module("econode.runtime.job")
     programs = confinement.confine(
         config["folders"], config["limits"], config["parent"], config["abi"], config["tether"]
     )

@@ -63,12 +63,13 @@ _CAP_AMBIENT, _RAISE = 47, 2
 _TCP, _ABSTRACT_SOCKETS, _SIGNALS = 3, 1, 2
 _NO_SETUID_FIXUP = 4
 _DAC_OVERRIDE, _DAC_READ_SEARCH = 1 << 1, 1 << 2
+_LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def call_libc(step: str, function: str, *arguments: int | bytes | ctypes.Array) -> int:
     """Call a function of the C library. Raises OSError, which names the `step`."""
     given = [ctypes.c_long(each) if isinstance(each, int) else each for each in arguments]
-    result = getattr(ctypes.CDLL(None, use_errno=True), function)(*given)
+    result = getattr(_LIBC, function)(*given)
     if result < 0:
         raise OSError(ctypes.get_errno(), f"cannot {step}: {os.strerror(ctypes.get_errno())}")
     return result

@@ -192,7 +192,7 @@ class Programs:
         digest = _digest(parcel, settings._replace(log_levels={}), initializer.data)
         own = self._own.bind(sent, seen, context, settings) if self._own else None
         constants = _list_constants(function, reach) if self._options.seeks_files else []
-        files = list_named(constants), find_mentioned(constants)
+        files = (list_named(constants), find_mentioned(constants)) if constants else ([], {})
         bound = _Bound(
             identity, name, parcel, reach, settings, context, digest, own, *files, {}, {}
         )

@@ -56,7 +56,11 @@ def list_lacks(call: Call, notes: Notes, rules: OfferRules) -> Iterator[Lack]:
 def _judge_import(call: Call, name: str, *, is_optional: bool) -> Lack | None:
     program = call.program
     # With other packages than this machine has, the function could not have run here.
-    if program.packages is None or not (_MODULE.fullmatch(name) and sources.exists(name)):
+    if program.packages is None or (is_optional and name in program.absent_modules):
+        return None
+    if not (_MODULE.fullmatch(name) and sources.exists(name)):
+        if is_optional and len(program.absent_modules) < failures.FAILURES_MAX:
+            program.absent_modules.add(name)
         return None
     shown = repr(name[:200])
     if sources.is_own(name):

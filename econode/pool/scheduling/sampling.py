@@ -73,7 +73,9 @@ class Sampling:
             return _ONE_IN_MIN
         if not (slots := self._count_slots(account.workload)) or not account.seller.packs:
             return ONE_IN_MAX if item_s > LONG_SECONDS else _ONE_IN_MIN  # drawn after a task
-        slowness = max(1.0, (account.workload.timing.own_s or 0.0) / item_s)
+        slowness = 1.0
+        if item_s >= SHORT_SECONDS:  # the first times of shorter ones are mostly a process's start
+            slowness = max(1.0, (account.workload.timing.own_s or 0.0) / item_s)
         return max(_ONE_IN_MIN, slowness * slots / self._state.policy.workers)
 
     def has_room(self, account: Account, item_s: float) -> bool:

@@ -98,7 +98,7 @@ class Scheduler:
         """Whether planning can wait for a further event. Most events of a large job are such."""
         if isinstance(event, events.Submitted) and event.has_more:
             return not (event.workload.runs_here and self.state.idle_workers)
-        if isinstance(event, events.Ended):
+        if isinstance(event, events.Ended) and self.state.items:
             return bool(event.item.run or event.item.workload.being_read)
         return isinstance(event, events.Reserved)
 
