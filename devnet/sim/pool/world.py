@@ -74,7 +74,8 @@ class World:
         raise Violation("the job does not end")
 
     def _at(self, time_s: float, work: Callable[..., None], *args: Any) -> None:
-        heapq.heappush(self._timers, (time_s, next(self._order), partial(work, *args)))
+        timer: Callable[[], None] = partial(work, *args)
+        heapq.heappush(self._timers, (time_s, next(self._order), timer))
 
     def _tell(self, event: events.Event) -> None:
         self._due += self.scheduler.handle(event, self.now)
