@@ -93,6 +93,9 @@ class Record:
             )
         self.shown = shown
 
+    def make_report_due(self) -> None:
+        self._reported_s = time.monotonic() - _REPORT_S
+
     async def report(self, *, closed: bool = False, **counts: int | str | None) -> None:
         """Report progress to the node, if a report is due. Raises Error if it is unreachable."""
         if self.shown and (closed or time.monotonic() >= self._reported_s + _REPORT_S):

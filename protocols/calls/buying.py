@@ -57,7 +57,7 @@ class Tab:
         """Sign the total that starts a new session. If the buyer has lost its record, this is the
         lowest total that is consistent with the cover and with what the seller has `claimed`.
 
-        `escrowed` is the cover in escrow if the tab may be wide, and otherwise 0.
+        The cover that is `escrowed` is never signed over, whatever the seller's release.
         """
         cover = Cover(self.terms.tab, self.cover, claimed, None, escrowed)
         self.amount = max(self.amount, cover.total_min)

@@ -52,7 +52,8 @@ def plan_reserves(
     kept free for a new seller.
     """
     unspent = sum(tab.unspent for tab in tabs.values())
-    bound = unspent + TAB_DEPOSIT * len(tabs)
+    # A wide tab's excess serves one job, and must not starve the other sellers' reserves.
+    bound = sum(min(tab.unspent, UNSPENT_MAX) + TAB_DEPOSIT for tab in tabs.values())
     bound_max = (funds.free + bound) // WEALTH_PARTS
     unspent_max = funds.prepaid_max - min(UNSPENT_MAX, funds.prepaid_max // 4)
     least = FEES_MIN * max(1, funds.fee)

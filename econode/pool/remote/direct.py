@@ -4,7 +4,7 @@ Sellers are paid for their run time through a payment channel (a tab). All packs
 WebSocket to the buyer's node, called the line. See docs/adr/0092-direct-calls-of-functions.md.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from typing import cast
@@ -80,10 +80,10 @@ class Direct:
 
     # --- for the thread that opens tasks ----------------------------------------------------------
 
-    async def look(self) -> None:
+    async def look(self, report: Callable[[], Awaitable[None]]) -> None:
         """Refresh the list of sellers, and open the line, once there are calls to send.
 
-        Raises Error while the node is unreachable.
+        `report` tells the node the job's progress. Raises Error while the node is unreachable.
         """
         scheduler = self._dispatcher.scheduler
         self._dispatcher.tell(LineChanged(self.is_connected))
@@ -94,7 +94,7 @@ class Direct:
             await self.partners.look()
         if leaving and self._is_enabled and self.partners.has_able and not self.is_connected:
             self._record.order["name"] = self._record.order["name"] or leaving[0].name
-            await self._connect()
+            await self._connect(report)
 
     async def has_sellers(self) -> bool:
         """Whether some seller takes direct calls now."""
@@ -102,9 +102,11 @@ class Direct:
             await self.partners.look()
         return self._is_enabled and self.partners.has_able
 
-    async def _connect(self) -> None:
+    async def _connect(self, report: Callable[[], Awaitable[None]]) -> None:
         try:
             await self._record.open()
+            self._record.make_report_due()  # the node divides a budget among the reported calls
+            await report()
             params = {"run": self._record.run, "capability": self._market.capability}
             opened = await self._caller.open_socket(PATH, params, SUBPROTOCOL)
         except Refused as refused:

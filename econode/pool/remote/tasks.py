@@ -255,7 +255,7 @@ class Network:
         if had_ended:
             self._direct.cancel_all()
         else:
-            await self._direct.look()
+            await self._direct.look(self._report)
             await self._report()
         if self._traffic and not had_ended and dispatcher.has_calls:
             await self._traffic.look()

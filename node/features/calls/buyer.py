@@ -183,13 +183,6 @@ class Buyer:
         self._calls = self.spent = self._failed = 0
         self._looked = float("-inf")
 
-    async def load(self) -> None:
-        self.deals.wide_tabs.load()
-
-    def list_warnings(self) -> list[str]:
-        trouble = self.deals.wide_tabs.trouble
-        return [trouble] if trouble else []
-
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             self.deals.nursery = nursery

@@ -19,7 +19,6 @@ from identity.errors import InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id
 from node.features.calls.market import Market, make_plain
 from node.features.calls.totals import Totals
-from node.features.calls.wide_tabs import WideTabs
 from node.features.calls.wire import Wire
 from node.logger.lines import about
 from node.machine.beat import read_trio_ms
@@ -109,7 +108,6 @@ class Deals:
     def __init__(self, node: NodeContext, markets: dict[bytes, Market]) -> None:
         self._node, self._wire, self._totals = node, node.services[Wire], node.services[Totals]
         self._markets = markets
-        self.wide_tabs = WideTabs(node.home.path)
         self.all: dict[bytes, Deal] = {}
         self._held_bytes = 0
         self.nursery: trio.Nursery | None = None
@@ -153,9 +151,7 @@ class Deals:
         tab = deal.tab
         if deal.session == session and not deal.is_ready and self.get(tab.terms.seller) is deal:
             cover = self._totals.read_cover(tab.terms.buyer, tab.terms.seller)
-            is_wide = tab.terms.seller in self.wide_tabs or self.quotes_wide_tabs(tab.terms.seller)
-            total = tab.begin(cover.claimed, cover.escrowed if is_wide else 0)
-            self._totals.put(tab.terms, total)
+            self._totals.put(tab.terms, tab.begin(cover.claimed, cover.escrowed))
             self._wire.send(tab.terms.seller, messages.BeginSession(session, tab.signed))
 
     async def _begin_later(self, deal: Deal, session: int) -> None:

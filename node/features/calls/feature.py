@@ -1,7 +1,7 @@
 """Declares the feature `calls` to the node."""
 
 from node.feature import Feature, Metric
-from node.features.calls import reserves, totals, wide_tabs
+from node.features.calls import reserves, totals
 from node.features.calls.buyer import Buyer
 from node.features.calls.claims import Claims
 from node.features.calls.handlers import CallHandlers
@@ -14,11 +14,7 @@ FEATURE = Feature(
     handlers=CallHandlers,
     per_node=(Wire, Wares, totals.Totals, Seller, Claims, Buyer, reserves.Reserves, CallService),
     works_light=True,
-    files={
-        totals.NAME: totals.FILE_BYTES_MAX,
-        reserves.FILE: reserves.FILE_BYTES_MAX,
-        wide_tabs.FILE: wide_tabs.FILE_BYTES,
-    },
+    files={totals.NAME: totals.FILE_BYTES_MAX, reserves.FILE: reserves.FILE_BYTES_MAX},
     metrics=(
         Metric("econode_calls_total", "counter", ("kind",), "Calls: bought, sold, or failed."),
         Metric(

@@ -119,23 +119,22 @@ class Prepayments:
         whole = min(free + unspent, limit)
         kept = whole // KEPT_PARTS
         part = (whole - kept) * demand.slots // demand.all_slots
-        possible = tab.unspent + whole - unspent - pending
+        possible = tab.unspent + whole - kept - unspent - pending
         ceiling = UNSPENT_MAX
         if self._may_widen(seller):
-            wide = min(UNSPENT_MAX * min(demand.slots, SLOTS_MAX), possible - kept)
-            ceiling = max(ceiling, wide)
+            ceiling *= min(demand.slots, SLOTS_MAX)
         return min(part, possible, ceiling)
 
     def _may_widen(self, seller: bytes) -> bool:
-        if not self._node.main.committee.rules.escrowed_tabs or self._deals.wide_tabs.trouble:
+        if not self._node.main.committee.rules.escrowed_tabs:
             return False
         return self._deals.quotes_wide_tabs(seller)
 
     def _plan_for_packs(self, tab: Tab, demand: Demand) -> int:
         """The credits to add so that a tab covers its packs, and half as many again."""
+        if not self._node.main.committee.rules.escrowed_tabs:  # unused cover would not return
+            return 0
         target = min(round_up(demand.held * 3 // 2), self.find_reach(tab, demand))
-        if target > UNSPENT_MAX and not self._deals.wide_tabs.add(tab.terms.seller):
-            target = UNSPENT_MAX
         return max(0, target - tab.unspent)
 
     def _find_deposit(self, tab: Tab) -> int:

@@ -197,6 +197,7 @@ class Purchases:
         if job.record.is_cancelled:
             raise Problem("job-cancelled", "the job was cancelled", status=409)
         least = claim.price(claim.least_ms)
+        sharing = min(claim.all_slots, _count_unfinished(job) or claim.all_slots)
         # `Buyer.call` refuses a pack whose least price is above `credits_max`.
         funds = [Fund(max(least, self._node.config.calls.credits_max * MICRO), 0, 1)]
         if (free := job.find_free()) is not None:
@@ -206,13 +207,13 @@ class Purchases:
                 return None
             if free < least:
                 raise _explain_budget(job, least)
-            funds.append(Fund(free + job.reserved, job.reserved, claim.all_slots))
+            funds.append(Fund(free + job.reserved, job.reserved, sharing))
         if asker and (left := self._spending.find_left(asker)) is not None:
             if left < least and job.open:  # its tasks may cost less than they hold
                 return None
             if left < least:
                 self._spending.refuse(asker, least)
-            funds.append(Fund(left, self._held[asker.grant.id], claim.all_slots))
+            funds.append(Fund(left, self._held[asker.grant.id], sharing))
         funds.append(self._find_cover(claim, least))
         return fit_allowance(claim.rates, claim.size, claim.asked_ms, claim.least_ms, funds)
 
@@ -232,6 +233,12 @@ class Purchases:
         reach = self._prepayments.find_reach(tab, Demand(claim.slots, claim.all_slots)) * MICRO
         # One pack is always admitted: `Buyer.call` funds it, or says why it cannot.
         return present._replace(left=max(present.left, reach - reach // _SLACK_PARTS, least))
+
+
+def _count_unfinished(job: Job) -> int:
+    """The calls that a job has left, by its program's last report; 0 if that does not say."""
+    report = job.record.report
+    return max(0, (report.total or 0) - (report.done or 0) - (report.failed or 0))
 
 
 def _explain_budget(job: Job, needed: int) -> Problem:

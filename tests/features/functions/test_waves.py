@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from crdt.facts.resources import Needs, Resources
 from econode.formats.direct_packs import Head, encode_input
-from node.features.calls import wide_tabs
 from node.features.calls.buyer import Buyer
 from node.features.calls.prepayments import Prepayments
 from node.features.calls.spending import Spending
@@ -18,7 +17,7 @@ from node.features.calls.wares import Wares
 from node.features.functions import purchases
 from node.features.functions.purchases import Purchase, Purchases
 from node.features.functions.sellers import Sellers
-from node.features.jobs.schemas import JobOrder
+from node.features.jobs.schemas import JobOrder, JobReport
 from node.features.jobs.service import Jobs
 from node.grants.book import GrantBook
 from node.grants.purse import ASKER, Asker
@@ -83,6 +82,7 @@ class Partner:
         sellers.get_market, sellers.judge = lambda _: market, lambda *_: ""
         grant = ASKER.get() and ASKER.get().grant.id
         job = services[Jobs].begin(b"job", grant, JobOrder(RUN, "job", budget=budget))
+        job.record.report = JobReport(RUN, total=count)
         shop = Purchases(SimpleNamespace(**{**vars(node), "services": services}))
         data = encode_input(Head(ASKED_MS, 0, 1, cores), [b"call"])
         packs = [Purchase(RUN, WARE, self.key, data, 1_000) for _ in range(count)]
@@ -128,14 +128,9 @@ def test_a_first_wave_runs_at_once_with_full_allowances(tmp_path, slots, count):
     play(tmp_path, story)
 
 
-@pytest.mark.parametrize(
-    "cause", ["old seller", "no escrow", "limit", "poor", "no committee", "file"]
-)
+@pytest.mark.parametrize("cause", ["old seller", "limit", "poor", "no committee"])
 def test_cover_that_cannot_grow_is_divided_among_the_slots(tmp_path, cause):
     async def story(sim, _):
-        if cause == "file":
-            (tmp_path / "alice" / wide_tabs.FILE).write_text("damaged")
-            await sim.restart("alice")
         partner = Partner(sim, 64, 2_000)
         if cause == "old seller":
             quote_as_old(sim)
@@ -152,7 +147,19 @@ def test_cover_that_cannot_grow_is_divided_among_the_slots(tmp_path, cause):
         assert 10_000 < min(allowances) == max(allowances) < ASKED_MS
         assert sim.read_cover() <= (300 if cause == "limit" else UNSPENT_MAX)
 
-    play(tmp_path, story, 5 if cause == "no escrow" else 6)
+    play(tmp_path, story)
+
+
+def test_without_escrow_a_wave_is_not_paid_in_advance(tmp_path):
+    async def story(sim, _):
+        partner = Partner(sim, 64, 20_000)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(partner.buy, 64)
+            await pass_time(10)
+            assert 0 < sim.read_cover() < UNSPENT_MAX // 2
+        assert partner.refusals == []
+
+    play(tmp_path, story, 5)
 
 
 @pytest.mark.parametrize("poses_as_old", [False, True])
@@ -162,8 +169,6 @@ def test_a_new_session_signs_no_wide_cover_away(tmp_path, poses_as_old):
         await partner.buy(64)
         if poses_as_old:
             quote_as_old(sim)
-        else:
-            (tmp_path / "alice" / wide_tabs.FILE).unlink()
         await sim.restart("alice", forgets=True)
         await partner.buy(1)
         assert sim.read_tab("alice")[0] == 65 * 2 * MICRO
@@ -186,6 +191,14 @@ def test_a_limit_fills_all_slots_and_is_used_to_its_end(tmp_path, limit):
         assert sum(pack.paid.price for pack in packs) == 5 * MICRO
         assert partner.refusals == ["limit-reached"] * 2
         assert limit == "budget" or (grant.spent, grant.reserved) == (5, 0)
+
+    play(tmp_path, story)
+
+
+def test_a_lone_call_may_use_the_whole_budget(tmp_path):
+    async def story(sim, _):
+        (pack,) = await Partner(sim, 64).buy(1, budget=20)
+        assert pack.allowance_ms == 200_000
 
     play(tmp_path, story)
 
