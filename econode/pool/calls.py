@@ -252,4 +252,4 @@ class Outcome:
     task: str = ""
     executor: str = ""
     ended_ns: int = 0
-    """When a check's run on this machine ended."""
+    """When a run on this machine ended."""

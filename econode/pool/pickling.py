@@ -8,6 +8,7 @@ that a worker cannot import is pickled by value, together with the globals that 
 
 import enum
 import functools
+import gc
 import hashlib
 import io
 import pickle
@@ -304,7 +305,13 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
     def list_pickled(self) -> list[Any]:
         """List the objects that were pickled, directly or through a stand-in."""
-        direct = (value for _, value in self.memo.copy().values())
+        was_enabled = gc.isenabled()
+        gc.disable()  # the copy makes a tuple for each object, which would cause many collections
+        try:
+            direct = [value for _, value in self.memo.copy().values()]
+        finally:
+            if was_enabled:
+                gc.enable()
         return [*direct, *(value for value, _ in self._stand_ins.values())]
 
     def _becomes_file(self, value: Any) -> bool:
@@ -459,7 +466,7 @@ def _has_sets(data: bytes, pickler: Pickler) -> bool:
     if not any(mark in data for mark in _SETS):
         return False
     # A large pickle has those bytes by chance.
-    return any(type(value) in (set, frozenset) for value in pickler.list_pickled())
+    return not {set, frozenset}.isdisjoint(map(type, pickler.list_pickled()))
 
 
 def is_plain(value: Any) -> bool:

@@ -64,7 +64,7 @@ class ArgumentPacker:
         self._met |= self._on_trial
 
     def _pack_large(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Pickled:
-        if not self._was_large:
+        if not (self._was_large or any(map(_seems_large, chain(args, kwargs.values())))):
             whole = self._packer.dump_inline((args, kwargs), self._seen)
             if len(whole.data) < LARGE_BYTES:
                 return whole
@@ -113,6 +113,10 @@ class ArgumentPacker:
 
 def _is_small_and_plain(value: Any) -> bool:
     return is_plain(value) and (type(value) not in (str, bytes) or len(value) < LARGE_BYTES)
+
+
+def _seems_large(value: Any) -> bool:
+    return type(value) in (tuple, list, dict, set) and len(value) >= LARGE_BYTES // 8
 
 
 def _is_small_container(value: Any) -> bool:

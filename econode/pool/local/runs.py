@@ -132,11 +132,11 @@ class OwnRuns:
                 return None
             if not run.is_alone:
                 call.has_run_beside = True
-            if run.check is None:
-                return worker.run(call, listen)
-            with suppress(Error, OSError):  # then the call is not sent, and needs no check
-                self._supply(call)
-            return replace(worker.run(call, listen, seeks_writes=True), ended_ns=time.time_ns())
+            if run.check is not None:
+                with suppress(Error, OSError):  # then the call is not sent, and needs no check
+                    self._supply(call)
+            outcome = worker.run(call, listen, seeks_writes=run.check is not None)
+            return replace(outcome, ended_ns=time.time_ns())
         except Interrupted:
             return None
         except FunctionFailed as failed:

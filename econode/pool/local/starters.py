@@ -190,6 +190,9 @@ def _leave_program() -> None:
     """In the template, drop the exit handlers and streams inherited from the program, and limit
     numeric libraries to one thread. A fork lacks their threads, and OpenMP would wait for those."""
     atexit._clear()
+    # If a pool's thread has forked this process, that thread would join itself at the exit.
+    if thread_pools := sys.modules.get("concurrent.futures.thread"):
+        thread_pools._threads_queues.clear()
     signal.set_wakeup_fd(-1)
     _INHERITED_STREAMS.extend((sys.stdout, sys.stderr))
     OUTPUT.replace_streams()

@@ -142,6 +142,7 @@ class Direct:
         """Complete a call's input, once for each attempt: its checks must get the same input."""
         with call.supplying:
             if call.supplied_attempt != (attempt := call.attempt):
+                call.has_run_beside |= call.run is not None
                 self._offer.supply(call)
                 call.supplied_attempt = attempt
 

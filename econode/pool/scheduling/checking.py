@@ -68,6 +68,8 @@ class Checking:
         checker = self._sampling.choose_first_checker(
             account, item_s, is_direct=True, is_late=is_late
         )
+        if checker is Checker.HOME and item_s >= SHORT_SECONDS and self._copy_running(account):
+            return
         drawn = [check for check in account.checks if check.checker is checker]
         undrawn = [item for item in items if item.check is None]
         if drawn:
@@ -76,6 +78,28 @@ class Checking:
             check = self._open(self._records.choose(undrawn), account, checker, item_s)
             self._launch([check])
             self._make_first(check)
+
+    def _copy_running(self, account: Account) -> bool:
+        """Use a spare slot for an item that runs here already, as the first check. Otherwise that
+        check would double the time of a job that has one wave.
+
+        The seller might guess the item, so it must have a good record. Returns whether it was sent.
+        """
+        state = self._state
+        seller = account.seller
+        runs = [x for x in state.runs if x.item.workload is account.workload and not x.item.attempt]
+        runs = [run for run in runs if run.item.stage is Stage.AT_HOME]
+        if not (runs and seller.packs < seller.slots and self._records.is_trusted(seller.peer)):
+            return False
+        run = self._records.choose(runs)
+        state.move(run.item, Stage.IN_PACK)
+        run.item.attempt += 1
+        run.item.pack = Pack(account, [run.item], state.now)
+        state.send(run.item.pack)
+        run.check = self._open(run.item, account, Checker.HOME, inf)
+        run.check.run = run
+        run.check.is_first = True
+        return True
 
     def _make_first(self, check: Check) -> None:
         check.is_first = True

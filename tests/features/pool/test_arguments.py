@@ -88,6 +88,10 @@ table = dict.fromkeys(range(50_000), 0)
 for last in pool.map(lambda x: x[0], [table] * 6, buffersize=1): table[0] += 1
 assert last == 4
 """,
+    "a submission from a pool's thread": """
+from concurrent.futures import ThreadPoolExecutor
+assert ThreadPoolExecutor().submit(pool.submit, abs, -1).result().result() == 1
+""",
     "Ctrl-C while the scheduler decides": """
 handle = pool._dispatcher.scheduler.handle
 def interrupted(event, now):
@@ -107,4 +111,7 @@ assert pool.submit(abs, -2).result() == 2
 def test_each_call_gets_what_was_submitted(name):
     start = "import signal, numpy as np; from tests.features.pool.alone import Executor"
     program = f"{start}; pool = Executor(1){ALONE[name]}"
-    subprocess.run([sys.executable, "-c", program], cwd=ROOT, check=True, timeout=60)
+    done = subprocess.run(
+        [sys.executable, "-c", program], cwd=ROOT, capture_output=True, timeout=60
+    )
+    assert (done.returncode, done.stderr) == (0, b"")

@@ -100,6 +100,12 @@ def test_every_slot_is_used_before_any_call_has_ended():
     assert sum(isinstance(x, actions.SendPack) for at, x in world.log if at < 3) == 64
 
 
+def test_a_known_partners_spare_slot_saves_the_round_of_the_first_check():
+    world = run([50] * 12, seller(slots=12, passed=99), runs_here=True)
+    assert world.seconds < 55
+    assert world.scheduler.checking.passed == 1
+
+
 def test_the_first_check_can_be_any_call_of_the_first_wave():
     worlds = [run([5] * 8, seller(slots=8, passed=99), seed=seed) for seed in range(60)]
     assert {list_actions(x, actions.StartRun)[0].run.item.number for x in worlds} == set(range(8))
