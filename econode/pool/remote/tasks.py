@@ -431,7 +431,8 @@ class Network:
                 lane.held.pop(call, None)
                 if parcel.fault is not None:
                     self._dispatcher.tell(Returned(call, Cause.FAILED, parcel.fault))
-                elif cache is not None and call.needs_run:
+                elif cache is not None and not (call.run or call.future.checks):
+                    # A call that Ctrl-C has just failed counts, too: the next run collects it.
                     cache.note_placed(call, Placed(parcel.task, number, len(parcel.inputs)))
         ended, needs_checker = partial(lane.note_ended, lane.order[0]), not is_lone(lane.order[0])
         for parcel in opened:

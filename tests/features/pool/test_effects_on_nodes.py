@@ -16,7 +16,7 @@ from devnet.bench.jobs.lab import Lab
 from tests.features.native.seller import needs_landlock
 from tests.system.network import make_environment
 
-pytestmark = needs_landlock
+pytestmark = [needs_landlock, pytest.mark.timeout(600)]
 
 HERE = Path(__file__).parent
 PARTS = re.split(r"(?m)^=== (\S+)\n", (HERE / "effects.txt").read_text())
