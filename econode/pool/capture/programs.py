@@ -133,7 +133,8 @@ class Programs:
         self._packer, self._nonce = Packer(store.hold), os.urandom(16)
         self._locker = Locker(options.packages, own is not None, warn, options.machine)
         self._lock = threading.RLock()
-        self._seeds = random.Random(os.urandom(32))  # a system call for each would switch threads
+        # A system call for each seed would switch threads.
+        self._seeds = random.Random(os.urandom(SEED_BYTES))
         self._copies: dict[tuple[NamedFile, Path], SharedCopy] = {}
         self._known: dict[object, _Known] = {}
         self._context: tuple[object, Context] = None, read_context()
