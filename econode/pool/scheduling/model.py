@@ -135,6 +135,7 @@ class Item:
     stays_home: bool = field(default=False, init=False)
     attempt: int = field(default=0, init=False)
     """The number of times that it was sent, not counting checks."""
+    has_failed_once: bool = field(default=False, init=False)
     losses: int = field(default=0, init=False)
     doubts: int = field(default=0, init=False)
     since_s: float = field(default=0.0, init=False)

@@ -144,9 +144,10 @@ def is_too_slow(state: State, account: Account) -> bool:
 def send_elsewhere(state: State, failed: Pack, item: Item) -> bool:
     """Send an item that has failed to a second seller, whose limits may be higher."""
     others = [each for each in list_direct(state, item.workload) if each is not failed.account]
-    if failed.is_retry or item.workload.runs_here or not others:
+    if item.has_failed_once or item.workload.runs_here or not others:
         return False
-    account = min(others, key=lambda each: each.seller.packs / each.seller.slots)
+    item.has_failed_once = True
+    account = min(others, key=lambda x: (x.seller.busy_turns, x.seller.packs / x.seller.slots))
     item.pack = Pack(account, [item], state.now, is_retry=True)
     state.send(item.pack)
     return True

@@ -198,6 +198,11 @@ def test_a_call_that_fails_at_one_seller_gets_a_second_and_no_third():
     assert count_sent(world).total() == 2
 
 
+def test_a_call_that_crashes_is_not_bought_for_ever_while_the_second_seller_is_busy():
+    world = run([0.01], seller("crashes"), seller("busy"), checks="none")
+    assert count_sent(world)["crashes0"] == 2
+
+
 def test_a_check_waits_for_its_seller_as_long_as_a_call_may_run():
     world = run([20], seller(), seller(), checks="all")
     assert [each.patience_s for each in list_actions(world, actions.SendPack)] == [2, 600]
