@@ -31,7 +31,7 @@ before = set(sys.modules)
 for name in names:
     try:
         __import__(name)
-    except BaseException:
+    except BaseException:  # a call that needs the module reports the error
         pass
 with open(target, "w") as file:
     json.dump(sorted({name.partition(".")[0] for name in set(sys.modules) - before}), file)

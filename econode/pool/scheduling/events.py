@@ -51,10 +51,10 @@ class Cause(Enum):
     DOUBTED = auto()
     """Another result of its pack was wrong."""
     FAILED = auto()
-    """It has failed at a seller, as at a limit."""
+    """The item has failed at a seller, for example at a memory limit."""
     NEEDS_HOME = auto()
     SUSPECT = auto()
-    """It needs this machine, and all of its workload may."""
+    """The item must run on this machine, and its workload is not sent until it has."""
 
 
 class Returned(NamedTuple):
