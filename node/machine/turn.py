@@ -30,6 +30,27 @@ class Turn:
         """
         self.on_worker: Callable[[], None] = lambda: None
         """Called when the pack has been given a worker process."""
+        self.may_freeze = False
+        """Whether the buyer waits for a frozen pack. Buyers of release 0.3.0 do not."""
+        self._frozen_by: set[str] = set()
+        self._is_measuring = False
+
+    @property
+    def is_frozen(self) -> bool:
+        return bool(self._frozen_by)
+
+    def set_frozen(self, cause: str, is_frozen: bool) -> None:
+        """Add or remove a cause for which the pack's processes and this stopwatch stand still."""
+        if is_frozen:
+            self._frozen_by.add(cause)
+        else:
+            self._frozen_by.discard(cause)
+        self._restart()
+
+    def _restart(self) -> None:
+        self._used_s = self.used_s
+        is_running = self._is_measuring and not self.is_frozen
+        self._since_s = trio.current_time() if is_running else None
 
     @property
     def used_s(self) -> float:
@@ -52,8 +73,10 @@ class Turn:
 
     @contextmanager
     def measure(self) -> Iterator[None]:
-        self._since_s = trio.current_time()
+        self._is_measuring = True
+        self._restart()
         try:
             yield
         finally:
-            self._used_s, self._since_s = self.used_s, None
+            self._is_measuring = False
+            self._restart()

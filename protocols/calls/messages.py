@@ -42,6 +42,15 @@ class Ask(msgspec.Struct, frozen=True, tag="call-ask"):
     capability: Digest
 
 
+class Capacity(msgspec.Struct, frozen=True):
+    """A seller's present load: its free slots, the calls of all buyers that wait for one, and the
+    memory that further calls may use."""
+
+    free_slots: U63
+    queue: U63
+    memory_bytes: U63
+
+
 class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     """The seller's rates, and how many calls (`window`) one buyer may have under way or unpaid.
 
@@ -61,6 +70,7 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     context: Annotated[int, msgspec.Meta(ge=0, le=CONTEXT_MAX)] | msgspec.UnsetType = msgspec.UNSET
     wide_tabs: bool | msgspec.UnsetType = msgspec.UNSET
     per_core: bool | msgspec.UnsetType = msgspec.UNSET
+    capacity: Capacity | msgspec.UnsetType = msgspec.UNSET
 
 
 class BeginSession(msgspec.Struct, frozen=True, tag="call-begin"):
