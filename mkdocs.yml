@@ -65,6 +65,7 @@ nav:
           - reference/functions.md
           - reference/jobs.md
           - reference/calls.md
+          - reference/sellers.md
           - reference/packs.md
           - reference/needs.md
           - reference/tolerance.md

@@ -14,6 +14,7 @@ from typing import Any, get_args
 import msgspec
 from msgspec import inspect as types
 
+from crdt.direct_reputation import WorkSummary
 from crdt.facts import AnyFact
 from crdt.items import AnyItem
 from crdt.reputation import ReputationRow
@@ -22,6 +23,7 @@ from devnet.vectors.sample import U63_MAX
 from protocols.archive import AnyRecord
 from protocols.auction.result_file import ResultFile
 from protocols.briefs.content import Brief, HistoryPage, MemberAnswer
+from protocols.calls.listing import SellerListing
 from protocols.calls.messages import CallMessage
 from protocols.economy.members.committees import FormedGenesis
 from protocols.economy.operations.operation import AnyBody
@@ -123,7 +125,7 @@ STATE = (StateRecord, Profile, LoneTask)
 """The struct of a committee's state, and the parts of it that are encoded as separate
 byte strings.
 """
-_NESTED = (RunReport, Brief, HistoryPage, MemberAnswer, Roster)
+_NESTED = (RunReport, Brief, HistoryPage, MemberAnswer, Roster, SellerListing, WorkSummary)
 """Structs that messages carry as byte strings."""
 _RULE_NAMES: dict[type, str] = {StateRecord: "State"}
 """Rules that are not named like their struct, because another struct has the same name."""

@@ -18,7 +18,7 @@ from node.commands.common import (
     show,
 )
 from node.commands.reading import read_peer_part, resolve_peer
-from node.schemas.views import SNAPSHOTS_EXPLAINED_MAX, Explanation, Reputation, ScorePeriod
+from node.schemas.views import SNAPSHOTS_EXPLAINED_MAX, Explanation, Reputation, Score, ScorePeriod
 
 TOP_MAX = 10_000
 PEER_CHARS = 16
@@ -48,6 +48,7 @@ def show_reputation(
     """Show the reputation scores of the nodes that run tasks, from 0 to 1,000,000.
 
     Scores are recomputed periodically from the ratings of past work; these are the latest.
+    A second table has the scores for direct calls, which come from buyers' summaries.
 
     \b
     Example:
@@ -79,13 +80,19 @@ def top(
 
 
 def _render_scores(found: Reputation) -> list[str]:
-    head = ("agent", "score ppm", "good", "bad", "banned")
+    sums = [("snapshot", found.snapshot), ("root", found.root)]
+    lines = [*_tabulate("agent", found.scores), "", *render_pairs(sums)]
+    if found.direct:
+        lines += ["", *_tabulate("seller of direct work", found.direct)]
+    return lines
+
+
+def _tabulate(title: str, scores: tuple[Score, ...]) -> list[str]:
     rows = [
         (score.peer_id, score.score_ppm, score.good, score.bad, "yes" if score.banned else "no")
-        for score in found.scores
+        for score in scores
     ]
-    sums = [("snapshot", found.snapshot), ("root", found.root)]
-    return [*render_table(head, rows), "", *render_pairs(sums)]
+    return render_table((title, "score ppm", "good", "bad", "banned"), rows)
 
 
 @app.command("explain")

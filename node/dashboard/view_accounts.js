@@ -11,6 +11,7 @@ import { entryProof } from "./proof.js";
 const PAGE = 20;
 const short = { name: shortPeer };
 const whole = (value) => credits(Math.round(value));
+const directScore = (store, peer) => score(store.reputation.direct?.find((item) => item.peer_id === peer)?.score_ppm);
 
 export function accounts(store) {
   const scores = new Map(store.reputation.scores.map((item) => [item.peer_id, item]));
@@ -20,6 +21,7 @@ export function accounts(store) {
     wide("Accounts", table(`After entry ${store.stake.position}`, [
       ["account", (row) => account(row.peer_id)],
       ["score", (row) => score(scores.get(row.peer_id)?.score_ppm), true],
+      ["direct work", (row) => directScore(store, row.peer_id), true],
       ["free", (row) => credits(row.free), true], ["bonded", (row) => credits(row.bonded), true],
       ["locked", (row) => credits(row.locked), true], ["escrow", (row) => credits(row.escrow), true],
       ["", (row) => (scores.get(row.peer_id)?.banned ? state("banned") : null)],
@@ -46,7 +48,8 @@ export async function accountDetail(store, peer, cursor = "") {
     panel("Credits", h("p", { class: "id" }, peer), figures([
       ["free", credits(found?.free)], ["bonded", credits(found?.bonded)],
       ["locked", credits(found?.locked)], ["escrow", credits(found?.escrow)],
-      ["score", score(rating?.score_ppm)], ["", rating?.banned ? state("banned") : null],
+      ["score", score(rating?.score_ppm)], ["direct work", directScore(store, peer)],
+      ["", rating?.banned ? state("banned") : null],
       ["member of", committees.length ? foreignList(committees.map((item) => item.name)) : "no committee"],
     ].filter(([name, value]) => name || value)), unbondings(found), nameForm(store, peer)),
     proven ? entryProof(store, proven.position, "A file that proves the newest certified entry about this account " +

@@ -86,7 +86,8 @@ class Logs:
     """This node's copy (replica) of all peers' logs, stored in its ledger.
 
     It is synchronised with the members of the network's founding committee, and with any account
-    that starts an exchange by sending its log heads.
+    that starts an exchange by sending its log heads. While no member is connected, this node starts
+    exchanges with the accounts that are.
     """
 
     def __init__(
@@ -161,10 +162,19 @@ class Logs:
                 for member in members:
                     if member != self._key.public:
                         self._exchange.add_peer(member)
+                self._add_neighbours()
                 self._write()
                 self._ask_members()
                 self._send(self._exchange.tick())
                 await await_beat(TICK_SECONDS)
+
+    def _add_neighbours(self) -> None:
+        """Exchange logs with the connected accounts, if no member is there to pass them on."""
+        connected = self._transport.list_connected()
+        members = self._get_committee().members
+        if not any(key in connected or key == self._key.public for key in members):
+            for peer in filter(self._is_account, connected):
+                self._exchange.add_peer(peer)
 
     def handle(self, peer: bytes, message: AntiEntropyMessage) -> None:
         """Handle an anti-entropy message. Raises InvalidBytes for one that no honest peer sends."""
@@ -289,7 +299,7 @@ class Logs:
             await await_beat(TICK_SECONDS)
 
     def _write(self) -> None:
-        if not self._may_write():
+        if not self.may_write():
             return
         self._shorten()
         while self._outbox and self._write_entry(self._outbox.take()):
@@ -365,7 +375,8 @@ class Logs:
         if len(data) <= GOSSIP_BYTES_MAX:
             self._transport.publish(self._topic, data)
 
-    def _may_write(self) -> bool:
+    def may_write(self) -> bool:
+        """Whether this node knows enough of its own log to extend it without a fork."""
         committee = self._get_committee()
         me = self._key.public
         needed = min(committee.f + 1, committee.n - 1)
@@ -376,7 +387,7 @@ class Logs:
 
     def _ask_members(self) -> None:
         """Ask members how much of this node's log they hold, until writing is safe."""
-        if self._may_write():
+        if self.may_write():
             return
         me = self._key.public
         unheard = set(self._get_committee().members) - self._heard - {me}

@@ -23,12 +23,17 @@ class Score(Answer, frozen=True):
 
 
 class Reputation(Answer, frozen=True):
-    """The agents' reputation scores at the committee's latest snapshot, best first."""
+    """The agents' reputation scores at the committee's latest snapshot, best first.
+
+    `direct` has the best scores for direct work, as this node computes them from buyers' summaries.
+    Only the first page for the network's first committee has them.
+    """
 
     snapshot: int
     root: str
     scores: tuple[Score, ...]
     next: str | None = None
+    direct: tuple[Score, ...] = ()
 
 
 class Masses(Answer, frozen=True):

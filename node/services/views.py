@@ -21,6 +21,8 @@ from node.pages import cut_page
 from node.place import Place
 from node.problem import not_found
 from node.schemas import views as service
+from node.schemas.views import Score
+from node.services.direct_scores import DirectScores
 from node.services.reputation import Explainer, describe_period
 from node.services.stake_facts import StakeFactsReader
 
@@ -67,7 +69,20 @@ class ViewsService:
             root=compute_root([schema.encode(score) for score in fixed]).hex(),
             scores=scores,
             next=following,
+            direct=() if cursor else self._list_direct(wanted)[:limit],
         )
+
+    def _list_direct(self, wanted: bytes | None) -> tuple[Score, ...]:
+        """The scores for direct work of all sellers or of one, the best first."""
+        if self._place is not self._node.main:
+            return ()
+        state = self._place.chain.state
+        scores = (
+            Score(compute_peer_id(key), each.good, each.bad, each.score_ppm(), state.is_banned(key))
+            for key, each in self._node.services[DirectScores].list_masses(age_s_max=1.0).items()
+            if wanted in (None, key) and self._place.is_account(key)
+        )
+        return tuple(sorted(scores, key=lambda score: (-score.score_ppm, score.peer_id)))
 
     async def explain(self, agent: str, snapshots: int) -> service.Explanation:
         """Explain how the seller got its score over the last `snapshots` recomputations of all

@@ -1,8 +1,10 @@
-"""Chooses the seller of each call, by price, measured time to the first byte, and failures."""
+"""Chooses the seller of each call, by price, expected finish, failures and reputation."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from crdt.reputation import PPM
+from protocols.calls.messages import Quote
 from protocols.calls.rates import MICRO, Rates
 
 FIRST_BYTE_US_FLOOR = 50_000
@@ -17,6 +19,9 @@ STALL_MS, STALL_FACTOR = 10_000, 10
 STALL_FACTOR times that wait.
 """
 SECOND_PRICE_MIN = 100 * MICRO
+UNKNOWN_MARKUP_PPM = 250_000
+"""A seller with a score of 0 ranks as if it cost this much more than one with a perfect score. No
+score is lower than a new key's, so dropping a key gains nothing."""
 
 
 @dataclass(slots=True)
@@ -43,6 +48,33 @@ class Record:
     """Whether the seller honours any unspent cover that is in escrow."""
     bills_cores: bool = False
     """Whether its rate for time applies to each core that a call reserves."""
+    quote: Quote | None = None
+    """The seller's whole latest answer. It stays when `rates` is reset."""
+    quoted_ms: int = 0
+    under_way_at_quote: int = 0
+    score_ppm: int = 0
+    """The seller's reputation for direct work."""
+
+    def note_quote(self, quote: Quote, now_ms: int) -> None:
+        self.quote = quote
+        self.quoted_ms = now_ms
+        self.under_way_at_quote = self.under_way
+
+    def estimate_finish_ppm(self, now_ms: int) -> int:
+        """The time until a new call would end, in millionths of its run time, given the calls of
+        other buyers. A seller that has stated no load lately counts as idle."""
+        quote = self.quote
+        if quote is None or not quote.capacity or now_ms >= self.quoted_ms + MEMORY_MS:
+            return PPM
+        ahead = quote.capacity.queue + 1 - quote.capacity.free_slots - self.under_way_at_quote
+        slots = quote.slots or max(1, quote.window // 2)
+        return PPM + PPM * max(0, ahead) // slots
+
+    def rank(self, price: int, now_ms: int) -> int:
+        """Weigh a price by the expected finish, recent failures and reputation; lower is better."""
+        failures = self.failures if now_ms < self.paused_until_ms + MEMORY_MS else 0
+        markup_ppm = PPM + UNKNOWN_MARKUP_PPM * (PPM - self.score_ppm) // PPM
+        return (price + 1) * self.estimate_finish_ppm(now_ms) * markup_ppm * max(1, failures)
 
     def note_first_byte(self, waited_us: int, now_ms: int) -> None:
         before = self.first_byte_us if now_ms < self.measured_ms + MEMORY_MS else None
@@ -105,8 +137,7 @@ def choose(
     def rank(record: Record, price: int) -> int:
         is_known = record.under_way or now_ms < record.measured_ms + MEMORY_MS
         waited = FIRST_BYTE_US_FLOOR + ((is_known and record.first_byte_us) or fastest)
-        failures = record.failures if now_ms < record.paused_until_ms + MEMORY_MS else 0
-        return (price + 1) * waited * max(1, failures)
+        return record.rank(price, now_ms) * waited
 
     ranks = [(rank(record, price), record) for record, price in able]
     limit = SPREAD_FACTOR * min(each for each, _ in ranks)

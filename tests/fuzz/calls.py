@@ -6,6 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 import msgspec
 import trio
 
+from crdt.direct_reputation import WorkSummary, WorkTally
+from crdt.facts import OfferedCapability
+from crdt.facts.resources import Resources
 from econode.client.call_socket import CallSocket
 from econode.client.transport import finish
 from identity import schema
@@ -20,6 +23,7 @@ from node.features.models.response_requests import translate_request
 from node.features.models.server_errors import read_rejection
 from node.features.models.usage import read_report
 from protocols.calls import messages
+from protocols.calls.listing import SellerListing
 from protocols.calls.metering import Limits, TokenMeter, decode_request, join_request
 from protocols.calls.model_list import ListedModel, ModelDetails, encode_details, encode_models
 from protocols.calls.rates import Rates
@@ -121,6 +125,15 @@ def make_response_requests():
 
 def make_lists():
     return [encode_models((ListedModel("org/model:8b", 1_000, 4_000),))]
+
+
+def make_seller_listings():
+    offered = OfferedCapability(bytes(32), "native", "1", second_price=100)
+    return [schema.encode(SellerListing((offered,), Resources(cores=4)))]
+
+
+def make_summaries():
+    return [schema.encode(WorkSummary((WorkTally(bytes(32), 1, 20, 2, 1, 5_000),)))]
 
 
 def make_details():

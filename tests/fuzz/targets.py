@@ -21,6 +21,7 @@ from google.protobuf.message import DecodeError
 from libp2p.exceptions import BaseLibp2pError
 from libp2p.io.exceptions import ConnectionClosedError
 
+from crdt.direct_reputation import decode_summary
 from crdt.facts.tasks import FileRef
 from crdt.facts.votes import PPM, VoteTerms
 from devnet.vectors import check
@@ -57,6 +58,7 @@ from protocols.agents.strategies import Cost
 from protocols.agents.wishes import Wish, decode_wishes, encode_wishes
 from protocols.archive import read_records
 from protocols.auction.verify import InvalidResult
+from protocols.calls.listing import decode_seller_listing
 from protocols.calls.messages import decode_call_message
 from protocols.calls.model_list import decode_details, decode_models
 from protocols.economy.operations.receipts import check_receipt
@@ -375,6 +377,8 @@ TARGETS: dict[str, Target] = {
         calls.read_server, (InvalidBytes, CallFailed), calls.make_server_answers
     ),
     "model_details": Target(decode_details, (InvalidBytes,), calls.make_details),
+    "seller_listing": Target(decode_seller_listing, (InvalidBytes,), calls.make_seller_listings),
+    "work_summary": Target(decode_summary, (InvalidBytes,), calls.make_summaries),
     "model_list": Target(decode_models, (InvalidBytes,), calls.make_lists),
     "file_input": Target(read_file_input, (InvalidBytes,), make_file_inputs),
     "folder_listing": Target(decode_listing, (InvalidFileList,), make_listings),

@@ -74,7 +74,7 @@ async def exchanging(folder):
             nursery.start_soon(pump, transport, each)
         router = transports[0]._gossip.router
         await until(lambda: any(router.mesh.values()))
-        await until(logs[0]._may_write)
+        await until(logs[0].may_write)
         yield pair
 
 

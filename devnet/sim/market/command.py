@@ -25,6 +25,9 @@ _PollsOption = Annotated[
 _TimesOption = Annotated[
     bool, typer.Option("--times", help="Run a market for each cheat on run times instead.")
 ]
+_RatingsOption = Annotated[
+    bool, typer.Option("--ratings", help="Run each cheat on the ratings of direct work instead.")
+]
 
 
 def market(
@@ -49,6 +52,7 @@ def market(
     packs: _PacksOption = False,
     polls: _PollsOption = False,
     times: _TimesOption = False,
+    ratings: _RatingsOption = False,
 ) -> None:
     """Test whether cheating pays in the market, with cheats of every kind and independent judges.
 
@@ -66,6 +70,8 @@ def market(
         _run_polls(start, json)
     if times:
         _run_times(start, json)
+    if ratings:
+        _run_ratings(start, json)
     if packs:
         if defects or replay is not None:
             raise typer.BadParameter(
@@ -110,6 +116,15 @@ def _run_times(seed: int, as_json: bool) -> None:
     heads = ("cheat", "honest price of the runs", "gain", "violation")
     show(found, as_json, lambda: render_table(heads, list(map(msgspec.structs.astuple, found))))
     raise typer.Exit(any(each.violation for each in found))
+
+
+def _run_ratings(seed: int, as_json: bool) -> None:
+    from devnet.sim.market.ratings import CALLS, CHEATS, GAIN_TOLERATED, run_cheat
+
+    found = [run_cheat(seed, cheat) for cheat in CHEATS]
+    heads = ("cheat", f"calls of {CALLS} without it", "gain", "gain, weighting off")
+    show(found, as_json, lambda: render_table(heads, list(map(msgspec.structs.astuple, found))))
+    raise typer.Exit(any(each.gain > GAIN_TOLERATED for each in found))
 
 
 def _run_packs(start: int, seeds: int, jobs: int, as_json: bool) -> None:

@@ -142,11 +142,24 @@ class Market:
                 raise
             except Error as error:
                 errors[machine] = error
+        if errors[own].type == COMMITTEE_AWAY:
+            for machine in dict.fromkeys([own, *_MACHINES]):
+                self.machine = machine
+                if await self._has_direct_sellers():
+                    return errors[own]
         # Prefer an error about sellers that exist but are unusable to one that says there are none.
         self.machine = min(
             errors, key=lambda x: (errors[x].type != NO_SELLER, errors[x].type in _NO_OFFER)
         )
         return errors[self.machine]
+
+    async def _has_direct_sellers(self) -> bool:
+        """Whether the node knows sellers on `machine`, including those that the ledger lacks."""
+        body = {"capability": self.capability, "needs": self._terms.get("needs")}
+        with suppress(Refused):  # the node or the rules are too old for direct calls
+            found = await self._caller.ask_json("POST", "/v1/functions/sellers", body=body)
+            return bool(found["sellers"])
+        return False
 
     async def _ask_for_python(self, offers: list[_Offer]) -> None:
         """Publish a wish (a signal of demand) for this version of Python, if some sellers have only

@@ -18,6 +18,7 @@ from node.features.calls.wire import Wire
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from node.problem import Problem
+from node.services.direct_sellers import may_sell_directly
 from node.text.json_text import can_be_seen
 from protocols.calls.messages import Ask, Quote
 from protocols.calls.routing import Record
@@ -63,6 +64,7 @@ class Market:
         if seller in self.invited:
             self.waiting.discard(seller)
             record = self.records[seller]
+            record.note_quote(quote, read_trio_ms())
             if quote.rates is None:
                 record.note = make_plain(quote.detail)
             elif record.rates != quote.rates and not record.failures:
@@ -90,6 +92,13 @@ class Scout:
         self._node, self._wire, self._dial = node, wire, dial
         settings = node.config.calls
         self._only, self._avoided = _parse(settings.sellers, "sellers"), _parse(settings.avoid)
+        self.on_outcome: Callable[[bytes, bool, int], None] = lambda *_: None
+        self.read_score: Callable[[bytes], int] = lambda _: 0
+        """Returns a seller's score for direct work. The feature `ratings` sets both callbacks."""
+
+    def note_outcome(self, seller: bytes, is_delivered: bool, price: int) -> None:
+        """Count a direct call towards its seller's reputation. `price` is in millionths."""
+        self.on_outcome(seller, is_delivered, price)
 
     def invite(self, market: Market) -> None:
         """Choose the sellers to ask: those in use, the cheapest, and some at random,
@@ -110,18 +119,17 @@ class Scout:
                     del records[seller]
         for seller in chosen:
             records.setdefault(seller, Record(seller))
+            records[seller].score_ppm = self.read_score(seller)
         market.invited, market.waiting = [*chosen, *barred], set(chosen)
         market.asked_at = trio.current_time()
         market.is_asking = market.is_deciding = True
         self._dial()
 
     def allows(self, seller: bytes) -> bool:
-        """Whether the seller is another node, bonded and not banned, that the settings allow."""
-        state = self._node.main.chain.state
+        """Whether the seller is another node that may sell, and that the settings allow."""
         if seller in self._avoided or (self._only and seller not in self._only):
             return False
-        is_bonded = state.get_standing_bond(seller) >= state.parameters.bond_min
-        return is_bonded and seller != self._node.key.public and not state.is_banned(seller)
+        return seller != self._node.key.public and may_sell_directly(self._node.main, seller)
 
     async def collect(self, market: Market) -> None:
         """Ask the invited sellers as they become reachable, until all answer or time is up."""

@@ -19,8 +19,9 @@ from node.features.calls.reserves import Reserves
 from node.features.calls.seller import Seller
 from node.features.calls.totals import Totals
 from node.features.calls.wares import make_rates, takes_calls
+from node.features.calls.wire import Wire
+from node.features.listings.service import Listings
 from node.features.tasks.capability_names import Chosen
-from node.features.tasks.specs import choose_for
 from node.place import NodeContext
 from node.problem import Problem
 from protocols.agents.price_list import PRICES, decode_prices
@@ -44,6 +45,7 @@ class CallService:
         self._node = node
         self._buyer, self._seller = node.services[Buyer], node.services[Seller]
         self._totals = node.services[Totals]
+        self._listings = node.services[Listings]
         self._names: dict[str, tuple[float, Chosen]] = {}
         self._results: dict[str, tuple[bytes, Receipt]] = {}
         self._result_bytes = 0
@@ -70,7 +72,7 @@ class CallService:
     def _choose(self, name: str) -> Chosen:
         until, chosen = self._names.get(name, (0.0, None))
         if chosen is None or trio.current_time() > until:
-            chosen = choose_for(self._node.main, name, None)
+            chosen = self._listings.choose(name)
             put_newest(self._names, name, (trio.current_time() + NAME_SECONDS, chosen), NAMES_MAX)
         if chosen.takes_files:
             detail = f"{name} works on files, which only a task can name"
@@ -78,14 +80,19 @@ class CallService:
         return chosen
 
     def _list_sellers(self, chosen: Chosen) -> list[bytes]:
-        node, prices = self._node, {}
-        for agent, offered in node.main.chain.state.offers():
+        """The sellers of a capability, the cheapest first. Those that may have stopped are last."""
+        prices = {}
+        for agent, offered in self._listings.list_offers().items():
             for each in offered:
                 is_same = (each.id, each.verification) == (chosen.id, chosen.verification)
                 if is_same and takes_calls(each):
                     posted = self.read_rates(agent, chosen.id)
                     prices[agent] = float("inf") if posted is None else posted.per_call
-        return sorted(prices, key=lambda agent: prices[agent])
+        return sorted(prices, key=lambda agent: (not self._seems_present(agent), prices[agent]))
+
+    def _seems_present(self, seller: bytes) -> bool:
+        has_offer = bool(self._node.main.chain.state.get_offer(seller))
+        return has_offer or self._node.services[Wire].can_reach(seller)
 
     def read_rates(self, agent: bytes, capability: bytes) -> Rates | None:
         """The rates in a seller's price list; None if it has posted none for the capability."""

@@ -35,7 +35,8 @@ class FunctionSeller(Answer, frozen=True):
     `slots` are the direct packs with the request's needs that it runs at once; with 0 it takes only
     tasks, and `note` says why. `rate` is its price of a second of such a pack, in credits. `passed`
     counts its passed checks. It is `suspect` if it or an account that invited it was outvoted, and
-    `avoided` for a week after that.
+    `avoided` for a week after that. `rank` is its place in the list, from 0 for the best, by price,
+    expected finish and reputation.
     """
 
     peer: str
@@ -45,11 +46,12 @@ class FunctionSeller(Answer, frozen=True):
     passed: int
     suspect: bool
     avoided: bool
+    rank: int = 0
 
 
 class FunctionSellers(Answer, frozen=True):
-    """The sellers of functions. `cores` and `memory_bytes` are the request's needs as numbers, and
-    `trading` says whether the committee orders tasks and prepayments now."""
+    """The sellers of functions, the best first. `cores` and `memory_bytes` are the request's needs
+    as numbers, and `trading` says whether the committee orders tasks and prepayments now."""
 
     sellers: tuple[FunctionSeller, ...]
     cores: int

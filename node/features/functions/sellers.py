@@ -11,6 +11,7 @@ from functools import partial
 from statistics import median_low
 
 import trio
+from msgspec.structs import replace
 
 from crdt.facts.resources import Needs
 from econode.runtime.function_call import CAPABILITY
@@ -22,7 +23,8 @@ from node.features.calls.service import CallService
 from node.features.calls.wire import Wire
 from node.features.forecasts.seller_records import SellerRecords
 from node.features.functions.schemas import FunctionSeller, FunctionSellers, SellersRequest
-from node.features.tasks.specs import choose_for
+from node.features.listings.service import Listings
+from node.features.ratings.service import Ratings
 from node.grants.purse import ASKER
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
@@ -47,12 +49,30 @@ again.
 _COVER_MS_MIN = 1_000
 
 
+def rank_sellers(
+    market: Market, sellers: dict[bytes, FunctionSeller]
+) -> tuple[FunctionSeller, ...]:
+    """Sort and number the sellers, the best first. Those without slots or avoided come last."""
+    now_ms = read_trio_ms()
+
+    def order(key: bytes) -> tuple[bool, bool, int, bytes]:
+        seller = sellers[key]
+        record = market.records.get(key) or Record(key)
+        rank = record.rank(round(seller.rate * MICRO), now_ms)
+        return not seller.slots, seller.avoided, rank, key
+
+    ordered = sorted(sellers, key=order)
+    return tuple(replace(sellers[key], rank=rank) for rank, key in enumerate(ordered))
+
+
 class Sellers:
     """Lists sellers of functions, and judges their quotes. Async methods raise Problem."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node, self._buyer, self._wire = node, node.services[Buyer], node.services[Wire]
         self._calls, self._records = node.services[CallService], node.services[SellerRecords]
+        self._listings = node.services[Listings]
+        self._ratings = node.services[Ratings]
         self._rates_max: dict[bytes, int] = {}
         """By the id of a version of `native`: the highest acceptable price of a millisecond."""
 
@@ -62,7 +82,7 @@ class Sellers:
         if name.partition("@")[0] != CAPABILITY:
             detail = f"expected a version of {CAPABILITY}, got {name[:100]!r}"
             raise Problem("invalid-request", detail, where="capability")
-        return choose_for(self._node.main, name, None).id
+        return self._listings.choose(name).id
 
     def get_market(self, native: bytes) -> Market:
         by_price = partial(self._list_by_price, native)
@@ -70,22 +90,15 @@ class Sellers:
         market.asked_max = DIRECT_MAX
         return market
 
-    def _read_prices(self, native: bytes) -> dict[bytes, int]:
-        """The sellers that would serve this account, each with its posted price per second of run
-        time; 0 if it does not sell by time.
-        """
-        books = self._node.main.chain.state.books
-        return {
-            key: offered.second_price or 0
-            for key in books.list_eligible(native, self._node.key.public, None)
-            for offered in books.agents[key].capabilities
-            if offered.id == native
-        }
-
     def _list_by_price(self, native: bytes) -> Sequence[bytes]:
-        timed = {key: price for key, price in self._read_prices(native).items() if price}
+        prices = self._listings.list_second_prices(native)
+        timed = {key: price for key, price in prices.items() if price}
+        state = self._node.main.chain.state
+        # Sellers that have stopped keep their listings, but must not set the usual price.
+        present = [timed[x] for x in timed if state.get_offer(x) or self._wire.can_reach(x)]
         if timed:
-            self._rates_max[native] = -(-RATE_FACTOR * median_low(timed.values()) // 1_000)
+            usual = median_low(present or timed.values())
+            self._rates_max[native] = -(-RATE_FACTOR * usual // 1_000)
         return sorted(timed, key=lambda key: (not self._wire.can_reach(key), timed[key]))
 
     def judge(self, native: bytes, seller: bytes, rates: Rates) -> str:
@@ -101,10 +114,10 @@ class Sellers:
         """The number of packs with these needs that a seller runs at once."""
         if needs is None or not any(needs.amounts):
             return record.slots
-        agent = self._node.main.chain.state.books.agents.get(record.seller)
-        if agent is None or not agent.resources:
+        resources = self._listings.find_resources(record.seller)
+        if resources is None:
             return record.slots
-        pairs = zip(agent.resources.amounts, needs.amounts, strict=True)
+        pairs = zip(resources.amounts, needs.amounts, strict=True)
         return min(record.slots, *(whole // needed for whole, needed in pairs if needed))
 
     def count_paid_cores(self, market: Market, needs: Needs | None) -> int:
@@ -122,7 +135,7 @@ class Sellers:
         """Record the check results that a program reports.
 
         A program with an API token may be untrusted, so it can only have a seller checked more
-        often. Only the owner's reports make the node trust or avoid a seller.
+        often. Only the owner's reports make the node trust or avoid a seller, or rate it publicly.
         """
         is_owner = ASKER.get() is None
         passed = {
@@ -130,12 +143,15 @@ class Sellers:
         }
         doubted = [read_peer_id(peer, "doubted") for peer in told.doubted]
         outvoted = [read_peer_id(peer, "outvoted") for peer in told.outvoted]
-        agents, records = self._node.main.chain.state.books.agents, self._records
-        for seller in (each for each in passed if is_owner and each in agents):
+        is_seller = self._listings.is_seller
+        records = self._records
+        for seller in (each for each in passed if is_owner and is_seller(each)):
             records.note_passed(seller, passed[seller])
-        for seller in (each for each in (*doubted, *outvoted) if each in agents):
+        for seller in (each for each in (*doubted, *outvoted) if is_seller(each)):
             is_proven = seller in outvoted and is_owner
             (records.note_outvoted if is_proven else records.note_doubted)(seller)
+        for seller in {each for each in outvoted if is_owner and is_seller(each)}:
+            self._ratings.note_wrong(seller)
 
     async def describe(self, wanted: SellersRequest) -> FunctionSellers:
         needs, main = read_needs(wanted.needs), self._node.main
@@ -153,16 +169,23 @@ class Sellers:
         market = self.get_market(native)
         await self._ask(market)
         self._note_verdicts(wanted)  # not earlier: a request that fails is sent again
-        prices, agents = self._read_prices(native), main.chain.state.books.agents
-        fit = [
-            x for x in prices if not needs or ((has := agents[x].resources) and has.meets(needs))
-        ]
+        prices = self._listings.list_second_prices(native)
+        fit = [seller for seller in prices if self._meets(seller, needs or None)]
         fit.sort(key=lambda key: key not in market.invited)
-        sellers = (
-            self._describe(native, market, x, prices[x], needs or None, is_trading)
+        sellers = {
+            x: self._describe(native, market, x, prices[x], needs or None, is_trading)
             for x in fit[:LISTED_MAX]
-        )
-        return FunctionSellers(tuple(sellers), *amounts, is_trading)
+        }
+        if is_trading:  # a seller without slots is listed only if it can take tasks
+            bidders = main.chain.state.books.list_eligible(native, self._node.key.public, None)
+            sellers = {key: each for key, each in sellers.items() if each.slots or key in bidders}
+        return FunctionSellers(rank_sellers(market, sellers), *amounts, is_trading)
+
+    def _meets(self, seller: bytes, needs: Needs | None) -> bool:
+        if needs is None:
+            return True
+        resources = self._listings.find_resources(seller)
+        return resources is not None and resources.meets(needs)
 
     async def _ask(self, market: Market) -> None:
         """Renew stale quotes in the background. If there are none yet, wait briefly for the

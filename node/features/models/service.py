@@ -118,6 +118,10 @@ class ModelService:
             return meter
         if (tagged := f"{name}:latest") in others or tagged in self._shelf.own:  # as in Ollama
             return TokenMeter(_change_request(meter, model=tagged))
+        if self._shelf.list_unconfirmed(name):
+            return meter
+        if self._shelf.list_unconfirmed(tagged):
+            return TokenMeter(_change_request(meter, model=tagged))
         raise self.explain_absence(tagged if self._shelf.is_expected(tagged) else name)
 
     async def answer(self, meter: TokenMeter) -> Receipt:
@@ -194,7 +198,8 @@ class ModelService:
         return self._node.config.calls.silence_s * shares
 
     def _list_sellers(self, name: str) -> list[bytes]:
-        return [each.seller for each in self._shelf.list_others(afresh=True).get(name, ())]
+        listed = [each.seller for each in self._shelf.list_others(afresh=True).get(name, ())]
+        return listed + self._shelf.list_unconfirmed(name)
 
     def _judge(self, name: str, seller: bytes, rates: Rates) -> str:
         def is_posted(listed: dict[str, list[Listing]]) -> bool:
@@ -204,7 +209,9 @@ class ModelService:
         price, others = max(rates.per_input, rates.per_output), self._shelf.list_others
         if price > self._node.config.calls.token_price_max:
             return f"its price of {price} is above [calls] token_price_max in config.toml"
-        return "" if is_posted(others()) or is_posted(others(afresh=True)) else ABOVE_POSTED
+        if is_posted(others()) or is_posted(others(afresh=True)):
+            return ""
+        return "" if seller in self._shelf.list_unconfirmed(name) else ABOVE_POSTED
 
     async def _call_own(
         self, own: SoldModel, meter: TokenMeter, deliver: Deliver | None

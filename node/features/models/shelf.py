@@ -29,6 +29,7 @@ from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
+from node.services.direct_sellers import is_committee_away
 from protocols.calls.metering import compute_model_id
 from protocols.calls.model_list import (
     DETAILS,
@@ -195,6 +196,22 @@ class Shelf:
             for seller in self._node.logs.directory.get_authors()
             if (details := self._read_details(seller).get(name)) is not None
         )
+
+    def list_unconfirmed(self, name: str) -> list[bytes]:
+        """The sellers that withdrew the model lately, and may be unable to list it again.
+
+        With several members, a restarted node writes to its log only once it has heard from some.
+        """
+        main = self._node.main
+        if main.committee.n == 1 or not is_committee_away(main):
+            return []
+        now_ms = read_clock_ms()
+        return [
+            seller
+            for seller in self._node.logs.directory.get_authors()
+            if (details := self._read_details(seller).get(name)) and details.withdrawn_ms
+            if _is_expected(details, now_ms) and self._scout.allows(seller)
+        ]
 
     def _list_own(self) -> tuple[ListedModel, ...]:
         rates = ((name, sold.rates) for name, sold in sorted(self.own.items()))

@@ -26,6 +26,7 @@ from node.machine.local_time import tell_clock
 from node.monitoring.penalties import Penalties
 from node.place import NodeContext, Place
 from node.problem import Problem, not_found
+from node.services.direct_sellers import may_sell_directly
 from node.services.orders import order, require_rules
 from node.work.health import find_silence
 from node.work.limits import read_limits
@@ -327,7 +328,7 @@ def check_agent(node: NodeContext) -> None:
             "banned", "this node's account is banned", remedy="see `econode status`", status=409
         )
     missing = [state.parameters.bond_min - state.get_standing_bond(me) for state in states]
-    if min(missing) > 0:
+    if min(missing) > 0 and not may_sell_directly(node.main, me):
         raise Problem(
             "bond-too-small",
             "an agent needs a bond, which is burned if it cheats; this account's is"

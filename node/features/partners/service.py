@@ -5,12 +5,15 @@ from collections.abc import Iterable
 
 from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY
 from identity.keys import compute_peer_id
+from node.agents.offers import Offers
+from node.features.listings.service import Listings
 from node.features.models.shelf import Shelf
 from node.features.names.service import Naming
 from node.features.sharing.blocking import Blocking
 from node.place import NodeContext
 from node.schemas.service import Partner, PartnerList
 from node.scripts import python, wasm
+from node.services.direct_sellers import is_committee_away
 
 SHOWN_MAX = 32
 _WORDS = {
@@ -34,20 +37,25 @@ class Partners:
     def describe(self) -> PartnerList:
         """List up to SHOWN_MAX partners: connected ones first, and sellers before buyers."""
         node, models = self._node, defaultdict[bytes, list[str]](list)
-        state, shelf = node.main.chain.state, node.services[Shelf]
+        shelf = node.services[Shelf]
+        if is_committee_away(node.main):
+            offered = node.services[Listings].list_offers()
+            offered[node.key.public] = node.services[Offers].list_offered()
+        else:  # unlike a listing, the ledger shows a seller's pause
+            offered = dict(node.main.chain.state.offers())
         for name, listings in shelf.list_others(afresh=True).items():
             for listing in listings:
                 models[listing.seller].append(name)
         online = {link.peer for link in node.transport.links() if link.connected}
         known = {*node.logs.directory.get_authors(), *node.main.committee.members}
-        known |= {key for key in state.books.agents if state.get_offer(key)}
+        known |= {key for key in offered if offered[key]}
         known.discard(node.key.public)
 
         def list_offers(key: bytes, models: Iterable[str]) -> tuple[str, ...]:
-            return describe_offers((each.name for each in state.get_offer(key) or ()), models)
+            return describe_offers((each.name for each in offered.get(key, ())), models)
 
         def rank(key: bytes) -> tuple[bool, bool, bytes]:
-            return key not in online, not (key in models or state.get_offer(key)), key
+            return key not in online, not (key in models or offered.get(key)), key
 
         def describe_one(key: bytes) -> Partner:
             peer, is_blocked = compute_peer_id(key), node.services[Blocking].is_blocked(key)

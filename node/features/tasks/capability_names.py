@@ -14,7 +14,7 @@ members can check is preferred to an unchecked one.
 
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from msgspec import UNSET
@@ -35,6 +35,7 @@ _NATIVE_ID = make_spec(NATIVE).id
 _NATIVE_VERSION = re.compile(r"3\.[0-9]+-\w+-[0-9]+")
 """The versions of the built-in `native`. An owner's own capability may be called `native`, too, but
 has another version."""
+_Offers = Mapping[bytes, Sequence[OfferedCapability]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,20 +65,26 @@ class _Claim:
 
 
 def choose_capability(
-    state: EconomyState, named: str, verification: Verification | None = None, buyer: bytes = b""
+    state: EconomyState,
+    named: str,
+    verification: Verification | None = None,
+    buyer: bytes = b"",
+    offers: _Offers | None = None,
 ) -> Chosen:
     """Find the capability that sellers now offer as `named`: NAME, NAME@VERSION or an id in hex.
 
     Only offers with the given `verification` count, if one is given. `buyer` does not count as a
-    checker of its own tasks. Raises Problem if nobody offers the capability.
+    checker of its own tasks. `offers`, by seller, replace those of the ledger. Raises Problem if
+    nobody offers the capability.
     """
+    offers = dict(state.offers()) if offers is None else offers
     claims = [
         claim
-        for claim in _list_claims(state, buyer, named)
+        for claim in _list_claims(state, offers, buyer, named)
         if _is_meant(claim.item, named) and verification in (None, claim.item.verification)
     ]
     if not claims:
-        raise _explain_absence(state, named, verification)
+        raise _explain_absence(state, offers, named, verification)
     best = _choose_claim(state, claims, buyer)
     item, note = best.item, ""
     if len(claims) > 1:
@@ -112,12 +119,14 @@ def _rank(state: EconomyState, agents: list[bytes]) -> tuple[int, int]:
     return len(enough), sum(enough)
 
 
-def _list_claims(state: EconomyState, buyer: bytes = b"", named: str = "") -> list[_Claim]:
+def _list_claims(
+    state: EconomyState, offers: _Offers, buyer: bytes = b"", named: str = ""
+) -> list[_Claim]:
     """List one description for each offered capability id. If its sellers describe it differently,
     `_choose_claim` picks the description.
     """
     agents: dict[OfferedCapability, list[bytes]] = {}
-    for agent, items in state.offers():
+    for agent, items in offers.items():
         for item in _drop_other_pythons(items, named):
             if _is_rightly_verified(item):
                 agents.setdefault(item, []).append(agent)
@@ -168,8 +177,10 @@ def _is_rightly_verified(item: OfferedCapability) -> bool:
     return not is_native or item.tolerance == encode_tolerance(NATIVE.tolerance)
 
 
-def _explain_absence(state: EconomyState, named: str, verification: Verification | None) -> Problem:
-    names = sorted({claim.item.name for claim in _list_claims(state)})
+def _explain_absence(
+    state: EconomyState, offers: _Offers, named: str, verification: Verification | None
+) -> Problem:
+    names = sorted({claim.item.name for claim in _list_claims(state, offers)})
     detail = f"no agent offers {named!r}" + (
         f" with verification {verification}" if verification else ""
     )

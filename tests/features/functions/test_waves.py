@@ -42,10 +42,8 @@ make_meter = partial(TimeMeter, read_ms=read_trio_ms)
 
 
 def make_sellers(machines):
-    agents = {key: SimpleNamespace(resources=each) for key, each in machines.items()}
-    chain = SimpleNamespace(state=SimpleNamespace(books=SimpleNamespace(agents=agents)))
     sellers = Sellers.__new__(Sellers)
-    sellers._node = SimpleNamespace(main=SimpleNamespace(chain=chain))
+    sellers._listings = SimpleNamespace(find_resources=machines.get)
     return sellers
 
 

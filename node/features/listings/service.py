@@ -1,0 +1,107 @@
+"""Finds the sellers of direct work, in the ledger's offers and in the sellers' own listings."""
+
+from functools import lru_cache
+
+import trio
+
+from crdt.facts import OfferedCapability
+from crdt.facts.resources import Resources
+from identity.errors import InvalidBytes
+from node.features.tasks.capability_names import Chosen, choose_capability
+from node.machine.clock import read_clock_ms
+from node.place import NodeContext
+from node.services.direct_sellers import is_committee_away, may_sell_directly
+from protocols.calls.listing import LISTING, SellerListing, decode_seller_listing
+
+DECODED_MAX = 256
+_FRESH_SECONDS = 0.5
+
+Offered = dict[bytes, tuple[OfferedCapability, ...]]
+"""Capabilities by seller."""
+
+
+class Listings:
+    """Lists the sellers that are worth asking for a quote, for any capability."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._listed: Offered = {}
+        self._listed_at = float("-inf")
+
+    def choose(self, name: str) -> Chosen:
+        """Resolve the name of a capability. Raises Problem if nobody offers it."""
+        state = self._node.main.chain.state
+        return choose_capability(state, name, None, self._node.key.public, self.list_offers())
+
+    def list_offers(self) -> Offered:
+        """The ledger's offers, and the listed capabilities that those lack."""
+        offers = dict(self._node.main.chain.state.offers())
+        for seller, listed in self._list_current().items():
+            merged = {each.id: each for each in offers.get(seller, ())}
+            for each in listed:
+                merged.setdefault(each.id, each)
+            offers[seller] = tuple(merged.values())
+        return offers
+
+    def list_second_prices(self, capability: bytes) -> dict[bytes, int]:
+        """The sellers that may serve this account, each with its posted price for a second of the
+        capability; 0 if it does not sell by time."""
+        books = self._node.main.chain.state.books
+        eligible = books.list_eligible(capability, self._node.key.public, None)
+        ordered = [(seller, books.agents[seller].capabilities) for seller in eligible]
+        return {
+            seller: each.second_price or 0
+            for seller, offered in (*ordered, *self._list_current().items())
+            for each in offered
+            if each.id == capability
+        }
+
+    def find_resources(self, seller: bytes) -> Resources | None:
+        """The machine that a seller states; None if it states none."""
+        if seller in self._list_current() and (listing := self._read(seller)):
+            return listing.resources
+        agent = self._node.main.chain.state.books.agents.get(seller)
+        return None if agent is None else agent.resources or None
+
+    def is_seller(self, account: bytes) -> bool:
+        """Whether the account has a listing, or has ever made an offer in the ledger."""
+        return account in self._node.main.chain.state.books.agents or bool(self._read(account))
+
+    def _list_current(self) -> Offered:
+        if trio.current_time() > self._listed_at + _FRESH_SECONDS:
+            self._listed = {
+                seller: listing.capabilities
+                for seller in self._list_candidates()
+                if (listing := self._read(seller)) and may_sell_directly(self._node.main, seller)
+            }
+            self._listed_at = trio.current_time()
+        return self._listed
+
+    def _list_candidates(self) -> list[bytes]:
+        """The accounts whose listings count now.
+
+        Listings outlast a stop. While the committee works, a seller that has neither an offer in
+        the ledger nor a connection to this node is taken to be off, and no call waits for it.
+        """
+        node = self._node
+        if is_committee_away(node.main):
+            return [key for key in node.logs.directory.get_authors() if key != node.key.public]
+        state = node.main.chain.state
+        return [key for key in node.transport.list_connected() if not state.get_offer(key)]
+
+    def _read(self, seller: bytes) -> SellerListing | None:
+        """A seller's listing. It expires with the seller's card."""
+        directory = self._node.logs.directory
+        published = directory.get_data(seller, *LISTING)
+        card = directory.get_offer(seller)
+        if published is None or card is None or not directory.is_good(card, read_clock_ms()):
+            return None
+        return _decode(published.value)
+
+
+@lru_cache(DECODED_MAX)
+def _decode(data: bytes) -> SellerListing | None:
+    try:
+        return decode_seller_listing(data)
+    except InvalidBytes:  # an invalid listing offers nothing
+        return None

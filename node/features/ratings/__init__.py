@@ -1,0 +1,3 @@
+"""Ratings: publishes this buyer's experience of direct work, and ranks sellers by everyone's."""
+
+TIER = "core"

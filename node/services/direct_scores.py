@@ -1,0 +1,79 @@
+"""Computes sellers' scores for direct work, from this node's counts and other buyers' summaries."""
+
+from functools import cached_property
+from heapq import nlargest
+
+import trio
+
+from crdt.direct_reputation import (
+    SUMMARY,
+    TALLIES_MAX,
+    WorkTally,
+    compute_masses,
+    decode_summary,
+    share_allowances,
+)
+from crdt.reputation import Masses
+from identity.errors import InvalidBytes
+from node.machine.clock import read_clock_ms
+from node.place import NodeContext
+from protocols.bounded import put_newest
+
+RATERS_MAX = 128
+"""The most buyers whose summaries are read: those with the most credits."""
+_FRESH_SECONDS = 10.0
+
+
+class DirectScores:
+    """The reputation for direct work, as this node sees it. No committee orders it."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._masses: dict[bytes, Masses] = {}
+        self._computed_at = float("-inf")
+
+    @cached_property
+    def own(self) -> dict[bytes, WorkTally]:
+        """This node's tallies by seller, the latest last. They continue its published summary."""
+        return {each.seller: each for each in self._read(self._node.key.public)}
+
+    def add(self, outcome: WorkTally) -> None:
+        known = self.own.get(outcome.seller)
+        put_newest(self.own, outcome.seller, known.add(outcome) if known else outcome, TALLIES_MAX)
+
+    def read_score(self, seller: bytes) -> int:
+        """A seller's recent score in millionths; 0 for an unknown seller."""
+        return self.list_masses().get(seller, Masses()).score_ppm()
+
+    def list_masses(self, age_s_max: float = _FRESH_SECONDS) -> dict[bytes, Masses]:
+        """The masses of all rated sellers, computed again if they are older than `age_s_max`."""
+        if trio.current_time() >= self._computed_at + age_s_max:
+            self._masses = self._compute()
+            self._computed_at = trio.current_time()
+        return self._masses
+
+    def _compute(self) -> dict[bytes, Masses]:
+        me = self._node.key.public
+        authors = filter(self._is_rater, self._node.logs.directory.get_authors())
+        raters = nlargest(RATERS_MAX, authors, key=self._count_credits)
+        summaries = {rater: self._read(rater) for rater in raters}
+        summaries[me] = tuple(self.own.values())
+        credits = {rater: self._count_credits(rater) for rater in summaries}
+        return compute_masses(summaries, share_allowances(credits, me), read_clock_ms())
+
+    def _is_rater(self, account: bytes) -> bool:
+        directory = self._node.logs.directory
+        if directory.get_data(account, *SUMMARY) is None or directory.is_frozen(account):
+            return False
+        return not self._node.main.chain.state.is_banned(account)
+
+    def _count_credits(self, account: bytes) -> int:
+        stake = self._node.main.chain.state.stake
+        return stake.get(account, "free") + stake.get(account, "bonded")
+
+    def _read(self, rater: bytes) -> tuple[WorkTally, ...]:
+        published = self._node.logs.directory.get_data(rater, *SUMMARY)
+        try:
+            return decode_summary(published.value).tallies if published else ()
+        except InvalidBytes:  # an invalid summary rates nobody
+            return ()
