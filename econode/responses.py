@@ -709,6 +709,29 @@ class KnownSeller(TypedDict):
     note: str
 
 
+class SellerOutlook(TypedDict):
+    """What one seller can do for this node while the committee is unreachable.
+
+    It works for `prepaid` credits and `on_account` more, which keep all its `slots` busy for
+    `seconds` if it sells run time. If it does nothing now, `obstacle` says why."""
+
+    peer: str
+    prepaid: int
+    on_account: int
+    slots: int
+    seconds: int | None
+    obstacle: str
+
+
+class RunsAt(TypedDict):
+    """This node's runs at one seller: those under way or unfetched, and how many are `frozen`."""
+
+    peer: str
+    runs: int
+    frozen: int
+    connected: bool
+
+
 class Prepaid(TypedDict):
     """The unspent `credits` in this node's tabs at so many `sellers`. Direct calls to those sellers
     are paid from them, and need no committee."""
@@ -717,6 +740,10 @@ class Prepaid(TypedDict):
     sellers: int
     until_ms: int | None
     committee_unreachable: bool
+    outlook: list[SellerOutlook] | None
+    runs: list[RunsAt]
+    owes: int
+    is_owed: int
 
 
 class Tabs(TypedDict):

@@ -34,13 +34,20 @@ RUN, CANCEL, DONE, FAILED = b"r", b"c", b"d", b"f"
 TARGET = struct.Struct(">64sI")
 """The start of a `RUN` frame's body, before the input: the seller's PeerId, and the smallest
 allowance, in milliseconds, with which the pack is worth running."""
+DURABLE_RUN, NOTICE = b"R", b"n"
+"""`DURABLE_RUN` is like `RUN`, for a seller that keeps runs. Sent again on a later line, it resumes
+its run; without an input it does only that. A `NOTICE` is a line of text on why such a run stalls.
+"""
+RUN_TERMS = struct.Struct(">16sI?")
+"""Follows `TARGET` in a `DURABLE_RUN` frame: the run's id, its time limit in milliseconds, and
+whether it goes on if the line closes."""
 BILL = struct.Struct(">QII")
 """The start of the body of a `DONE` or `FAILED` frame: the price in millionths of a credit, the
 billed milliseconds, and the allowance that the pack got. The output follows in `DONE`, and the
 error as JSON in `FAILED`."""
 
 _HEAD = struct.Struct(">IIIIQ")
-_BODY_BYTES_MAX = DIRECT_BYTES_MAX + max(TARGET.size, BILL.size)
+_BODY_BYTES_MAX = DIRECT_BYTES_MAX + max(TARGET.size + RUN_TERMS.size, BILL.size)
 
 
 class Failure(bytes, enum.Enum):

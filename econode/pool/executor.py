@@ -237,7 +237,8 @@ class Executor(concurrent.futures.Executor):
         self._traffic, self._purse = Traffic(caller), Purse()
         self._progress = Progress(self._describe if is_shown else None)
         shared = self._dispatcher, self._purse, record, offer
-        self._direct = Direct(caller, self._market, *shared, self._goes_direct and not sealed)
+        is_direct = self._goes_direct and not sealed
+        self._direct = Direct(caller, self._market, *shared, is_direct, self._endings.cache)
         parts = self._market, intake, self._purse, self._direct, record, self._progress.count
         self._network = Network(caller, *parts, self._traffic if is_shown else None)
 

@@ -16,7 +16,7 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.committee_services import CommitteeServices
 from node.consensus.account import Ordered
 from node.feature import load_features
-from node.features.calls.reserves import Reserves
+from node.features.calls.outlook import Outlook
 from node.features.crossings.funding import Funder
 from node.features.crossings.service import CrossingService, list_borders
 from node.features.models.service import ModelService
@@ -147,7 +147,7 @@ class CommitteeService(TaskService):
             trading=describe_trading(place),
             depends_on=describe_reliance(place),
             router=node.services[PortKeeper].state,
-            prepaid=node.services[Reserves].describe() if place is node.main else None,
+            prepaid=node.services[Outlook].describe() if place is node.main else None,
             models=node.services[ModelService].list_names(),
             sharing=node.services[Sharing].describe(),
             partners=node.services[Partners].describe() if place is node.main else None,

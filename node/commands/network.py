@@ -21,7 +21,7 @@ from node.commands.reading import read_peer
 from node.features.tasks.commands.wait_reasons import tell_halt
 
 if TYPE_CHECKING:
-    from node.schemas.service import ModelNames, OwnTrade, Prepaid, Reliance, Status, Trading
+    from node.schemas.service import ModelNames, OwnTrade, Reliance, Status, Trading
 
 _MEASURE_SECONDS = 0.5
 
@@ -71,7 +71,7 @@ def status(
         pairs.append(("ALARM", f"frozen: the bridge to {', '.join(now.frozen_borders)}"))
     pairs = [(name, value) for name, value in pairs if value != ""]
     path = open_home(home).path
-    first = [*_list_trading(now.trading), *_list_prepaid(now.prepaid)]
+    first = [*_list_trading(now.trading), *_list_calls(now)]
     offers = now.partners.own_offers if now.partners else None
     own = [*_list_sharing(now), *_list_own(now.own, offers, path), *_list_models(now.models)]
     show(now, json, lambda: render_pairs([*first, *own, *pairs]))
@@ -85,11 +85,11 @@ def _list_sharing(now: "Status") -> list[tuple[str, str]]:
     return [*partners, describe_state(now.sharing)] if now.sharing else partners
 
 
-def _list_prepaid(prepaid: "Prepaid | None") -> list[tuple[str, str]]:
-    from node.commands.prepaid import describe_prepaid
+def _list_calls(now: "Status") -> list[tuple[str, str]]:
+    from node.commands.prepaid import list_call_rows
 
-    text = describe_prepaid(prepaid)
-    return [("prepaid", text)] if text else []
+    partners = now.partners.partners if now.partners else ()
+    return list_call_rows(now.prepaid, {each.peer_id: each.name for each in partners})
 
 
 def _list_models(models: "ModelNames | None") -> list[tuple[str, str]]:

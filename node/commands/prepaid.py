@@ -1,19 +1,67 @@
-"""Formats the line about prepaid credits in `econode status` and `econode tabs`.
+"""Formats the lines about direct calls in `econode status` and `econode tabs`.
 
-These credits are in tabs: payment channels that pay for direct calls to one seller each.
+Prepaid credits are in tabs: payment channels that pay for direct calls to one seller each.
 """
 
+from collections.abc import Mapping
+
+from node.commands.sharing_words import tell_name
 from node.machine.local_time import tell_clock
-from node.schemas.service import Prepaid
+from node.schemas.needs import tell_count
+from node.schemas.service import Prepaid, RunsAt, SellerOutlook
 
 
-def describe_prepaid(prepaid: Prepaid | None) -> str:
-    """The line's text; empty without usable credits, or if the node runs an earlier release."""
-    if prepaid is None or not prepaid.credits:
-        return ""
-    sellers = "1 seller" if prepaid.sellers == 1 else f"{prepaid.sellers} sellers"
-    amount = f"{prepaid.credits} credits at {sellers}"
+def list_call_rows(
+    prepaid: Prepaid | None, names: Mapping[str, str | None]
+) -> list[tuple[str, str]]:
+    """The rows, as label and text. `names` are by PeerId."""
+    if prepaid is None:
+        return []
+    rows = [("prepaid", _describe_tabs(prepaid))] if prepaid.credits else []
+    for seller in prepaid.outlook or ():
+        name = tell_name(seller.peer, names.get(seller.peer))
+        rows.append(("calls", _describe_outlook(seller, name)))
+    if prepaid.outlook == ():
+        rows.append(("calls", "no seller is known yet"))
+    for runs in prepaid.runs:
+        rows.append(("runs", _describe_runs(runs, tell_name(runs.peer, names.get(runs.peer)))))
+    if prepaid.owes:
+        owed = tell_count(prepaid.owes, "credit")
+        rows.append(("owes", f"{owed} for work on account; it pays as soon as the committee can"))
+    if prepaid.is_owed:
+        rows.append(("is owed", f"{tell_count(prepaid.is_owed, 'credit')} for work on account"))
+    return rows
+
+
+def _describe_tabs(prepaid: Prepaid) -> str:
+    amount = f"{prepaid.credits} credits at {tell_count(prepaid.sellers, 'seller')}"
     until = "" if prepaid.until_ms is None else f" until {tell_clock(prepaid.until_ms)}"
-    if prepaid.committee_unreachable:
+    if not prepaid.committee_unreachable:
+        return f"{amount}; they pay for direct calls{until}, even without the committee"
+    if prepaid.outlook is None:  # the node runs release 0.3.0
         return f"direct calls still work{until}, for {amount}"
-    return f"{amount}; they pay for direct calls{until}, even without the committee"
+    working = [each.prepaid for each in prepaid.outlook if each.prepaid and not each.obstacle]
+    if not working:
+        return f"{amount}, where no call works now"
+    amount = f"{sum(working)} credits at {tell_count(len(working), 'seller')}"
+    return f"direct calls still work{until}, for {amount}"
+
+
+def _describe_outlook(seller: SellerOutlook, name: str) -> str:
+    if seller.obstacle:
+        return f"do not work with {name}: {seller.obstacle}"
+    text = (
+        f"work with {name}, for {seller.prepaid} credits prepaid and {seller.on_account} on account"
+    )
+    if seller.seconds is None:
+        return text
+    minutes = seller.seconds // 60
+    duration = f"{minutes // 60} hours" if minutes >= 120 else tell_count(minutes, "minute")
+    return f"{text}: {duration} on {tell_count(seller.slots, 'core')}"
+
+
+def _describe_runs(runs: RunsAt, name: str) -> str:
+    text = f"{runs.runs} at {name}"
+    if not runs.connected:
+        return f"{text}, which is not connected; they go on if its machine runs"
+    return f"{text}, {runs.frozen} of them frozen" if runs.frozen else text

@@ -19,7 +19,7 @@ Price = Annotated[int, Meta(ge=0, le=10**12)]
 
 
 class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The sellers and prices that this node accepts, for models and for `node.call`."""
+    """Direct calls: the sellers and prices that this node accepts, and its limits as a seller."""
 
     sellers: Annotated[
         tuple[Annotated[str, Meta(max_length=64)], ...],
@@ -60,6 +60,23 @@ class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " the committee is unreachable."
         ),
     ] = True
+    on_account_max: Annotated[
+        Credits | None,
+        Meta(
+            description="As a seller: the most that all buyers together may owe beyond their tabs,"
+            " while they or the committee are unreachable. Default: the price of 12 hours on all"
+            " workers."
+        ),
+    ] = None
+    result_bytes_max: Annotated[
+        int,
+        Meta(
+            ge=0,
+            le=1 << 50,
+            description="As a seller: the disk space for results that wait for their buyers. One"
+            " buyer may use half.",
+        ),
+    ] = 8 << 30
     silence_s: Annotated[
         int,
         Meta(

@@ -81,6 +81,30 @@ class Trading(Answer, frozen=True):
     remedy: str = ""
 
 
+class SellerOutlook(Answer, frozen=True):
+    """What one seller can do for this node while the committee is unreachable.
+
+    It works for `prepaid` credits and `on_account` more, which keep all its `slots` busy for
+    `seconds` if it sells run time. If it does nothing now, `obstacle` says why.
+    """
+
+    peer: str
+    prepaid: int
+    on_account: int
+    slots: int
+    seconds: int | None
+    obstacle: str
+
+
+class RunsAt(Answer, frozen=True):
+    """This node's runs at one seller: those under way or unfetched, and how many are `frozen`."""
+
+    peer: str
+    runs: int
+    frozen: int
+    connected: bool
+
+
 class Prepaid(Answer, frozen=True):
     """The unspent `credits` in this node's tabs at so many `sellers`. Direct calls to those sellers
     are paid from them, and need no committee."""
@@ -92,6 +116,12 @@ class Prepaid(Answer, frozen=True):
     if none has an end."""
     committee_unreachable: bool
     """Whether the committee orders nothing now, so that no credits can be added."""
+    outlook: tuple[SellerOutlook, ...] | None = None
+    """The sellers, while the committee is unreachable."""
+    runs: tuple[RunsAt, ...] = ()
+    owes: int = 0
+    """The credits that this node has yet to pay for work on account."""
+    is_owed: int = 0
 
 
 class Reliance(Answer, frozen=True):

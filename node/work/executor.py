@@ -246,6 +246,10 @@ class Executor:
         load = self._pace.get_load(capability_id, pool, bytes_max)
         return replace(load, whole=self.admission.resources.amounts, left=self.admission.get_left())
 
+    def count_busy(self) -> int:
+        """The workers in use, and the runs that wait for one."""
+        return self._slots.borrowed_tokens + self._slots.statistics().tasks_waiting
+
     def keep_workers(self, count: int) -> None:
         """Keep `count` idle workers alive, because work for them is expected."""
         self._shop.kept = max(1, count)

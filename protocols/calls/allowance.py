@@ -5,10 +5,12 @@ holds the price of that time in each of its funds: the job's budget, the API tok
 cover prepaid at its seller. Amounts are in millionths of a credit.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from protocols.calls.rates import Rates
+
+_RAISE_MS_MIN = 10_000
 
 
 class Fund(NamedTuple):
@@ -21,6 +23,19 @@ class Fund(NamedTuple):
     left: int
     held: int
     slots: int
+
+
+def plan_raise(rate: int, ahead_ms: int, funds: Sequence[Fund]) -> int:
+    """The milliseconds to add to the ceiling of a run that has `ahead_ms` left, at `rate` each.
+
+    The runs share three quarters of each fund, so that further calls can still begin.
+    """
+    share_ms = min(fund.left // max(1, fund.slots) for fund in funds) // rate
+    target_ms = max(_RAISE_MS_MIN, share_ms * 3 // 4)
+    if 2 * ahead_ms > target_ms:
+        return 0
+    free_ms = min(fund.left - fund.held for fund in funds) // rate
+    return max(0, min(target_ms - ahead_ms, free_ms))
 
 
 def fit_allowance(

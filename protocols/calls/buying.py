@@ -6,7 +6,7 @@ running total. Prices and totals are in millionths of a credit.
 
 from identity.errors import InvalidSchema
 from identity.keys import PrivateKey
-from protocols.calls.messages import Bill
+from protocols.calls.messages import Bill, Charge
 from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import MICRO, Rates, round_up
 from protocols.calls.tabs import UNSPENT_MAX, Cover, Terms
@@ -25,6 +25,8 @@ class Tab:
         self.calls = self.amount = 0
         self.signed = b""
         """The signed statement of `calls` and `amount`; empty before `begin` or `adopt`."""
+        self.credit = 0
+        """The millionths for which the seller would work on account, beyond the cover."""
         self.has_answered = False
         """Whether the seller has sent any output yet. Until then, only one call is prepaid."""
         self._reserved: dict[int, int] = {}
@@ -42,8 +44,8 @@ class Tab:
 
     @property
     def free(self) -> int:
-        """The millionths of the cover that are neither spent nor reserved for calls under way."""
-        return self.left - self._reserved_sum
+        """The cover and credit that are neither spent nor reserved for calls under way."""
+        return self.left + self.credit - self._reserved_sum
 
     def adopt(self, statement: bytes) -> None:
         """Continue from a total that this buyer signed earlier, unless it is lower than the current
@@ -90,19 +92,37 @@ class Tab:
         return self._next
 
     def drop(self, call: int) -> None:
-        """End a call without paying."""
+        """Release a call's reservation."""
         self._reserved_sum -= self._reserved.pop(call, 0)
 
-    def pay(self, bill: Bill, rates: Rates, meter: ByteMeter) -> int:
-        """Add a bill to the signed total, and return its price. Raises InvalidBytes for a bill that
-        no honest seller sends, and signs nothing."""
-        units = (bill.inputs, bill.outputs)
-        if meter.limit(*units) != units:
-            raise InvalidSchema(f"it billed {units}, and the bytes allow {meter.limit(*units)}")
-        price = max(0, rates.compute_price(*units) - (bill.discount or 0))
-        if price > self._reserved.get(bill.call, -1):
-            raise InvalidSchema("it billed a call that is not under way")
-        self.drop(bill.call)
-        self.calls, self.amount = self.calls + 1, self.amount + price
+    def pay(self, price: int, calls: int = 1) -> None:
+        """Add a price to the signed total. `calls` is 0 for a run that has not ended."""
+        self.calls += calls
+        self.amount += price
         self.signed = self.terms.sign(self._key, self.calls, self.amount)
-        return price
+
+
+def check_bill(bill: Bill, rates: Rates, meter: ByteMeter, paid: int = 0) -> int:
+    """The amount that is due for a call of which `paid` is paid already. Raises InvalidBytes for a
+    bill that no honest seller sends."""
+    units = (bill.inputs, bill.outputs)
+    if meter.limit(*units) != units:
+        raise InvalidSchema(f"it billed {units}, and the bytes allow {meter.limit(*units)}")
+    charged = bill.charged or 0
+    _check_not_twice(charged, paid)
+    return max(0, rates.compute_price(*units) - (bill.discount or 0) - charged)
+
+
+def check_charge(charge: Charge, rates: Rates, meter: ByteMeter, paid: int) -> None:
+    """Raise InvalidBytes for a charge that no honest seller sends."""
+    inputs, run_ms = meter.limit(meter.inputs_max, charge.run_ms)
+    if not meter.is_timed or run_ms != charge.run_ms:
+        raise InvalidSchema(f"it billed {charge.run_ms} ms, and the clock allows {run_ms}")
+    _check_not_twice(charge.charged, paid)
+    if charge.price > max(0, rates.compute_price(inputs, run_ms) - charge.charged):
+        raise InvalidSchema(f"it billed more than the price of {run_ms} ms")
+
+
+def _check_not_twice(charged: int, paid: int) -> None:
+    if charged < paid:
+        raise InvalidSchema(f"it deducted {charged} for earlier bills, and {paid} were paid")

@@ -2,6 +2,9 @@
 
 They travel in order on a stream of their own, apart from consensus. The buyer pays by signing a
 running total of its tab (its prepaid payment channel with that seller).
+
+A call with a `run` id outlives its session: the next session resumes it. Nodes of release 0.3.0
+ignore the optional fields for that, and are never sent `Follow`, `Release` or `Charge`.
 """
 
 from typing import Annotated, Literal, get_args
@@ -21,7 +24,14 @@ MESSAGE_BYTES_MAX = PIECE_BYTES_MAX + 8_192
 WINDOW_MAX = 512
 DETAIL_CHARS_MAX = 1_024
 REPORT_BYTES_MAX = 8_192
+ANY_WARE = bytes(32)
+"""Asks for a quote of anything that the seller would sell now, preferably run time."""
+RUN_ID_BYTES = 16
+RUNS_MAX = 4_096
+"""The most runs that one buyer has at one seller, including unfetched results."""
 
+RunId = Annotated[bytes, msgspec.Meta(min_length=RUN_ID_BYTES, max_length=RUN_ID_BYTES)]
+_RUNS = msgspec.Meta(max_length=RUNS_MAX)
 _Piece = Annotated[bytes, msgspec.Meta(max_length=PIECE_BYTES_MAX)]
 _Signed = Annotated[bytes, msgspec.Meta(max_length=STATEMENT_BYTES_MAX)]
 _Detail = Annotated[str, msgspec.Meta(max_length=DETAIL_CHARS_MAX)]
@@ -34,6 +44,11 @@ Failure = Literal["rejected", "failed", "cancelled", "repriced"]
 """Why a call has no result. "rejected": the input is at fault. "repriced": the seller has changed
 its rates or allows fewer concurrent calls, and has just sent a new `Quote`.
 """
+
+
+Frozen = Literal["pause", "ceiling", "credit"]
+"""Why a run stands still: the seller's owner has paused sharing, the run has reached the buyer's
+ceiling, or the buyer owes as much as the seller allows."""
 
 
 class Ask(msgspec.Struct, frozen=True, tag="call-ask"):
@@ -59,7 +74,8 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     if the seller accepts calls with `limits`; it is the model's context length, or 0 if unknown.
 
     With `wide_tabs`, the seller honours any unspent cover that is in escrow. With `per_core`, its
-    rate for time applies to each core that a call reserves.
+    rate for time applies to each core that a call reserves. With `keeps_runs`, calls outlive their
+    session. `account_max` is the highest total on account up to which it begins new work now.
     """
 
     capability: Digest
@@ -71,13 +87,35 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     wide_tabs: bool | msgspec.UnsetType = msgspec.UNSET
     per_core: bool | msgspec.UnsetType = msgspec.UNSET
     capacity: Capacity | msgspec.UnsetType = msgspec.UNSET
+    keeps_runs: bool | msgspec.UnsetType = msgspec.UNSET
+    account_max: U63 | msgspec.UnsetType = msgspec.UNSET
+
+
+class WantedRun(msgspec.Struct, frozen=True, array_like=True):
+    """A run that its buyer still wants, and the amount that it has signed for it."""
+
+    run: RunId
+    paid: U63
+
+
+class KnownRun(msgspec.Struct, frozen=True, array_like=True):
+    """A run that the seller has. `received` is the size of its input so far, or None if whole."""
+
+    run: RunId
+    received: U63 | None
 
 
 class BeginSession(msgspec.Struct, frozen=True, tag="call-begin"):
-    """Begins a session, replacing any earlier one. `total` is the buyer's latest signed total."""
+    """Begins a session, replacing any earlier one. `total` is the buyer's latest signed total.
+
+    The seller keeps the buyer's `runs`, and drops all others. `account` is the buyer's signed total
+    on account, if it can pay that way.
+    """
 
     session: U63
     total: _Signed
+    runs: Annotated[tuple[WantedRun, ...], _RUNS] | msgspec.UnsetType = msgspec.UNSET
+    account: _Signed | msgspec.UnsetType = msgspec.UNSET
 
 
 class Ping(msgspec.Struct, frozen=True, tag="call-ping"):
@@ -87,16 +125,18 @@ class Ping(msgspec.Struct, frozen=True, tag="call-ping"):
 
 
 class Ready(msgspec.Struct, frozen=True, tag="call-ready"):
-    """The seller knows the session. In answer to BeginSession, `total` is the highest signed total
-    that the seller holds.
+    """The seller knows the session. In answer to BeginSession, `total` and `account` are the
+    highest signed totals that it holds, and `runs` are those of the wanted runs that it has.
     """
 
     session: U63
     total: _Signed | None = None
+    runs: Annotated[tuple[KnownRun, ...], _RUNS] | msgspec.UnsetType = msgspec.UNSET
+    account: _Signed | msgspec.UnsetType = msgspec.UNSET
 
 
 class Gone(msgspec.Struct, frozen=True, tag="call-gone"):
-    """The seller has no such session. Its calls have ended, and are not billed."""
+    """The seller has no such session. Its calls without a run id have ended unbilled."""
 
     session: U63
     reason: Ending
@@ -106,6 +146,9 @@ class Gone(msgspec.Struct, frozen=True, tag="call-gone"):
 class Call(msgspec.Struct, frozen=True, tag="call-input"):
     """A piece of a call's input; `more` says that further pieces follow. The call starts when the
     last piece arrives, with the rates and limits that the first piece named.
+
+    A run that is paid by time may outlast the allowance in its input. It is frozen at `ceiling_ms`,
+    which the buyer can raise, and fails at `limit_ms`.
     """
 
     session: U63
@@ -115,6 +158,31 @@ class Call(msgspec.Struct, frozen=True, tag="call-input"):
     data: _Piece
     more: bool
     limits: Limits | msgspec.UnsetType = msgspec.UNSET
+    run: RunId | msgspec.UnsetType = msgspec.UNSET
+    ceiling_ms: U63 | msgspec.UnsetType = msgspec.UNSET
+    limit_ms: U63 | msgspec.UnsetType = msgspec.UNSET
+
+
+class Follow(msgspec.Struct, frozen=True, tag="call-follow"):
+    """Continues a run as `call` in this session, or raises its ceiling.
+
+    The first `offset` in a session asks for the output from that byte on. Only a run that is
+    `cancelled` when it is continued can get a lower ceiling.
+    """
+
+    session: U63
+    call: U63
+    run: RunId
+    offset: U63 | None
+    ceiling_ms: U63
+    cancelled: bool
+
+
+class Release(msgspec.Struct, frozen=True, tag="call-release"):
+    """The buyer no longer needs these runs or their results."""
+
+    session: U63
+    runs: Annotated[tuple[RunId, ...], _RUNS]
 
 
 class Cancel(msgspec.Struct, frozen=True, tag="call-cancel"):
@@ -139,9 +207,25 @@ class Output(msgspec.Struct, frozen=True, tag="call-output"):
     data: _Piece
 
 
+class Charge(msgspec.Struct, frozen=True, tag="call-charge"):
+    """Bills a run's time so far: `price` is due now, and `charged` was billed before."""
+
+    session: U63
+    call: U63
+    run_ms: U63
+    charged: U63
+    price: U63
+    on_account: bool
+    frozen: Frozen | None
+
+
 class Bill(msgspec.Struct, frozen=True, tag="call-bill"):
     """Ends a call with the units that it is billed for. In a call with `limits`, `discount` is
-    taken off the price for cached input, and `report` is the server's usage as JSON."""
+    taken off the price for cached input, and `report` is the server's usage as JSON.
+
+    `charged` is the part of a run's price that was billed before. With `on_account`, the rest is
+    added to the total on account, and not to the tab's.
+    """
 
     session: U63
     call: U63
@@ -149,6 +233,8 @@ class Bill(msgspec.Struct, frozen=True, tag="call-bill"):
     outputs: U63
     discount: U63 | msgspec.UnsetType = msgspec.UNSET
     report: _Report | msgspec.UnsetType = msgspec.UNSET
+    charged: U63 | msgspec.UnsetType = msgspec.UNSET
+    on_account: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class Fail(msgspec.Struct, frozen=True, tag="call-fail"):
@@ -168,10 +254,11 @@ class Pay(msgspec.Struct, frozen=True, tag="call-pay"):
 
     session: U63
     total: _Signed
+    on_account: bool | msgspec.UnsetType = msgspec.UNSET
 
 
-ToSeller = Ask | BeginSession | Ping | Call | Cancel | Pay
-ToBuyer = Quote | Ready | Gone | Started | Output | Bill | Fail
+ToSeller = Ask | BeginSession | Ping | Call | Follow | Release | Cancel | Pay
+ToBuyer = Quote | Ready | Gone | Started | Output | Charge | Bill | Fail
 CallMessage = ToSeller | ToBuyer
 _KINDS: dict[object, type[CallMessage]] = {
     kind.__struct_config__.tag: kind for kind in get_args(CallMessage)

@@ -1,4 +1,4 @@
-"""The seller's bookkeeping for direct calls: which calls it admits, what it has billed, which
+"""The seller's bookkeeping for direct calls: what it has billed, which
 signed totals it accepts, and which buyers left bills unpaid.
 
 Each buyer pays through a tab: a payment channel with a prepaid balance (the cover).
@@ -6,11 +6,11 @@ Each buyer pays through a tab: a payment channel with a prepaid balance (the cov
 
 from collections import deque
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from identity.errors import InvalidSchema
 from protocols.bounded import put_newest
 from protocols.calls.messages import WINDOW_MAX
-from protocols.calls.rates import MICRO
 from protocols.calls.tabs import Terms
 
 WINDOW_MIN = 4
@@ -25,59 +25,50 @@ def choose_window(jobs: int) -> int:
     return min(max(WINDOW_MIN, 2 * jobs), WINDOW_MAX)
 
 
+class Billed(NamedTuple):
+    """A bill for a run, with the total (`calls` and `amount`) that pays it."""
+
+    run: bytes
+    price: int
+    is_last: bool
+    calls: int
+    amount: int
+
+
 class Till:
-    """The seller's account of one tab. `calls` and `amount` are the highest total that the buyer
-    has signed, and `signed` is its statement."""
+    """The seller's account of one tab during one session. `calls` and `amount` are the highest
+    total that the buyer has signed, and `signed` is its statement."""
 
     def __init__(self, terms: Terms) -> None:
         self.terms, self.calls, self.amount, self.signed = terms, 0, 0, b""
-        self._running: dict[int, int] = {}
-        self._unpaid: deque[tuple[int, bytes]] = deque()
-        """For each unpaid bill: the running total that the buyer must sign, and the capability."""
-
-    def count_unpaid(self, capability: bytes) -> int:
-        return sum(each == capability for _, each in self._unpaid)
+        self._unpaid: deque[Billed] = deque()
 
     @property
     def billed(self) -> int:
-        return max(self.amount, self._unpaid[-1][0] if self._unpaid else 0)
+        return max(self.amount, self._unpaid[-1].amount if self._unpaid else 0)
 
-    def take(self, statement: bytes) -> None:
-        """Keep a signed total unless it is lower than an earlier one. Raises InvalidBytes."""
+    def take(self, statement: bytes) -> list[Billed]:
+        """Keep a signed total unless it is lower than an earlier one, and return the bills that it
+        pays. Raises InvalidBytes."""
         total = self.terms.read(statement)
-        if (total.amount, total.calls) >= (self.amount, self.calls):
-            paid = min(total.calls - self.calls, len(self._unpaid))
-            if paid > 0 and total.amount < self._unpaid[paid - 1][0]:
+        if (total.amount, total.calls) < (self.amount, self.calls):
+            return []
+        paid = []
+        for bill in self._unpaid:
+            if bill.calls > total.calls:
+                break
+            if bill.amount <= total.amount:
+                paid.append(bill)
+            elif bill.is_last:
                 raise InvalidSchema("a total that is lower than its calls' bills")
-            for _ in range(paid):
-                self._unpaid.popleft()
-            self.calls, self.amount, self.signed = total.calls, total.amount, statement
+        for _ in paid:
+            self._unpaid.popleft()
+        self.calls, self.amount, self.signed = total.calls, total.amount, statement
+        return paid
 
-    def admit(self, call: int, most: int, cover: int) -> bool:
-        """Admit a call that may cost `most`, if `cover` also pays for all billed and
-        running calls.
-        """
-        if self.billed + sum(self._running.values()) + most > cover * MICRO:
-            return False
-        self._running[call] = most
-        return True
-
-    def drop(self, call: int) -> None:
-        """End a call without a bill."""
-        self._running.pop(call, None)
-
-    def bill(self, call: int, capability: bytes, price: int) -> None:
-        del self._running[call]
-        self._unpaid.append((self.billed + price, capability))
-
-    def write_off(self, begun: int) -> int:
-        """Forget the calls of a session that has ended, and return the seller's loss: the unpaid
-        bills plus `begun`, which is the value of output already sent for unfinished calls.
-        """
-        lost = self.billed - self.amount + begun
-        self._running.clear()
-        self._unpaid.clear()
-        return lost
+    def bill(self, run: bytes, price: int, *, is_last: bool = True) -> None:
+        calls = self._unpaid[-1].calls if self._unpaid else self.calls
+        self._unpaid.append(Billed(run, price, is_last, calls + is_last, self.billed + price))
 
 
 @dataclass(slots=True)

@@ -37,6 +37,10 @@ class TimeMeter(ByteMeter):
             raise InvalidSchema(str(error)) from None
         self._read_ms, self._began_ms = read_ms, read_ms()
 
+    def backdate(self, age_ms: int) -> None:
+        """Count the call as at least this old, for example after a restart."""
+        self._began_ms = min(self._began_ms, self._read_ms() - age_ms)
+
     @property
     def is_answer(self) -> bool:
         return self.size > 0

@@ -1,6 +1,7 @@
 """Seeds and readers for the decoders of calls."""
 
 import io
+import zlib
 from concurrent.futures import ThreadPoolExecutor
 
 import msgspec
@@ -14,7 +15,8 @@ from econode.client.transport import finish
 from identity import schema
 from identity.keys import PrivateKey
 from node.features.calls.buyer import Receipt
-from node.features.calls.deals import Paid, Unpaid
+from node.features.calls.exchanges import Paid, Unpaid
+from node.features.calls.record_file import decode_record
 from node.features.models.forwarding import drop_unknown, make_request
 from node.features.models.message_events import MessageEvents
 from node.features.models.message_requests import translate_message
@@ -23,6 +25,7 @@ from node.features.models.response_requests import translate_request
 from node.features.models.server_errors import read_rejection
 from node.features.models.usage import read_report
 from protocols.calls import messages
+from protocols.calls.accounts import Account
 from protocols.calls.listing import SellerListing
 from protocols.calls.metering import Limits, TokenMeter, decode_request, join_request
 from protocols.calls.model_list import ListedModel, ModelDetails, encode_details, encode_models
@@ -39,10 +42,24 @@ def make_messages():
         messages.Call(1, 2, bytes(32), Rates(1, 2, 3), b"input", False),
         messages.Call(1, 2, bytes(32), Rates(1, 2, 3), b"input", False, Limits(4, 5)),
         messages.Bill(1, 2, 3, 4),
+        messages.BeginSession(1, b"total", (messages.WantedRun(bytes(16), 2),), b"account"),
+        messages.Ready(1, b"total", (messages.KnownRun(bytes(16), None),)),
+        messages.Follow(1, 2, bytes(16), 3, 4, False),
+        messages.Charge(1, 2, 3, 4, 5, True, "pause"),
+        messages.Release(1, (bytes(16),)),
         messages.Bill(1, 2, 3, 4, 5, b"{}"),
         messages.Fail(1, 2, "rejected", "no", "KeyError"),
     )
     return [schema.encode(each) for each in made]
+
+
+def read_record(data):
+    """A stored record. It gets a right checksum, so that the decoder is reached."""
+    decode_record(zlib.crc32(data).to_bytes(4) + data, Account)
+
+
+def make_records():
+    return [schema.encode(Account(SELLER, SELLER, b"total", 5))]
 
 
 def meter_call(data):

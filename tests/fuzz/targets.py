@@ -365,6 +365,7 @@ TARGETS: dict[str, Target] = {
     "briefed_task": Target(load_task, (InvalidBytes,), economy.list_briefed_tasks),
     "file_message": Target(file_messages.decode_file_message, (InvalidBytes,), make_file_messages),
     "call_message": Target(decode_call_message, (InvalidBytes,), calls.make_messages),
+    "call_record": Target(calls.read_record, (InvalidBytes,), calls.make_records),
     "call_socket": Target(calls.read_response, (httpx.TransportError,), calls.make_responses),
     "model_call": Target(calls.meter_call, (InvalidBytes,), calls.make_calls),
     "model_response": Target(

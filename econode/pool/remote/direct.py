@@ -4,6 +4,7 @@ Sellers are paid for their run time through a payment channel (a tab). All packs
 WebSocket to the buyer's node, called the line. See docs/adr/0092-direct-calls-of-functions.md.
 """
 
+import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -15,14 +16,15 @@ from econode.formats.direct_packs import (
     DIRECT_BYTES_MAX,
     MICRO,
     MS_MAX,
+    RUN_TERMS,
     SUBPROTOCOL,
     Head,
     encode_input,
 )
 from econode.formats.pack_format import InvalidPack
 from econode.jobs.feeder import is_away
-from econode.jobs.record import Record
-from econode.pool.calls import Call
+from econode.jobs.record import Placed, Record
+from econode.pool.calls import Call, Delivery
 from econode.pool.capture.offer import Offer
 from econode.pool.dispatcher import Dispatcher
 from econode.pool.remote.line import Ending, Line
@@ -30,8 +32,17 @@ from econode.pool.remote.market import Market
 from econode.pool.remote.packs import Given, read_given
 from econode.pool.remote.partners import PATH, Partners
 from econode.pool.remote.purse import Purse
+from econode.pool.remote.runs import Request, Runs
+from econode.pool.results.cache import Cache
 from econode.pool.scheduling.actions import CancelPack, SendPack
-from econode.pool.scheduling.events import Failed, Fault, LineChanged, PackEnded
+from econode.pool.scheduling.events import (
+    Failed,
+    Fault,
+    LineChanged,
+    PackEnded,
+    Returned,
+    TaskDelivered,
+)
 from econode.pool.scheduling.model import Pack
 from econode.pool.scheduling.sending import PACK_BYTES
 from econode.pool.termination import start_thread
@@ -40,7 +51,9 @@ _CALL_BYTES_MAX = DIRECT_BYTES_MAX - 2 * PACK_BYTES
 _WATCH_SECONDS = 5.0
 """A job that has lasted this long follows the sellers even if it sends them nothing, so that it can
 say why they were idle."""
-_FAULTS = {"seller-failed": Fault.LEFT, "cancelled": Fault.CANCELLED}
+_FAULTS = {"seller-failed": Fault.LEFT, "cancelled": Fault.CANCELLED, "run-taken": Fault.CANCELLED}
+_RUN_PREFIX = "run-"
+"""In the cache, a run is noted like a task with the id `run-SELLER-ID`."""
 
 
 class Direct:
@@ -55,6 +68,7 @@ class Direct:
         record: Record,
         offer: Offer,
         is_enabled: bool,
+        cache: Cache | None = None,
     ) -> None:
         self._caller = caller
         self._market = market
@@ -64,9 +78,10 @@ class Direct:
         self._offer = offer
         self._is_enabled = is_enabled
         self.partners = Partners(caller, market, dispatcher)
-        self._line: Line | None = None
-        self._cancels: dict[Pack, Callable[[], None]] = {}
-        """For each pack on the line, the function that cancels it."""
+        self._cache = cache
+        self.runs = Runs()
+        self._requests: dict[Pack, Request] = {}
+        self._adopted: dict[Call, Request] = {}
         dispatcher.on(SendPack, self._start_sending)
         dispatcher.on(CancelPack, lambda action: self._cancel(action.pack))
 
@@ -76,7 +91,7 @@ class Direct:
 
     @property
     def is_connected(self) -> bool:
-        return self._line is not None and self._line.is_open
+        return self.runs.is_connected
 
     # --- for the thread that opens tasks ----------------------------------------------------------
 
@@ -90,6 +105,11 @@ class Direct:
         with self._dispatcher.changed:
             leaving = scheduler.list_leaving()
         is_watching = self._record.shown or scheduler.idleness.seconds > _WATCH_SECONDS
+        for call in [call for call in list(self._adopted) if call.future.checks]:
+            self._cancel_adopted(call)
+        if self.runs.needs_line:
+            await self.partners.look()
+            await self._connect(report)
         if leaving or scheduler.records.has_news or (is_watching and self._dispatcher.has_calls):
             await self.partners.look()
         if leaving and self._is_enabled and self.partners.has_able and not self.is_connected:
@@ -112,21 +132,25 @@ class Direct:
         except Refused as refused:
             if is_away(refused):
                 raise
+            if refused.type == "unknown-capability":  # a node that has just started knows no offers
+                return
             self._is_enabled = False
+            self.runs.close()
             told = f"calls are slow, since the node or a proxy refuses a WebSocket: {refused}"
             self._dispatcher.warn(told)
         else:
-            self._line = Line(opened, self._dispatcher.on_fault)
+            self.runs.connect(Line(opened, self._dispatcher.on_fault, self._dispatcher.warn))
             self._dispatcher.tell(LineChanged(True))
 
     def cancel_all(self) -> None:
-        for pack in list(self._cancels):
+        for pack in list(self._requests):
             self._cancel(pack)
+        for call in list(self._adopted):
+            self._cancel_adopted(call)
 
     def hang_up(self) -> None:
-        """Close the line, which cancels the packs that are under way."""
-        if self._line is not None:
-            self._line.close()
+        """Close the line. That cancels the packs under way, except those that the cache knows."""
+        self.runs.close()
 
     async def close(self) -> None:
         """Close the line, and report the last results of checks to the node."""
@@ -135,6 +159,36 @@ class Direct:
             # If the report fails, the node only misses this job's checks of the sellers.
             with suppress(Error):
                 await self.partners.look(is_due=True)
+
+    # --- runs of an earlier program ---------------------------------------------------------------
+
+    def adopt(self, call: Call, placed: Placed) -> bool:
+        """Wait for the run that an earlier program began. Returns False if it opened a task."""
+        if not placed.task.startswith(_RUN_PREFIX):
+            return False
+        seller, _, id_ = placed.task.removeprefix(_RUN_PREFIX).partition("-")
+        is_unchecked = self._dispatcher.scheduler.state.policy.checks == "all"
+        if is_unchecked or not self._is_enabled or seller in self._market.terms.get("avoid", ()):
+            self._dispatcher.tell(Returned(call))
+            return True
+        self._record.order["name"] = self._record.order["name"] or call.program.name
+        terms = RUN_TERMS.pack(bytes.fromhex(id_), 0, True)
+        request = Request(seller, 0, terms, b"", partial(self._end_adopted, call, seller))
+        self._adopted[call] = request
+        self.runs.send(request)
+        return True
+
+    def _cancel_adopted(self, call: Call) -> None:
+        if request := self._adopted.get(call):
+            self.runs.cancel(request)
+
+    def _end_adopted(self, call: Call, seller: str, ending: Ending) -> None:
+        del self._adopted[call]
+        answers = _read_answers(ending.output, 1, seller)
+        if isinstance(answers, list) and isinstance(answers[0], Delivery):
+            self._dispatcher.tell(TaskDelivered(seller, {call: answers[0]}, "", ending.billed_s))
+        else:
+            self._dispatcher.tell(Returned(call))
 
     # --- packs ------------------------------------------------------------------------------------
 
@@ -175,18 +229,28 @@ class Direct:
         allowance_ms, patience_ms, least_ms = (int(min(1_000 * x, MS_MAX)) for x in seconds)
         head = Head(allowance_ms, patience_ms, len(calls), *self.partners.needs)
         data = encode_input(head, [call.data for call in calls])
-        line = self._line
-        assert line is not None
-        number = line.send(pack.account.seller.peer, least_ms, data, partial(self._end, pack))
-        if number is None:
+        if not self.is_connected:
             raise NotRunning("not-running", "the line to the node has closed")
-        self._cancels[pack] = partial(line.cancel, number)
-        if pack.is_cancelled or pack not in self._dispatcher.scheduler.state.packs:
+        terms = self._make_terms(pack, calls) if pack.account.seller.keeps_runs else b""
+        request = Request(pack.account.seller.peer, least_ms, terms, data, partial(self._end, pack))
+        self._requests[pack] = request
+        self.runs.send(request)
+        if pack.is_cancelled:
             self._cancel(pack)
 
+    def _make_terms(self, pack: Pack, calls: list[Call]) -> bytes:
+        id_ = secrets.token_bytes(16)
+        policy = self._dispatcher.scheduler.state.policy
+        is_plain = len(calls) == 1 and policy.checks != "all" and not pack.checks
+        is_kept = self._cache is not None and is_plain and not calls[0].future.checks
+        if self._cache is not None and is_kept:
+            task = f"{_RUN_PREFIX}{pack.account.seller.peer}-{id_.hex()}"
+            self._cache.note_placed(calls[0], Placed(task, 0, 1))
+        return RUN_TERMS.pack(id_, int(min(1_000 * policy.seconds_max, MS_MAX)), is_kept)
+
     def _cancel(self, pack: Pack) -> None:
-        if cancel := self._cancels.pop(pack, None):
-            cancel()
+        if request := self._requests.get(pack):
+            self.runs.cancel(request)
 
     def _note_node_away(self, pack: Pack) -> None:
         self._dispatcher.tell(LineChanged(False))
@@ -194,19 +258,30 @@ class Direct:
         self._dispatcher.tell(PackEnded(pack, Failed(Fault.CANCELLED)))
 
     def _end(self, pack: Pack, ending: Ending) -> None:
+        del self._requests[pack]
         self._purse.note_billed(ending.price)
         if isinstance(ending.output, NotRunning):
             self._note_node_away(pack)
-        else:
-            bill = ending.price / MICRO, ending.billed_s, ending.allowance_s
-            self._dispatcher.tell(PackEnded(pack, _read_answers(pack, ending.output), *bill))
-        self._cancels.pop(pack, None)
+            return
+        peer = pack.account.seller.peer
+        answers = _read_answers(ending.output, len(pack.items), peer)
+        if ending.price and not pack.is_cancelled and (why := _explain_loss(answers)):
+            told = f"a call begins again, although worker {peer} was paid for a part of it: {why}"
+            self._dispatcher.warn(told, f"{peer} lost")
+        bill = ending.price / MICRO, ending.billed_s, ending.allowance_s
+        self._dispatcher.tell(PackEnded(pack, answers, *bill))
 
 
-def _read_answers(pack: Pack, output: memoryview | Error) -> list[Given] | Failed:
+def _explain_loss(answers: list[Given] | Failed) -> str:
+    if isinstance(answers, Failed):
+        return answers.detail if answers.fault is Fault.LEFT else ""
+    return "" if any(answers) else "its owner needed the machine"
+
+
+def _read_answers(output: memoryview | Error, count: int, seller: str) -> list[Given] | Failed:
     if isinstance(output, Error):
         return Failed(_FAULTS.get(output.type, Fault.REFUSED), output.detail)
     try:
-        return read_given(output, len(pack.items), pack.account.seller.peer)
+        return read_given(output, count, seller)
     except InvalidPack as error:
         return Failed(Fault.GARBLED, str(error))

@@ -19,7 +19,17 @@ from typing import NamedTuple
 from econode.client.call_socket import INPUT_BYTES_MAX, READ_BYTES, find_payload, make_frame
 from econode.client.transport import Upgraded
 from econode.errors import Error, NotRunning
-from econode.formats.direct_packs import BILL, CANCEL, DONE, FRAME, RUN, TARGET, Frames
+from econode.formats.direct_packs import (
+    BILL,
+    CANCEL,
+    DONE,
+    DURABLE_RUN,
+    FRAME,
+    NOTICE,
+    RUN,
+    TARGET,
+    Frames,
+)
 from econode.pool.termination import start_thread
 
 _CONTINUATION, _BINARY, _CLOSE = 0x0, 0x2, 0x8
@@ -45,7 +55,13 @@ class Line:
     connection breaks. `on_fault` gets any exception from that thread.
     """
 
-    def __init__(self, opened: Upgraded, on_fault: Callable[[Exception], None]) -> None:
+    def __init__(
+        self,
+        opened: Upgraded,
+        on_fault: Callable[[Exception], None],
+        on_notice: Callable[[str], None],
+    ) -> None:
+        self._on_notice = on_notice
         self._opened, self._socket, self._on_fault = opened, opened.socket, on_fault
         self._socket.setblocking(False)
         self._lock = threading.Lock()
@@ -56,14 +72,17 @@ class Line:
         self.is_open = True
         start_thread(self._run)
 
-    def send(self, seller: str, least_ms: int, data: bytes, then: Then) -> int | None:
-        """Send a pack, and return its number; None if the line has closed."""
+    def send(self, seller: str, least_ms: int, terms: bytes, data: bytes, then: Then) -> int | None:
+        """Send a pack, and return its number; None if the line has closed. `terms` are those of a
+        durable run, or empty."""
         with self._lock:
             if not self.is_open:
                 return None
             self._waiting[number := next(self._numbers)] = then
-            head = FRAME.pack(RUN, number, TARGET.size + len(data))
-            self._write(b"".join([head, TARGET.pack(seller.encode(), least_ms), data]))
+            head = FRAME.pack(
+                DURABLE_RUN if terms else RUN, number, TARGET.size + len(terms) + len(data)
+            )
+            self._write(b"".join([head, TARGET.pack(seller.encode(), least_ms), terms, data]))
         return number
 
     def cancel(self, number: int) -> None:
@@ -72,7 +91,7 @@ class Line:
                 self._write(FRAME.pack(CANCEL, number, 0))
 
     def close(self) -> None:
-        """Hang up. The node then cancels the packs that are under way."""
+        """Hang up. The node then cancels the packs under way, except those to keep."""
         with self._lock:
             if self.is_open:
                 with suppress(OSError):
@@ -129,7 +148,13 @@ class Line:
                     return
                 if opcode in (_BINARY, _CONTINUATION):
                     for kind, number, body in frames.feed(message):
-                        self._waiting.pop(number)(_read_ending(kind, body))
+                        self._take(kind, number, body)
+
+    def _take(self, kind: bytes, number: int, body: memoryview) -> None:
+        if kind == NOTICE:
+            self._on_notice(str(body, "utf-8"))
+        else:
+            self._waiting.pop(number)(_read_ending(kind, body))
 
     def _receive(self) -> Iterator[bytes]:
         (readable := select.poll()).register(self._socket, select.POLLIN)

@@ -73,7 +73,15 @@ class Partners:
 
     def _take(self, found: Any, avoided: Any) -> None:
         quotes = [
-            Quote(each["peer"], each["slots"], each["rate"], each["note"], each["avoided"])
+            Quote(
+                each["peer"],
+                each["slots"],
+                each["rate"],
+                each["note"],
+                each["avoided"],
+                each.get("keeps_runs", False),
+                each.get("rank", 0),
+            )
             for each in found["sellers"]
             if each["peer"] not in avoided
         ]

@@ -153,6 +153,8 @@ class Network:
     def adopt(self, call: Call, placed: Placed) -> None:
         """Follow the task that an earlier run of the user's program opened for the call. Called
         from another thread."""
+        if self._direct.adopt(call, placed):
+            return
         with self._dispatcher.changed:
             self._adopted.append((call, placed))
             self._dispatcher.changed.notify_all()
@@ -161,6 +163,7 @@ class Network:
         """Make `run` end without cancelling the open tasks, so that the next run of the user's
         program can collect them. Called from another thread."""
         self._leaves_tasks = True
+        self._direct.hang_up()
 
     def end(self) -> None:
         """Tell `run` that all calls have ended. Called from another thread."""
@@ -239,6 +242,7 @@ class Network:
         self._warn(f"partners' results wait until the node responds again: {error}", "away")
         self._away_s = min(self._away_s, time.monotonic())
         if time.monotonic() >= self._away_s + AWAY_SECONDS_MAX:
+            self._direct.runs.give_up_unsent()
             for call in self._dispatcher.list_calls(Stage.IN_TASK):
                 self._dispatcher.tell(Returned(call, Cause.FAILED, error))
             for program in self._dispatcher.list_programs():

@@ -93,6 +93,8 @@ class Quote(NamedTuple):
     rate: float
     note: str = ""
     is_avoided: bool = False
+    keeps_runs: bool = False
+    rank: int = 0
 
 
 class SellersListed(NamedTuple):

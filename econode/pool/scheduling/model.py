@@ -25,7 +25,7 @@ class Policy(NamedTuple):
     seconds_max: float = inf
     """The time limit of an item at a seller."""
     must_outlive: bool = False
-    """Whether long work must go on after the program has ended, as only tasks do."""
+    """Whether long work must go on after the program has ended."""
     checks_early: bool = True
     """Whether this machine may begin a check before the seller's result has come."""
 
@@ -162,6 +162,10 @@ class Seller:
     """When a busy or paused seller becomes active again."""
     slots: int = 0
     rate: float = 0.0
+    rank: int = 0
+    """Its place by price, expected finish and reputation; lower is better."""
+    keeps_runs: bool = False
+    """Whether its packs outlive their allowance and their connection."""
     packs: int = 0
     busy_turns: int = 0
     """The number of packs in a row for which it had no free worker."""

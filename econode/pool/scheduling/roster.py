@@ -46,6 +46,8 @@ class Roster:
             seller = state.get_seller(quote.peer)
             seller.slots = quote.slots or seller.slots
             seller.rate = quote.rate
+            seller.rank = quote.rank
+            seller.keeps_runs = quote.keeps_runs
             if not quote.slots:
                 self._set(seller, Presence.ABSENT, quote.note)
             elif quote.is_avoided and has_choice:

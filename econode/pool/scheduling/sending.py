@@ -51,9 +51,9 @@ def list_direct(state: State, workload: Workload) -> list[Account]:
     if workload.runs_here and timing.own_s is None:
         has_run_long = state.now - workload.first_s > timings.LONG_SECONDS and not timing.call_s
         is_long = is_long or has_run_long or state.policy.must_outlive
-    if is_long and state.is_trading and state.now >= workload.no_tasks_until_s:
-        return []
     able = state.list_able(workload)
+    if is_long and state.is_trading and state.now >= workload.no_tasks_until_s:
+        able = [each for each in able if each.seller.keeps_runs and state.policy.checks != "all"]
     return [] if state.policy.checks == "all" and len(able) < 2 else able
 
 
@@ -70,7 +70,8 @@ def wants_tasks(state: State, workload: Workload) -> bool:
     if not (serving := list_serving(state, workload)):
         return True
     work_s = (workload.timing.call_s or 0) * count_spare(state, workload, ALONE_SECONDS)
-    return state.has_task_sellers and work_s > BACKLOG_SECONDS * _count_slots(state, serving)
+    has_others = state.has_task_sellers or len(serving) < len(state.list_able(workload))
+    return has_others and work_s > BACKLOG_SECONDS * _count_slots(state, serving)
 
 
 def count_trial_tasks(state: State, workload: Workload) -> int | None:
@@ -122,9 +123,10 @@ def _plan_pack(state: State, workload: Workload, spare: int) -> tuple[Account, i
     if not (roomy := [each for each in able if each.seller.packs < depth * each.seller.slots]):
         return None
 
-    def rank(account: Account) -> tuple[int, bool, float, int]:
+    def rank(account: Account) -> tuple[int, bool, int, float, int]:
         seller = account.seller
-        return seller.busy_turns, not timing.has_run_at(seller.peer), seller.rate, seller.packs
+        is_cold = not timing.has_run_at(seller.peer)
+        return seller.busy_turns, is_cold, seller.rank, seller.rate, seller.packs
 
     is_little = spare * (timing.call_s or 0) < timings.PACK_SECONDS and not workload.runs_here
     share = ceil(spare / (max(1, free) if is_little else slots))

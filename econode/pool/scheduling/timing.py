@@ -14,11 +14,7 @@ from statistics import median
 
 PACK_SECONDS, PACK_CALLS_MAX = 0.25, 4_096
 LONG_SECONDS = 60.0
-"""Calls that take longer than this are not sent directly, but become auctioned tasks.
-
-A task goes on even if the buyer's program ends, and an auction's delay hardly matters for so long a
-call.
-"""
+"""Longer calls become auctioned tasks if all are checked, or if their seller keeps no runs."""
 FIRST_ALLOWANCE_SECONDS, ALLOWANCE_SECONDS_MIN, ALLOWANCE_FACTOR = 600.0, 30.0, 10
 """A pack's allowance before any call was timed, and its minimum afterwards.
 

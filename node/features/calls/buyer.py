@@ -10,6 +10,7 @@ call's units (bytes, tokens or milliseconds), and `Limits` cap the tokens of a c
 """
 
 import math
+import secrets
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
@@ -17,23 +18,18 @@ from dataclasses import dataclass, field
 from functools import partial
 
 import trio
-from msgspec import UNSET
 
 from econode.outcomes import REJECTED
 from identity.keys import compute_peer_id
-from node.features.calls.deals import (
-    IDLE_SECONDS,
-    PING_SECONDS,
-    Deal,
-    Deals,
-    Exchange,
-    Paid,
-    Unpaid,
-)
+from node.features.calls.bought_runs import BoughtRuns
+from node.features.calls.deals import IDLE_SECONDS, PING_SECONDS, Deals
+from node.features.calls.debts import Debts
+from node.features.calls.exchanges import BoughtRun, Deal, Exchange, Paid, Unpaid
 from node.features.calls.market import FRESH_SECONDS, UNREACHED, Market, Scout
+from node.features.calls.payer import Payer
 from node.features.calls.prepayments import ORDER_SECONDS_MAX, Prepayments, require_tabs
 from node.features.calls.spending import Spending
-from node.features.calls.wire import Wire, split
+from node.features.calls.wire import Wire
 from node.grants.purse import ASKER, Asker
 from node.machine.beat import await_beat, read_trio_ms
 from node.machine.clock import read_clock_ms
@@ -94,6 +90,14 @@ class Order:
     """Makes the caller's error from a seller's rejection."""
     cores: int = 1
     """The number of cores whose time the call pays for."""
+    payer: Payer | None = None
+    """If given, it already holds the call's highest price, and the caller releases it."""
+    run: BoughtRun | None = None
+    """If given, the call is paid as it runs. The caller must pass it to `BoughtRuns.finish`."""
+    may_move: bool = True
+    """Whether the caller would rather begin anew elsewhere than wait for a stalled seller."""
+    on_notice: Callable[[str], None] = lambda _: None
+    """Receives a line for the user if the call stalls."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,15 +183,31 @@ class Buyer:
         self._prepayments = Prepayments(node, self.deals)
         self.scout = Scout(node, self._wire, self._dial)
         self._spending = node.services.share(Spending())
+        self.runs = BoughtRuns(node, self.deals, self._prepayments)
         self._conversations: dict[bytes, bytes] = {}
-        self._calls = self.spent = self._failed = 0
+        self._calls = self._failed = 0
         self._looked = float("-inf")
+
+    @property
+    def spent(self) -> int:
+        return self.deals.spent
+
+    async def load(self) -> None:
+        self.runs.load()
+
+    async def leave(self) -> None:
+        self.runs.is_stopping = True
+        self.runs.release_received()
+
+    def list_warnings(self) -> list[str]:
+        return self.deals.runs.list_warnings()
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             self.deals.nursery = nursery
             try:
                 nursery.start_soon(self._spending.run)
+                nursery.start_soon(self.runs.run)
                 while True:
                     self.deals.look()
                     self._dial()
@@ -205,6 +225,8 @@ class Buyer:
             self.deals.handle(peer, message)
         elif (market := self.markets.get(message.capability)) is not None:
             market.take(peer, message)
+            if peer in market.invited:
+                self.deals.note_quote(peer, message)
 
     def on_away(self, peer: bytes) -> None:
         self.deals.on_away(peer)
@@ -212,7 +234,9 @@ class Buyer:
     def _dial(self) -> None:
         since = trio.current_time() - IDLE_SECONDS
         lively = sorted((x for x in self.markets.values() if x.used > since), key=lambda x: -x.used)
-        dealing = [seller for seller, deal in self.deals.all.items() if deal.session is not None]
+        dealing = [
+            x.seller for x in self.deals.all.values() if x.session is not None or x.exchanges
+        ]
         invited = [seller for market in lively for seller in market.invited]
         self._node.dial("calls", dict.fromkeys([*dealing, *invited]))
 
@@ -252,7 +276,10 @@ class Buyer:
             end, seller = exchange.end, compute_peer_id(record.seller)
             if isinstance(end, Paid) and exchange.cancelled_at is None:
                 self._note_answer(search, record)
+                self.scout.note_outcome(record.seller, True, end.price)
                 return Receipt(record.seller, end, exchange.pieces)
+            if exchange.problem is not None:
+                raise exchange.problem
             has_delivered = deliver is not None and exchange.first_at is not None
             if exchange.is_overdue:
                 self._note_silence(search, record, has_delivered=has_delivered)
@@ -278,7 +305,7 @@ class Buyer:
                 detail = f"the seller failed in the middle of its answer: {end.detail}"
                 remedy = "nothing was paid for it; send the request again"
                 raise Problem("seller-failed", detail, where=seller, remedy=remedy, status=502)
-            search.tries[record.seller] += 1 if end.may_repeat else 2
+            search.tries[record.seller] += 1 if end.may_repeat and not exchange.paid else 2
             record.note = end.detail
 
     def _note_silence(self, search: _Search, record: Record, *, has_delivered: bool) -> None:
@@ -305,29 +332,18 @@ class Buyer:
     async def _exchange(
         self, search: _Search, deal: Deal, record: Record, most: int, deliver: Deliver | None
     ) -> Exchange:
-        order, session, began = search.order, deal.session, trio.current_time()
-        rates, limits = record.rates, search.limits[record.seller]
-        assert session is not None
-        assert rates is not None
-        rates = rates.scale_to_cores(order.cores)
-        on_end = partial(self._note_end, search, record, most)
-        exchange, call = Exchange(order.make_meter(order.data), rates, on_end), deal.tab.open(most)
-        if limits is not None:
-            exchange.meter.narrow(limits)
-        deal.exchanges[call] = exchange
+        order, began = search.order, trio.current_time()
+        exchange = self._make_exchange(search, deal, record, most)
+        exchange.may_move = lambda: (
+            order.may_move
+            and not (deliver and exchange.first_at)
+            and self._has_rival(search.market, exchange)
+        )
+        self.deals.add(deal, exchange, most)
         record.under_way += 1
-        if len(deal.exchanges) == 1:
-            deal.heard = began
         try:
-            for piece, more in split(order.data):
-                await self._wire.wait_room(record.seller, len(piece))
-                if exchange.end is None:
-                    exchange.is_sent = True
-                    sent = messages.Call(
-                        session, call, order.capability, rates, piece, more, limits or UNSET
-                    )
-                    self._wire.send(record.seller, sent)
-            await self._follow(search, exchange, deliver)
+            await self.deals.send_input(deal, exchange, deal.session)
+            await self._follow(exchange, deliver, order.silence_s)
         finally:
             collected = self.deals.take_pieces(exchange)
             waited_us = 1 + round(1e6 * ((exchange.first_at or trio.current_time()) - began))
@@ -337,19 +353,84 @@ class Buyer:
                 record.note_first_byte(waited_us, read_trio_ms())
             if exchange.end is None and exchange.first_at is None and not exchange.meter.is_timed:
                 record.note_hang_up(waited_us // 1000, read_trio_ms())
-            self.deals.cancel(deal, call)
-            if exchange.meter.is_timed:
-                await _wait_for_bill(exchange)
+            await self._leave(exchange)
         exchange.pieces = collected
         return exchange
 
-    async def _follow(self, search: _Search, exchange: Exchange, deliver: Deliver | None) -> None:
+    def _make_exchange(self, search: _Search, deal: Deal, record: Record, most: int) -> Exchange:
+        order = search.order
+        assert record.rates is not None
+        run = order.run if deal.keeps_runs else None
+        exchange = Exchange(
+            run.id if run else secrets.token_bytes(messages.RUN_ID_BYTES),
+            record.seller,
+            order.capability,
+            order.make_meter(order.data),
+            record.rates.scale_to_cores(order.cores),
+            on_end=partial(self._note_end, search, record, most),
+            data=order.data,
+            limits=search.limits[record.seller],
+            run=run,
+            payer=order.payer,
+            on_notice=order.on_notice,
+        )
+        if exchange.limits is not None:
+            exchange.meter.narrow(exchange.limits)
+        if run is not None:
+            run.rates = exchange.rates
+            exchange.meter.outputs_max = run.ceiling_ms
+        return exchange
+
+    def _has_rival(self, market: Market, exchange: Exchange) -> bool:
+        """Whether another seller could take a call at once."""
+        now_ms = read_trio_ms()
+        return any(
+            record.seller != exchange.seller
+            and record.rates is not None
+            and record.paused_until_ms <= now_ms
+            and record.under_way < (record.slots if exchange.run else record.window)
+            and self._wire.can_reach(record.seller)
+            for record in market.records.values()
+        )
+
+    async def _leave(self, exchange: Exchange) -> None:
+        self.runs.abandon(exchange)
+        exchange.data = None
+        is_billed = exchange.end is None and exchange.meter.is_timed
+        if is_billed and self.deals.get(exchange.seller).is_ready:
+            await _wait_for_bill(exchange)
+
+    async def resume(
+        self, run: BoughtRun, on_notice: Callable[[str], None], market: Market | None = None
+    ) -> Receipt | None:
+        """Wait for a run that was begun earlier; None if its seller never got it. A stalled run is
+        given up in favour of the `market`'s other sellers."""
+        exchange = self.runs.attend(run, on_notice)
+        exchange.may_move = lambda: market is not None and self._has_rival(market, exchange)
+        try:
+            await self._follow(exchange, None, math.inf)
+        finally:
+            pieces = self.deals.take_pieces(exchange)
+            await self._leave(exchange)
+        if exchange.problem is not None:
+            raise exchange.problem
+        end = exchange.end
+        if isinstance(end, Paid) and exchange.cancelled_at is None:
+            self._calls += 1
+            self.scout.note_outcome(run.seller, True, end.price)
+            return Receipt(run.seller, end, pieces)
+        if isinstance(end, Unpaid) and not end.may_repeat:
+            detail = f"seller {compute_peer_id(run.seller)} gave no result: {end.detail}"
+            raise Problem("seller-failed", detail, status=502)
+        return None
+
+    async def _follow(self, exchange: Exchange, deliver: Deliver | None, silence_s: float) -> None:
         """Deliver a call's output until the call ends, or its seller is silent for too long."""
-        asker, seen, is_announced, deadline = search.asker, -1, False, math.inf
-        while exchange.end is None or (deliver and exchange.pieces):
+        asker, seen, is_announced, deadline = ASKER.get(), -1, False, math.inf
+        while not (exchange.end or exchange.problem) or (deliver and exchange.pieces):
             if exchange.meter.outputs_seen > seen:  # events without text are no progress
                 seen = exchange.meter.outputs_seen
-                deadline = trio.current_time() + search.order.silence_s
+                deadline = trio.current_time() + silence_s
             if exchange.end is None and trio.current_time() >= deadline:
                 exchange.is_overdue = True
                 return
@@ -366,16 +447,22 @@ class Buyer:
     def _note_end(self, search: _Search, record: Record, most: int, end: Paid | Unpaid) -> None:
         record.under_way -= 1
         price = end.price if isinstance(end, Paid) else 0
-        self._spending.settle(search.asker, most, price)
+        if (payer := search.order.payer) is None:
+            self._spending.settle(search.asker, most, price)
+        elif search.order.run is not None and search.order.run.is_cancelled:
+            payer.release()  # the caller may have left long ago
         if isinstance(end, Paid):
             if record.seller not in search.overdue:
                 record.note_success()
                 record.note = ""
             search.order.on_paid(end)
-            self._calls, self.spent = self._calls + 1, self.spent + price
+            self._calls += 1
         elif end.rejection is None and not end.may_repeat:
             record.note_failure(end.detail, read_trio_ms())
             self._failed += 1
+            if not end.is_outage:
+                paid = search.order.run.paid if search.order.run else 0
+                self.scout.note_outcome(record.seller, False, paid)
         if search.order.seller is None:
             search.market.lot.unpark()
         else:  # the longest waiting call may need another seller
@@ -433,14 +520,16 @@ class Buyer:
         if record is not None and all(each is not record for each, _ in ready):
             others = self._prepare(search, record, prices[record.seller], ready)
             record = routing.choose(search.compare(others), now_ms, familiar)
-        if record is None or not self._spending.reserve(search.asker, prices[record.seller]):
+        if record is None:
+            return None
+        if not (search.order.payer or self._spending.reserve(search.asker, prices[record.seller])):
             return None
         deal, most, search.uncovered_since = (
             self.deals.all[record.seller],
             prices[record.seller],
             None,
         )
-        if self.deals.nursery is not None and self._wire.can_reach(record.seller):
+        if self.deals.nursery and not deal.tab.credit and self._wire.can_reach(record.seller):
             self._prepayments.cover(deal.tab, most, self.deals.nursery)
         return deal, record, most
 
@@ -528,19 +617,27 @@ class Buyer:
         help.
         """
         deal, problem, now = self.deals.get(record.seller), None, trio.current_time()
-        if deal.tab.cover and not deal.is_ready:
+        if deal.exchanges and not self._wire.can_reach(record.seller):
+            record.rates, record.note = None, UNREACHED
+        elif (deal.tab.cover or deal.tab.credit) and not deal.is_ready:
             self.deals.begin(deal)  # first, since the seller may know of a higher total
         elif record.seller in search.market.waiting:
             pass  # wait for its new quote before locking credits for a long time
         elif not self._wire.can_reach(record.seller):
             record.rates, record.note = None, UNREACHED
+        elif self._node.services[Debts].is_committee_away:
+            if now - search.market.asked_at > 2 * _AGAIN_SECONDS:
+                self.start_asking(search.market)  # the seller may work on account by now
         else:
             problem = self._prepayments.cover(deal.tab, most, self._get_nursery())
         if search.uncovered_since is None or deal.exchanges:
             search.uncovered_since = now
         waited_s = now - search.uncovered_since
         if problem is None and waited_s > ORDER_SECONDS_MAX:
-            detail = f"the committee has not ordered a prepayment in {ORDER_SECONDS_MAX:.0f} s"
+            detail = (
+                f"the committee has not ordered a prepayment in {ORDER_SECONDS_MAX:.0f} s, and the"
+                " seller does not take this call on account"
+            )
             problem = Problem("not-ordered", detail, remedy="see `econode status`", status=503)
         if problem is None and waited_s < PING_SECONDS:
             return [x for x in ready if deal.exchanges and x[1] <= routing.SPREAD_FACTOR * most]

@@ -7,19 +7,26 @@ A tab lapses when its term ends without new funding. The seller then has a grace
 claim, and closes the tab.
 """
 
+import logging
 from contextlib import suppress
+from itertools import count
 
 import trio
 
 from identity.errors import EconodeError
+from node.features.calls.debts import Debts
 from node.features.calls.seller import Seller
 from node.features.calls.totals import Totals
+from node.logger.lines import about
 from node.machine.beat import await_beat
+from node.machine.local_time import tell_clock
 from node.place import NodeContext
 from node.services.orders import order
 from protocols.economy.operations.tabs import ClaimTab, CloseTab
-from protocols.economy.tabs.rules import compute_due
+from protocols.economy.tabs.rules import GRACE_MS, compute_due
 from protocols.economy.tabs.store import HeldTab
+
+logger = logging.getLogger("econode.calls")
 
 CLAIM_SECONDS, CLAIM_FEES = 60, 100
 """A tab is claimed at most once in this many seconds, and only for at least this multiple of the
@@ -29,6 +36,8 @@ LEAVE_SECONDS, LEAVE_FEES = 2.0, 10
 multiple of the operation fee. The threshold is lower than usual, because the node may stay offline
 beyond the tab's grace period.
 """
+_ROUNDS_PER_SWEEP = 60
+"""Once in so many rounds, the lower threshold applies, since a machine may fail without warning."""
 _LOOK_SECONDS = 1.0
 
 
@@ -40,7 +49,7 @@ class Claims:
         self._node, self._totals, self._seller = node, node.services[Totals], node.services[Seller]
 
     async def run(self) -> None:
-        while True:
+        for round_number in count(1):
             tried: set[HeldTab] = set()
             for _ in range(CLAIM_SECONDS):
                 await await_beat(_LOOK_SECONDS)
@@ -50,11 +59,26 @@ class Claims:
                 if idle:  # store the lapse first, or a restart could sell under a closed tab
                     await self._node.main.flush()
                 await self._order([CloseTab(x.buyer, x.number, self._read(x)[1]) for x in idle])
-            await self._claim(CLAIM_FEES)
+            await self._claim(CLAIM_FEES if round_number % _ROUNDS_PER_SWEEP else LEAVE_FEES)
 
     async def leave(self) -> None:
         with trio.move_on_after(LEAVE_SECONDS):
             await self._claim(LEAVE_FEES)
+        for warning in self.list_warnings():
+            logger.warning("%s", warning, extra=about("earnings_unclaimed"))
+
+    def list_warnings(self) -> list[str]:
+        if not self._node.services[Debts].is_committee_away:
+            return []
+        due = {tab: credits for tab in self._list_own() if (credits := self._read(tab)[0])}
+        if not due:
+            return []
+        lapse_ms = min(tab.closes_ms or tab.ends_ms + GRACE_MS for tab in due)
+        warning = (
+            f"{sum(due.values())} earned credits cannot be claimed without the committee, and may"
+            f" lapse from {tell_clock(lapse_ms)} on; have this node running when it returns"
+        )
+        return [warning]
 
     def _list_own(self) -> list[HeldTab]:
         main, me = self._node.main, self._node.key.public

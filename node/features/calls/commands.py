@@ -34,7 +34,7 @@ def _list(home: HomeOption = None, as_json: JsonOption = False) -> None:
 
 
 def _render(found: "Tabs") -> list[str]:
-    from node.commands.prepaid import describe_prepaid
+    from node.commands.prepaid import list_call_rows
 
     head = ("role", "peer", "calls", "used", "unspent", "paid out", "under way")
     rows = [
@@ -42,8 +42,8 @@ def _render(found: "Tabs") -> list[str]:
         for x in found.tabs
     ]
     lines = list(render_table(head, rows)) if rows else ["no tabs: the first call opens one"]
-    if prepaid := describe_prepaid(found.prepaid):
-        lines += ["", f"prepaid: {prepaid}"]
+    if labelled := list_call_rows(found.prepaid, {}):
+        lines += ["", *(f"{label}: {text}" for label, text in labelled)]
     sellers = [
         (
             *(x.name, x.peer, _render_rates(x.rates)),

@@ -1,40 +1,43 @@
 """The buyer's sessions: one for each seller, with the calls under way and their bills.
 
-A deal is a session together with its tab: the payment channel to that seller. The tab's cover is
-the credits that the buyer has prepaid.
-
-After each call the seller sends a bill, and the buyer pays by signing the tab's new total. An
-exchange is one call within a session.
+A deal is a session together with its tab: the payment channel to that seller. The buyer pays a bill
+by signing a new total. An exchange is one call; if its session breaks, the next one resumes it.
 """
 
 import logging
 import secrets
-from collections.abc import Callable
-from dataclasses import dataclass, field
 from typing import Literal
 
 import trio
+from msgspec import UNSET
 
 from identity.errors import InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id
+from node.features.calls.debts import Debts
+from node.features.calls.exchanges import BoughtRun, Deal, Exchange, Paid, Unpaid
 from node.features.calls.market import Market, make_plain
+from node.features.calls.record_file import RecordFile
 from node.features.calls.totals import Totals
-from node.features.calls.wire import Wire
+from node.features.calls.wire import Wire, split
 from node.logger.lines import about
 from node.machine.beat import read_trio_ms
+from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from protocols.calls import messages
-from protocols.calls.buying import Tab
-from protocols.calls.metering import ByteMeter
-from protocols.calls.rates import Rates
+from protocols.calls.accounts import ACCOUNT_TAB
+from protocols.calls.buying import Tab, check_bill, check_charge
+from protocols.calls.timed import TimeMeter
 
 logger = logging.getLogger("econode.calls")
 
+RUNS_FILE = "call-runs"
 IDLE_SECONDS = 300.0
 """A session without a call for this long is dropped."""
-PING_SECONDS, SILENCE_SECONDS = 2.0, 10.0
-"""The interval between pings, and a timeout: a seller has failed if it is silent for that long, or
-takes that long to end a cancelled call.
+PING_SECONDS, SILENCE_SECONDS, RESUMED_SILENCE_SECONDS = 2.0, 10.0, 60.0
+"""The interval between pings, and the longest silence or wait for the end of a cancelled call.
+
+The longer limit applies to calls that would be resumed, since a new session does not help a slow
+line. A dead link is noticed sooner.
 """
 OUTPUT_BYTES_HELD_MAX = 1 << 30
 """The most output that may wait for slow readers, over all calls."""
@@ -42,91 +45,71 @@ _PIECE_BYTES = 64
 """The memory that a piece of output takes beside its bytes."""
 _RETRY_SECONDS = 0.05
 
-
-@dataclass(frozen=True, slots=True)
-class Paid:
-    """The end of a call that was billed. `price` is in millionths of a credit. `report` is the
-    token usage that the seller's model server has reported, which the buyer cannot verify.
-    """
-
-    price: int
-    inputs: int
-    outputs: int
-    report: bytes = b""
-
-
-@dataclass(frozen=True, slots=True)
-class Unpaid:
-    """The end of a call without a bill. `may_repeat` is true if the seller is not at fault, so that
-    the call may be sent to it again.
-    """
-
-    detail: str
-    rejection: str | None = None
-    """The rejection code, if the input is at fault."""
-    may_repeat: bool = False
-    report: bytes = b""
-    """The error response of the seller's model server, which the buyer cannot verify."""
-
-
-@dataclass(slots=True, eq=False)
-class Exchange:
-    """One call at one seller. It lasts until the seller ends it, even if the caller has left."""
-
-    meter: ByteMeter
-    rates: Rates
-    on_end: Callable[[Paid | Unpaid], None]
-    pieces: list[bytes] = field(default_factory=list)
-    held_bytes: int = 0
-    is_sent: bool = False
-    """Whether any part of the call has been sent to the seller."""
-    is_started: bool = False
-    """Whether a model's server has accepted the call."""
-    is_overdue: bool = False
-    """Whether the call was given up because no output came."""
-    first_at: float | None = None
-    cancelled_at: float | None = None
-    end: Paid | Unpaid | None = None
-    news: trio.Event = field(default_factory=trio.Event)
-
-
-@dataclass(slots=True, eq=False)
-class Deal:
-    """The tab at one seller, and its session."""
-
-    tab: Tab
-    session: int | None = None
-    is_ready: bool = False
-    exchanges: dict[int, Exchange] = field(default_factory=dict)
-    used: float = field(default_factory=trio.current_time)
-    heard: float = field(default_factory=trio.current_time)
+_Answer = messages.Started | messages.Output | messages.Charge | messages.Bill | messages.Fail
 
 
 class Deals:
     """Holds this buyer's deals, by seller. Their tabs are in the network's first committee."""
 
     def __init__(self, node: NodeContext, markets: dict[bytes, Market]) -> None:
-        self._node, self._wire, self._totals = node, node.services[Wire], node.services[Totals]
+        self._node = node
+        self._wire = node.services[Wire]
+        self._totals = node.services[Totals]
+        self._debts = node.services[Debts]
         self._markets = markets
         self.all: dict[bytes, Deal] = {}
-        self._held_bytes = 0
+        self.runs = RecordFile(node.home.path / RUNS_FILE, BoughtRun, lambda run: run.id)
+        self._account_limits: dict[bytes, int] = {}
+        """By seller that works on account now: the highest total that it has quoted."""
+        self._held_bytes = self.spent = 0
         self.nursery: trio.Nursery | None = None
 
     def get(self, seller: bytes) -> Deal:
         """Return the deal with a seller, creating it if needed. Its cover is updated from the
         committee's log, and may be 0.
         """
-        key, deal = self._node.key, self.all.get(seller)
-        cover = self._totals.read_cover(key.public, seller)
-        if deal is None or deal.tab.terms.tab != cover.tab:
-            if deal is not None:
-                self._break(deal, "the tab has ended", "well")
-            terms = self._totals.make_terms(key.public, seller, cover.tab)
-            deal = self.all[seller] = Deal(Tab(terms, key))
-            if stored := self._totals.get(terms):
-                deal.tab.adopt(stored)
+        cover = self._totals.read_cover(self._node.key.public, seller)
+        if (deal := self.all.get(seller)) is None:
+            tabs = self._open_tab(seller, cover.tab), self._open_tab(seller, ACCOUNT_TAB)
+            deal = self.all[seller] = Deal(*tabs)
+        elif deal.tab.terms.tab != cover.tab:
+            self.interrupt(deal, "the tab has ended", "well")
+            deal.tab = self._open_tab(seller, cover.tab)
+            exchanges, deal.exchanges = deal.exchanges, {}
+            for exchange in exchanges.values():
+                self.add(deal, exchange, 0)
         deal.tab.cover = cover.credits
+        deal.tab.credit = self._count_credit(deal)
         return deal
+
+    def _open_tab(self, seller: bytes, number: int) -> Tab:
+        key = self._node.key
+        tab = Tab(self._totals.make_terms(key.public, seller, number), key)
+        if number == ACCOUNT_TAB:
+            stored = self._debts.get(key.public, seller).statement
+        else:
+            stored = self._totals.get(tab.terms) or b""
+        if stored:
+            tab.adopt(stored)
+        return tab
+
+    def _store_total(self, tab: Tab) -> None:
+        if tab.terms.tab == ACCOUNT_TAB:
+            self._debts.put(tab.terms.buyer, tab.terms.seller, tab.amount, tab.signed)
+        elif tab.cover:
+            self._totals.put(tab.terms, tab.signed)
+
+    def note_quote(self, seller: bytes, quote: messages.Quote) -> None:
+        if quote.account_max:
+            self._account_limits[seller] = quote.account_max
+        elif quote.rates is not None:
+            self._account_limits.pop(seller, None)
+
+    def _count_credit(self, deal: Deal) -> int:
+        granted = self._account_limits.get(deal.seller, 0) - deal.account.amount
+        if granted <= 0 or not (self._debts.is_usable and self._debts.is_committee_away):
+            return 0
+        return min(granted, self._debts.count_affordable(deal.seller))
 
     def quotes_wide_tabs(self, seller: bytes) -> bool:
         """Whether a seller has said that it honours any unspent cover in escrow."""
@@ -138,24 +121,29 @@ class Deals:
         for market in self._markets.values():
             market.lot.unpark_all()
 
+    # --- sessions -----------------------------------------------------------------------------
+
     def begin(self, deal: Deal) -> None:
-        """Begin a session with the deal's seller, if its tab has cover and no session
-        exists yet.
-        """
-        if deal.session is None and deal.tab.cover:
+        """Begin a session with the deal's seller, if none exists, and there is something to pay
+        with or to resume."""
+        if deal.session is None and (deal.tab.cover or deal.tab.credit or deal.exchanges):
             deal.session = secrets.randbits(63)
             deal.heard = deal.used = trio.current_time()
             self._send_begin(deal, deal.session)
 
     def _send_begin(self, deal: Deal, session: int) -> None:
-        tab = deal.tab
-        if deal.session == session and not deal.is_ready and self.get(tab.terms.seller) is deal:
-            cover = self._totals.read_cover(tab.terms.buyer, tab.terms.seller)
-            self._totals.put(tab.terms, tab.begin(cover.claimed, cover.escrowed))
-            self._wire.send(tab.terms.seller, messages.BeginSession(session, tab.signed))
+        if self.get(deal.seller) is not deal or deal.session != session or deal.is_ready:
+            return
+        cover = self._totals.read_cover(deal.tab.terms.buyer, deal.seller)
+        total = deal.tab.begin(cover.claimed, cover.escrowed)
+        self._store_total(deal.tab)
+        kept: list[Exchange | BoughtRun] = [*deal.exchanges.values(), *deal.delivered.values()]
+        wanted = tuple(messages.WantedRun(each.id, each.paid) for each in kept[: messages.RUNS_MAX])
+        account = deal.account.begin() if self._debts.is_usable else UNSET
+        self._wire.send(deal.seller, messages.BeginSession(session, total, wanted, account))
 
     async def _begin_later(self, deal: Deal, session: int) -> None:
-        await trio.sleep(_RETRY_SECONDS)
+        await trio.sleep(PING_SECONDS / 4 if deal.exchanges else _RETRY_SECONDS)
         self._send_begin(deal, session)
 
     def handle(self, peer: bytes, message: messages.ToBuyer) -> None:
@@ -166,8 +154,9 @@ class Deals:
         if isinstance(message, messages.Gone):
             self._on_gone(deal, message)
             return
-        if deal.is_ready or isinstance(message, messages.Ready):
-            deal.heard = trio.current_time()
+        if not (deal.is_ready or isinstance(message, messages.Ready)):
+            return
+        deal.heard = trio.current_time()
         try:
             if isinstance(message, messages.Ready):
                 self._on_ready(deal, message)
@@ -175,7 +164,7 @@ class Deals:
                 self._take(deal, exchange, message)
         except InvalidBytes as error:
             why = f"it broke the protocol: {make_plain(str(error))}"
-            self._break(deal, why, "cheated")
+            self.interrupt(deal, why, "cheated")
             logger.warning(
                 "a seller gets no calls for a day: %s",
                 why,
@@ -183,97 +172,252 @@ class Deals:
             )
 
     def _on_ready(self, deal: Deal, ready: messages.Ready) -> None:
-        if not deal.is_ready:
-            deal.tab.adopt(ready.total or b"")
-            self._totals.put(deal.tab.terms, deal.tab.signed)
-            deal.is_ready = True
-            self.wake()
+        if deal.is_ready:
+            return
+        deal.tab.adopt(ready.total or b"")
+        self._store_total(deal.tab)
+        if ready.account:
+            deal.account.adopt(ready.account)
+            self._store_total(deal.account)
+        deal.is_ready = True
+        deal.keeps_runs = ready.runs is not UNSET
+        received = {each.run: each.received for each in ready.runs or ()}
+        wanted = {each.id for each in deal.exchanges.values()} | deal.delivered.keys()
+        if given_up := received.keys() - wanted:
+            self.release(deal, list(given_up))
+        for exchange in list(deal.exchanges.values()):
+            if deal.is_ready:
+                self._resume(deal, exchange, received.get(exchange.id, 0))
+        self.wake()
 
-    def _take(
-        self,
-        deal: Deal,
-        exchange: Exchange,
-        message: messages.Started | messages.Output | messages.Bill | messages.Fail,
-    ) -> None:
-        if isinstance(message, messages.Started):
-            exchange.is_started = exchange.meter.has_limits
-            exchange.news.set()
-        elif isinstance(message, messages.Output):
-            if not message.data:
-                raise InvalidSchema("an empty piece of output")
-            pieces = exchange.meter.feed(message.data)
-            exchange.first_at = exchange.first_at or trio.current_time()
-            deal.tab.has_answered = True
-            if exchange.meter.is_timed:
-                self._wire.note_paid(deal.tab.terms.seller, len(message.data))
-            if exchange.cancelled_at is None:
-                exchange.pieces += pieces
-                size = len(message.data) + _PIECE_BYTES * max(1, len(pieces))
-                exchange.held_bytes += size
-                self._held_bytes += size
-                exchange.news.set()
-                if self._held_bytes > OUTPUT_BYTES_HELD_MAX:
-                    self.cancel(deal, message.call)
-        elif isinstance(message, messages.Fail):
-            code = make_plain(message.code) if message.failure == "rejected" else None
-            detail = make_plain(message.detail) or "it gave no reason"
-            is_well = exchange.cancelled_at is not None or message.failure == "repriced"
-            self._end(deal, message.call, Unpaid(detail, code, is_well, message.report or b""))
+    def _resume(self, deal: Deal, exchange: Exchange, received: int | None) -> None:
+        """Continue a call of whose input the seller has so many bytes; None means all."""
+        exchange.frozen = None
+        if received is None:
+            if exchange.cancelled_at is not None:
+                exchange.cancelled_at = trio.current_time()
+                _fit_last_bill(exchange)
+            self.follow(deal, exchange)
+        elif exchange.paid or exchange.meter.size or not deal.keeps_runs:
+            self.end(deal, exchange, Unpaid("it has lost the call, probably by a restart"))
+        elif exchange.data is None or exchange.cancelled_at is not None or self.nursery is None:
+            self.end(deal, exchange, Unpaid("it does not have the call", may_repeat=True))
         else:
-            if exchange.cancelled_at is None and not exchange.meter.is_answer:
-                raise InvalidSchema("it billed a call without an answer")
-            price = deal.tab.pay(message, exchange.rates, exchange.meter)
-            paid = Paid(price, message.inputs, message.outputs, message.report or b"")
-            self._end(deal, message.call, paid)
-            self._pay(deal.tab, message.session)
-            run_ms = message.outputs if exchange.meter.is_timed else 0
-            self._wire.on_billed(deal.tab.terms.buyer, deal.tab.terms.seller, run_ms, price)
-            if exchange.meter.is_timed:
-                self._wire.note_paid(deal.tab.terms.seller, 0, messages=2)
-
-    def _pay(self, tab: Tab, session: int) -> None:
-        self._totals.put(tab.terms, tab.signed)
-        self._wire.send(tab.terms.seller, messages.Pay(session, tab.signed))
+            exchange.is_sent = received > 0
+            self.follow(deal, exchange)
+            self.nursery.start_soon(self.send_input, deal, exchange, deal.session, received)
 
     def _on_gone(self, deal: Deal, gone: messages.Gone) -> None:
         if gone.reason == "unknown" and not deal.is_ready and self.nursery is not None:
             self.nursery.start_soon(self._begin_later, deal, gone.session)
             return
+        is_over = self._totals.is_over(deal.tab.terms.buyer, deal.seller)
+        is_well = deal.is_ready and (deal.exchanges or deal.keeps_runs or is_over)
         detail = make_plain(gone.detail) or "it has lost the session"
-        self._break(
-            deal,
-            detail,
-            "well" if deal.is_ready and (deal.exchanges or self._is_over(deal)) else "failed",
-        )
-
-    def _is_over(self, deal: Deal) -> bool:
-        return self._totals.is_over(deal.tab.terms.buyer, deal.tab.terms.seller)
+        self.interrupt(deal, detail, "well" if is_well else "failed")
 
     def on_away(self, peer: bytes) -> None:
         if (deal := self.all.get(peer)) is not None:
             is_busy = deal.exchanges or not deal.is_ready
-            self._break(deal, "the connection was lost", "failed" if is_busy else "well")
+            self.interrupt(deal, "the connection was lost", "failed" if is_busy else "well")
 
-    def _break(self, deal: Deal, why: str, verdict: Literal["well", "failed", "cheated"]) -> None:
-        """End a session and its calls. Unless the verdict is "well", a failure is recorded against
-        the seller; "cheated" means that it broke the protocol.
+    def interrupt(
+        self, deal: Deal, why: str, verdict: Literal["well", "failed", "cheated"]
+    ) -> None:
+        """End a session, and the calls that cannot be resumed. Unless the verdict is "well", a
+        failure is recorded against the seller; "cheated" means that it broke the protocol.
         """
         if deal.session is None:
             return
         deal.session, deal.is_ready = None, False
-        for market in self._markets.values():
-            if verdict != "well" and (record := market.records.get(deal.tab.terms.seller)):
-                record.note_failure(why, read_trio_ms(), has_cheated=verdict == "cheated")
-        for call in list(deal.exchanges):
-            self._end(deal, call, Unpaid(why, may_repeat=verdict == "well"))
+        is_resumed = deal.keeps_runs and verdict != "cheated"
+        if verdict != "well" and not (is_resumed and deal.exchanges):
+            for market in self._markets.values():
+                if record := market.records.get(deal.seller):
+                    record.note_failure(why, read_trio_ms(), has_cheated=verdict == "cheated")
+        for exchange in list(deal.exchanges.values()):
+            if not is_resumed or (exchange.cancelled_at is not None and exchange.run is None):
+                end = Unpaid(why, may_repeat=verdict == "well", is_outage=verdict != "cheated")
+                self.end(deal, exchange, end)
         self.wake()
 
-    def _end(self, deal: Deal, call: int, end: Paid | Unpaid) -> None:
-        exchange = deal.exchanges.pop(call)
-        deal.tab.drop(call)
-        deal.used, exchange.end = trio.current_time(), end
+    def look(self) -> None:
+        """Ping the sellers that owe an answer, and drop idle sessions."""
+        now = trio.current_time()
+        for seller, deal in list(self.all.items()):
+            if deal.session is not None and (deal.exchanges or not deal.is_ready):
+                self._watch(deal, deal.session, now)
+            elif now - deal.used > IDLE_SECONDS and not (deal.exchanges or deal.delivered):
+                del self.all[seller]
+
+    def _watch(self, deal: Deal, session: int, now: float) -> None:
+        is_resumed = deal.keeps_runs and deal.exchanges
+        limit_s = RESUMED_SILENCE_SECONDS if is_resumed else SILENCE_SECONDS
+        cancelled = (each.cancelled_at or now for each in deal.exchanges.values() if deal.is_ready)
+        if now - min(deal.heard, min(cancelled, default=now)) > limit_s:
+            self.interrupt(deal, f"it was silent for {limit_s:.0f} s", "failed")
+        elif deal.is_ready:
+            self._wire.send(deal.seller, messages.Ping(session))
+
+    # --- calls --------------------------------------------------------------------------------
+
+    def add(self, deal: Deal, exchange: Exchange, most: int) -> None:
+        """Enter a call, and reserve `most` of the cover for it."""
+        if not deal.exchanges:
+            deal.heard = trio.current_time()
+        exchange.call = deal.tab.open(most)
+        deal.exchanges[exchange.call] = exchange
+        if exchange.run is not None:
+            self.runs.put(exchange.run)
+
+    async def send_input(
+        self, deal: Deal, exchange: Exchange, session: int | None, start: int = 0
+    ) -> None:
+        """Send a call's input from the byte `start` on, for as long as the session lasts."""
+        run = exchange.run
+        for piece, more in split((exchange.data or b"")[start:]):
+            await self._wire.wait_room(deal.seller, len(piece))
+            has_ended = exchange.end is not None or exchange.cancelled_at is not None
+            if session is None or deal.session != session or has_ended:
+                return
+            exchange.is_sent = True
+            call = messages.Call(
+                session,
+                exchange.call,
+                exchange.capability,
+                exchange.rates,
+                piece,
+                more,
+                limits=exchange.limits or UNSET,
+                run=exchange.id if deal.keeps_runs else UNSET,
+                ceiling_ms=run.ceiling_ms if run else UNSET,
+                limit_ms=run.limit_ms if run else UNSET,
+            )
+            self._wire.send(deal.seller, call)
+
+    def follow(self, deal: Deal, exchange: Exchange) -> None:
+        """Tell the seller what is wanted of a call now, unless the next session will."""
+        if deal.session is not None and deal.is_ready and exchange.is_sent:
+            follow = messages.Follow(
+                deal.session,
+                exchange.call,
+                exchange.id,
+                offset=exchange.meter.size if exchange.wants_output else None,
+                ceiling_ms=exchange.run.ceiling_ms if exchange.run else 0,
+                cancelled=exchange.cancelled_at is not None,
+            )
+            self._wire.send(deal.seller, follow)
+
+    def _take(self, deal: Deal, exchange: Exchange, message: _Answer) -> None:
+        if exchange.run is not None and isinstance(exchange.meter, TimeMeter):
+            # Some virtual machines stop every clock but the wall clock while they are suspended.
+            exchange.meter.backdate(read_clock_ms() - exchange.run.began_ms)
+        match message:
+            case messages.Started():
+                exchange.is_started = exchange.meter.has_limits
+                exchange.news.set()
+            case messages.Output():
+                self._take_output(deal, exchange, message.data)
+            case messages.Charge():
+                self._take_charge(deal, exchange, message)
+            case messages.Bill():
+                self._take_bill(deal, exchange, message)
+            case messages.Fail():
+                code = make_plain(message.code) if message.failure == "rejected" else None
+                detail = make_plain(message.detail) or "it gave no reason"
+                is_well = exchange.cancelled_at is not None or message.failure == "repriced"
+                self.end(deal, exchange, Unpaid(detail, code, is_well, message.report or b""))
+
+    def _take_output(self, deal: Deal, exchange: Exchange, data: bytes) -> None:
+        if not (data and exchange.wants_output):
+            raise InvalidSchema("an empty or unwanted piece of output")
+        pieces = exchange.meter.feed(data)
+        exchange.first_at = exchange.first_at or trio.current_time()
+        deal.tab.has_answered = True
+        if exchange.meter.is_timed:
+            self._wire.note_paid(deal.seller, len(data))
+        if exchange.cancelled_at is None:
+            exchange.pieces += pieces
+            size = len(data) + _PIECE_BYTES * max(1, len(pieces))
+            exchange.held_bytes += size
+            self._held_bytes += size
+            exchange.news.set()
+            if self._held_bytes > OUTPUT_BYTES_HELD_MAX:
+                self.cancel(deal, exchange)
+
+    def _take_charge(self, deal: Deal, exchange: Exchange, charge: messages.Charge) -> None:
+        if exchange.run is None:
+            raise InvalidSchema("it billed a call before its end")
+        check_charge(charge, exchange.rates, exchange.meter, exchange.paid)
+        exchange.frozen = charge.frozen
+        if charge.price:
+            self._count_payment(exchange, charge.price, charge.run_ms)
+            deal.tab.drop(exchange.call)
+            pay = self._sign(deal, charge, charge.price, calls=0)
+            self._wire.send(deal.seller, pay)
+
+    def _take_bill(self, deal: Deal, exchange: Exchange, bill: messages.Bill) -> None:
+        if exchange.cancelled_at is None and not exchange.meter.is_answer:
+            raise InvalidSchema("it billed a call without an answer")
+        due = check_bill(bill, exchange.rates, exchange.meter, exchange.paid)
+        price = exchange.paid + due
+        run_ms = bill.outputs if exchange.meter.is_timed else 0
+        self._count_payment(exchange, due, run_ms)
+        pay = self._sign(deal, bill, due, calls=1)
+        self.end(deal, exchange, Paid(price, bill.inputs, bill.outputs, bill.report or b""))
+        self._wire.send(deal.seller, pay)
+        if exchange.run is not None and exchange.cancelled_at is not None:
+            self.release(deal, [exchange.id])
+        self._wire.on_billed(deal.tab.terms.buyer, deal.seller, run_ms, price)
+        if exchange.meter.is_timed:
+            self._wire.note_paid(deal.seller, 0, messages=2)
+
+    def _count_payment(self, exchange: Exchange, price: int, run_ms: int) -> None:
+        """Record a payment before it is signed, so that no crash can cause a second one."""
+        new_ms = run_ms
+        if (run := exchange.run) is not None:
+            new_ms = max(0, run_ms - run.paid_ms)
+            run.paid += price
+            run.paid_ms += new_ms
+            self.runs.put(run)
+        if exchange.payer is not None:
+            exchange.payer.pay(price, new_ms)
+        self.spent += price
+
+    def _sign(
+        self, deal: Deal, bill: messages.Bill | messages.Charge, price: int, calls: int
+    ) -> messages.Pay:
+        tab = deal.account if bill.on_account else deal.tab
+        tab.pay(price, calls)
+        self._store_total(tab)
+        return messages.Pay(bill.session, tab.signed, bill.on_account or UNSET)
+
+    def end(self, deal: Deal, exchange: Exchange, end: Paid | Unpaid) -> None:
+        self.remove(deal, exchange, end)
+        run = exchange.run
+        if isinstance(end, Unpaid):
+            if run is not None and run.paid:
+                self._wire.on_billed(deal.tab.terms.buyer, deal.seller, run.paid_ms, run.paid)
+            self.release(deal, [exchange.id])
+        elif run is not None:
+            deal.delivered[run.id] = run
+
+    def remove(self, deal: Deal, exchange: Exchange, end: Paid | Unpaid) -> None:
+        """End an exchange for its caller, without a word to the seller."""
+        del deal.exchanges[exchange.call]
+        deal.tab.drop(exchange.call)
+        deal.used = trio.current_time()
+        exchange.end = end
         exchange.on_end(end)
         exchange.news.set()
+
+    def release(self, deal: Deal, ids: list[bytes]) -> None:
+        """Forget runs. A seller that misses the message drops them with the next session."""
+        for id_ in ids:
+            deal.delivered.pop(id_, None)
+            self.runs.remove(id_)
+        if deal.session is not None and deal.is_ready and deal.keeps_runs:
+            self._wire.send(deal.seller, messages.Release(deal.session, tuple(ids)))
 
     def take_pieces(self, exchange: Exchange) -> list[bytes]:
         """Remove and return the output that has arrived since the last take."""
@@ -282,27 +426,30 @@ class Deals:
         exchange.held_bytes = 0
         return pieces
 
-    def cancel(self, deal: Deal, call: int) -> None:
-        exchange = deal.exchanges.get(call)
-        if exchange is not None and exchange.cancelled_at is None and deal.session is not None:
-            exchange.cancelled_at = trio.current_time()
-            if exchange.is_sent:
-                self._wire.send(deal.tab.terms.seller, messages.Cancel(deal.session, call))
-            else:
-                self._end(deal, call, Unpaid("it was cancelled", may_repeat=True))
+    def cancel(self, deal: Deal, exchange: Exchange) -> None:
+        """Stop a call. A run at an unreachable seller is paid later, for its time until now."""
+        if exchange.end is not None or exchange.cancelled_at is not None:
+            return
+        exchange.cancelled_at = trio.current_time()
+        if (run := exchange.run) is not None:
+            run.is_cancelled = True
+            age_ms = max(read_clock_ms() - run.began_ms, exchange.meter.limit(0, run.limit_ms)[1])
+            run.ceiling_ms = min(run.ceiling_ms, age_ms)
+            self.runs.put(run)
+        if exchange.is_sent and deal.session is not None and deal.is_ready:
+            self._wire.send(deal.seller, messages.Cancel(deal.session, exchange.call))
+        elif run is None or not exchange.is_sent:
+            self.end(deal, exchange, Unpaid("it was cancelled", may_repeat=True))
 
-    def look(self) -> None:
-        """Ping the sellers that owe an answer, and drop idle sessions."""
-        now = trio.current_time()
-        for seller, deal in list(self.all.items()):
-            if deal.session is not None and (deal.exchanges or not deal.is_ready):
-                self._watch(deal, deal.session, now)
-            elif now - deal.used > IDLE_SECONDS:
-                del self.all[seller]
 
-    def _watch(self, deal: Deal, session: int, now: float) -> None:
-        cancelled = (each.cancelled_at or now for each in deal.exchanges.values())
-        if now - min(deal.heard, min(cancelled, default=now)) > SILENCE_SECONDS:
-            self._break(deal, f"it was silent for {SILENCE_SECONDS:.0f} s", "failed")
-        elif deal.is_ready:
-            self._wire.send(deal.tab.terms.seller, messages.Ping(session))
+def _fit_last_bill(exchange: Exchange) -> None:
+    """Lower a cancelled run's ceiling to what its funds, which were released, can still pay."""
+    run, payer = exchange.run, exchange.payer
+    if run is None or payer is None:
+        return
+    if payer.list_funds() and run.rates.per_output:
+        payer.release()
+        held = payer.hold(run.rates.compute_price(run.input_bytes, run.ceiling_ms) - run.paid)
+        for_time = max(0, run.paid + held - run.rates.compute_price(run.input_bytes, 0))
+        run.ceiling_ms = min(run.ceiling_ms, for_time // run.rates.per_output)
+    exchange.meter.outputs_max = run.ceiling_ms

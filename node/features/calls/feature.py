@@ -1,10 +1,11 @@
 """Declares the feature `calls` to the node."""
 
 from node.feature import Feature, Metric
-from node.features.calls import reserves, totals
+from node.features.calls import deals, debts, reserves, totals
 from node.features.calls.buyer import Buyer
 from node.features.calls.claims import Claims
 from node.features.calls.handlers import CallHandlers
+from node.features.calls.outlook import Outlook
 from node.features.calls.seller import Seller
 from node.features.calls.service import CallService
 from node.features.calls.wares import Wares
@@ -12,9 +13,25 @@ from node.features.calls.wire import Wire
 
 FEATURE = Feature(
     handlers=CallHandlers,
-    per_node=(Wire, Wares, totals.Totals, Seller, Claims, Buyer, reserves.Reserves, CallService),
+    per_node=(
+        Wire,
+        Wares,
+        totals.Totals,
+        debts.Debts,
+        Seller,
+        Claims,
+        Buyer,
+        reserves.Reserves,
+        Outlook,
+        CallService,
+    ),
     works_light=True,
-    files={totals.NAME: totals.FILE_BYTES_MAX, reserves.FILE: reserves.FILE_BYTES_MAX},
+    files={
+        deals.RUNS_FILE: totals.FILE_BYTES_MAX,
+        debts.FILE: totals.FILE_BYTES_MAX,
+        totals.NAME: totals.FILE_BYTES_MAX,
+        reserves.FILE: reserves.FILE_BYTES_MAX,
+    },
     metrics=(
         Metric("econode_calls_total", "counter", ("kind",), "Calls: bought, sold, or failed."),
         Metric(

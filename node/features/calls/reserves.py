@@ -13,6 +13,7 @@ import trio
 
 from identity.schema import U63
 from node.features.calls.buyer import Buyer
+from node.features.calls.debts import Debts
 from node.features.calls.prepayments import Prepayments
 from node.features.calls.totals import Totals
 from node.machine.beat import await_beat
@@ -36,7 +37,6 @@ PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 2.0, 3_600.0
 _POLL_SECONDS = 1.0
 _PRECISION_MS = 3_600_000
 """A seller's last use is updated at most once in this time, so that the file is seldom written."""
-_UNREACHABLE = ("members-away", "members-paused", "committee-stalled", "awaits-partners")
 
 _KeyHex = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
 
@@ -102,7 +102,7 @@ class Reserves:
             credits=sum(unspent for unspent, _ in usable),
             sellers=len(usable),
             until_ms=min((ms for _, ms in usable if ms is not None), default=None),
-            committee_unreachable=describe_trading(self._node.main).code in _UNREACHABLE,
+            committee_unreachable=self._node.services[Debts].is_committee_away,
         )
 
     def _note_calls(self) -> None:

@@ -1,15 +1,12 @@
-"""The selling side of direct calls: quotes rates, runs calls, and bills them.
+"""The selling side of direct calls: quotes rates, keeps sessions, and accepts calls.
 
-Calls are billed to the buyer's tab (a payment channel), up to its cover (the prepaid credits). A
-`Till` keeps the seller's account of one tab. A window is the number of calls that one buyer may
-have running or unpaid. A ware is a capability or model on sale.
-
-A buyer begins a session, sends calls in it, and pays each bill by signing the tab's new total.
+A buyer begins a session, sends calls in it, and pays each bill by signing a new total of its tab
+(a payment channel). A window is the number of calls that one buyer may have running or unpaid. A
+ware is a capability or model on sale.
 """
 
+import secrets
 from collections.abc import Iterator
-from dataclasses import dataclass, field
-from functools import partial
 
 import trio
 from msgspec import UNSET
@@ -17,254 +14,420 @@ from msgspec import UNSET
 from econode.formats.direct_packs import read_head
 from econode.formats.pack_format import InvalidPack
 from identity.errors import InvalidBytes, InvalidSchema
+from node.features.calls.billing import UNSIGNED_MS_MAX, Billing
+from node.features.calls.debts import Debts
+from node.features.calls.sales import Customer, Follower, Session, SoldRun
+from node.features.calls.sold_runs import SoldRuns
 from node.features.calls.totals import Totals
-from node.features.calls.wares import CallFailed, Ware, Wares, Work
-from node.features.calls.wire import Wire, split
+from node.features.calls.wares import CallFailed, Ware, Wares
+from node.features.calls.wire import Wire
 from node.machine.beat import await_beat, read_trio_ms
 from node.place import NodeContext
 from node.service_set import Sample
 from protocols.calls import messages
-from protocols.calls.messages import DETAIL_CHARS_MAX, PIECE_BYTES_MAX, Failure
-from protocols.calls.metering import BODY_BYTES_MAX, ByteMeter, Limits
-from protocols.calls.rates import MICRO, Rates, compute_most
-from protocols.calls.selling import Debtors, Till, choose_window
-from protocols.calls.tabs import read_total
+from protocols.calls.accounts import ACCOUNT_TAB
+from protocols.calls.messages import PIECE_BYTES_MAX, RUN_ID_BYTES, RUNS_MAX
+from protocols.calls.metering import BODY_BYTES_MAX
+from protocols.calls.rates import MICRO
+from protocols.calls.selling import choose_window
+from protocols.calls.tabs import Terms, read_total
 from protocols.economy.tabs.rules import GRACE_MS
 
-LOOK_SECONDS = 1.0
+LOOK_SECONDS, BUSY_LOOK_SECONDS = 1.0, 0.25
 SILENCE_SECONDS, IDLE_SECONDS = 15.0, 600.0
-"""A session ends after this long without a message from its buyer: the first limit applies if work
-is unpaid, the second otherwise."""
-COVER_SECONDS = 8.0
-"""The longest time that a call waits for this node's log to show a prepayment that the buyer has
-already seen."""
+"""A session ends after this long without a message from its buyer: the first limit applies if it
+has calls, the second otherwise."""
 INPUT_BYTES_HELD_MAX = 512 << 20
-"""The most input held for all calls together; one buyer may use a quarter."""
-_COVER_PAUSE_SECONDS = 0.02
+"""The most input held for all calls together; one buyer may use a quarter. Results that could not
+be stored have the same limit."""
+_ANSWER_SECONDS = 2.0
+_GOODBYE_SECONDS = 0.1
 _OVER = "the tab's term is over"
 
 
-@dataclass(slots=True, eq=False)
-class _Run:
-    capability: bytes
-    rates: Rates
-    limits: Limits | None
-    pieces: list[bytes] = field(default_factory=list)
-    size: int = 0
-    work: Work | None = None
-    failed: CallFailed | None = None
-    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
-
-
-@dataclass(slots=True, eq=False)
-class Sale:
-    """The session with one buyer."""
-
-    till: Till
-    session: int
-    windows: dict[bytes, int] = field(default_factory=dict)
-    """By capability: the largest window that has applied in this session. The seller keeps
-    honouring it, because the buyer may not know yet that the window has shrunk.
-    """
-    runs: dict[int, _Run] = field(default_factory=dict)
-    held_bytes: int = 0
-    heard: float = field(default_factory=trio.current_time)
-
-    @property
-    def is_owed(self) -> bool:
-        return bool(self.runs) or self.till.billed > self.till.amount
-
-
-def _make_bill(session: int, number: int, work: Work) -> messages.Bill:
-    """Make a call's bill. If the call came without token limits, the bill has no discount and no
-    usage report: such a buyer may run an earlier release, which always signs for the full price.
-    """
-    units = work.count_units()
-    if not work.meter.has_limits:
-        return messages.Bill(session, number, *units)
-    return messages.Bill(session, number, *units, work.discount or UNSET, work.report or UNSET)
-
-
 class Seller:
-    """Serves calls, which are paid in the network's first committee. `sales` holds the session with
-    each buyer."""
+    """Serves calls, which are paid in the network's first committee."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._wire, self._wares = node, node.services[Wire], node.services[Wares]
-        self._wire.seller, self._totals = self, node.services[Totals]
-        self.sales: dict[bytes, Sale] = {}
-        self._held_bytes = 0
-        self._debtors = Debtors()
-        self._nursery: trio.Nursery | None = None
-        self.calls = self.earned = self.lost = 0
-        """Counters since the node started; the amounts are in millionths of a credit."""
+        self._node = node
+        self._me = node.key.public
+        self._wire = node.services[Wire]
+        self._wire.seller = self
+        self._wares = node.services[Wares]
+        self._totals = node.services[Totals]
+        self._debts = node.services[Debts]
+        self.customers: dict[bytes, Customer] = {}
+        self.billing = Billing(node, self.customers)
+        self._runs = SoldRuns(node, self.billing, self._has_queue)
+        self._is_running = self._is_stopping = False
+
+    async def load(self) -> None:
+        self._runs.kept.load(self.customers)
 
     async def run(self) -> None:
-        async with trio.open_nursery() as self._nursery:
+        async with trio.open_nursery() as self._runs.nursery:
+            self._is_running = True
             try:
+                self._runs.nursery.start_soon(self._store_results)
                 while True:
-                    await await_beat(LOOK_SECONDS)
-                    for buyer, sale in list(self.sales.items()):
-                        silent_s = trio.current_time() - sale.heard
-                        if silent_s > (SILENCE_SECONDS if sale.is_owed else IDLE_SECONDS):
-                            self._end_session(buyer, "the buyer was silent")
-                        elif self._totals.is_over(buyer, sale.till.terms.seller, GRACE_MS // 2):
-                            self._end_session(buyer, _OVER)
+                    is_busy = any(run.work for run in self.list_runs())
+                    await await_beat(BUSY_LOOK_SECONDS if is_busy else LOOK_SECONDS)
+                    for customer in list(self.customers.values()):
+                        self._supervise(customer)
             finally:
-                self._nursery = None
-                for buyer in list(self.sales):
+                self._is_running = False
+                for buyer in list(self.customers):
                     self._end_session(buyer)
+                self._fail_unfinished()
+
+    async def leave(self) -> None:
+        self._is_stopping = True
+        if self._fail_unfinished():
+            await trio.sleep(_GOODBYE_SECONDS)
+        for customer in list(self.customers.values()):
+            await self._runs.store_results(customer, is_stopping=True)
+
+    def _fail_unfinished(self) -> bool:
+        unfinished = [run for run in self.list_runs() if run.ended_ms is None]
+        for run in unfinished:
+            self._runs.fail(run, CallFailed("failed", "the seller's node is stopping"))
+        return bool(unfinished)
+
+    async def _store_results(self) -> None:
+        while True:
+            await await_beat(LOOK_SECONDS)
+            for customer in list(self.customers.values()):
+                await self._runs.store_results(customer)
+
+    def _supervise(self, customer: Customer) -> None:
+        buyer = customer.buyer
+        self._runs.supervise(customer)
+        if (session := customer.session) is None:
+            if not customer.runs:
+                del self.customers[buyer]
+            return
+        has_calls = any(not (x.follower and x.follower.has_ending) for x in session.runs.values())
+        is_owed = has_calls or any(run.is_in_window for run in session.runs.values())
+        if trio.current_time() - session.heard_at > (SILENCE_SECONDS if is_owed else IDLE_SECONDS):
+            self._end_session(buyer, "the buyer was silent")
+        elif customer.till is not None:
+            if self._totals.is_over(buyer, self._me, GRACE_MS // 2):
+                self._end_session(buyer, _OVER)
+        elif self._totals.read_cover(buyer, self._me).credits and not self._debts.is_committee_away:
+            self._end_session(buyer, "the buyer has a tab now")
+
+    def list_runs(self) -> Iterator[SoldRun]:
+        for customer in self.customers.values():
+            yield from customer.runs.values()
+
+    def count_under_way(self, buyer: bytes) -> int:
+        customer = self.customers.get(buyer)
+        return sum(run.ended_ms is None for run in customer.runs.values()) if customer else 0
 
     def end_if_idle(self, buyer: bytes) -> bool:
         """End the session with a buyer whose tab is about to be closed. Returns False, and keeps
         the session, while calls are running or unpaid.
         """
-        if buyer in self.sales and not self.sales[buyer].is_owed:
-            self._end_session(buyer, _OVER)
-        return buyer not in self.sales
+        if (customer := self.customers.get(buyer)) is None:
+            return True
+        if customer.session and any(x.work or x.count_unpaid() for x in customer.runs.values()):
+            return False
+        self._end_session(buyer, _OVER)
+        if customer.till is not None:
+            customer.unconfirmed += customer.till.billed - customer.till.amount
+            customer.till = None
+        return True
 
     def list_samples(self) -> Iterator[Sample]:
-        yield "econode_calls_total", ("sold",), self.calls
-        yield "econode_call_credits_total", ("sold",), self.earned / MICRO
-        yield "econode_call_credits_total", ("unpaid",), self.lost / MICRO
+        yield "econode_calls_total", ("sold",), self.billing.calls
+        yield "econode_call_credits_total", ("sold",), self.billing.earned / MICRO
+        yield "econode_call_credits_total", ("unpaid",), self.billing.lost / MICRO
+
+    def list_warnings(self) -> list[str]:
+        return [self._runs.kept.trouble] if self._runs.kept.trouble else []
 
     # --- messages -----------------------------------------------------------------------------
 
     def handle(self, peer: bytes, message: messages.ToSeller) -> None:
+        customer = self.customers.get(peer)
         if isinstance(message, messages.Ask):
             self._wire.send(peer, self._quote(peer, message.capability))
         elif isinstance(message, messages.BeginSession):
             self._begin(peer, message)
-        elif (sale := self.sales.get(peer)) is None or sale.session != message.session:
-            self._wire.send(peer, messages.Gone(message.session, "lost"))
+        elif customer and (session := customer.session) and session.number == message.session:
+            session.heard_at = trio.current_time()
+            self._handle_in_session(customer, session, message)
         else:
-            sale.heard = trio.current_time()
-            if isinstance(message, messages.Call):
-                self._receive(sale, message)
-            elif isinstance(message, messages.Pay):
-                self._take(sale.till, message.total)
-            elif isinstance(message, messages.Ping):
-                self._wire.send(peer, messages.Ready(message.session))
-            elif (run := sale.runs.get(message.call)) is not None:
-                run.scope.cancel()
-                if run.work is None:
-                    self._fail(sale, message.call, "cancelled", "")
+            self._wire.send(peer, messages.Gone(message.session, "lost"))
+
+    def _handle_in_session(
+        self, customer: Customer, session: Session, message: messages.ToSeller
+    ) -> None:
+        match message:
+            case messages.Call():
+                self._receive(customer, session, message)
+            case messages.Pay():
+                self._take_payment(customer, message)
+            case messages.Ping():
+                self._answer_ping(customer, session)
+            case messages.Follow():
+                self._follow(customer, session, message)
+            case messages.Release():
+                known = [customer.runs[id_] for id_ in customer.runs.keys() & set(message.runs)]
+                self.billing.note_loss(customer.buyer, sum(map(self._runs.drop, known)))
+            case messages.Cancel() if message.call in session.runs:
+                self._runs.cancel(session.runs[message.call])
 
     def on_away(self, peer: bytes) -> None:
         self._end_session(peer)
 
+    def _answer_ping(self, customer: Customer, session: Session) -> None:
+        session.answered_at = trio.current_time()
+        self._wire.send(customer.buyer, messages.Ready(session.number))
+
+    def _take_payment(self, customer: Customer, pay: messages.Pay) -> None:
+        for bill in self.billing.take_payment(customer, pay):
+            if (run := customer.runs.get(bill.run)) is None:
+                continue
+            run.paid += bill.price
+            if not bill.is_last:
+                self._runs.resume(run)
+            elif run.limit_ms:
+                run.is_in_window = False
+            else:
+                self._runs.drop(run)
+
+    # --- quotes -------------------------------------------------------------------------------
+
     def _offer(self, buyer: bytes, capability: bytes) -> Ware | str:
-        if self._totals.trouble or self._nursery is None:
+        if self._totals.trouble or self._is_stopping or not self._is_running:
             return "its node cannot take calls now"
-        if pause_ms := self._debtors.get_pause_ms(buyer, read_trio_ms()):
+        if pause_ms := self.billing.debtors.get_pause_ms(buyer, read_trio_ms()):
             return (
                 f"this account left calls unpaid, and is served again in {pause_ms // 1000 + 1} s"
             )
+        if (customer := self.customers.get(buyer)) and customer.waiting_bytes:
+            whole = sum(each.waiting_bytes for each in self.customers.values())
+            if max(4 * customer.waiting_bytes, whole) > INPUT_BYTES_HELD_MAX:
+                return "it has no room for further results until this account fetches some"
         return self._wares.find(capability, buyer)
 
-    def _quote(self, buyer: bytes, capability: bytes) -> messages.Quote:
+    def _describe_capacity(self, capability: bytes, ware: Ware) -> messages.Capacity:
+        calls = sum(run.capability == capability for run in self.list_runs() if run.work)
+        return self._wares.describe_capacity(capability, ware.jobs, calls)
+
+    def _has_queue(self, run: SoldRun) -> bool:
+        ware = self._wares.find(run.capability, run.customer.buyer)
+        return not isinstance(ware, str) and self._describe_capacity(run.capability, ware).queue > 0
+
+    def _quote(self, buyer: bytes, asked: bytes) -> messages.Quote:
+        capability = self._wares.choose_any(buyer) if asked == messages.ANY_WARE else asked
         ware = self._offer(buyer, capability)
         if isinstance(ware, str):
-            return messages.Quote(capability, None, 1, ware, wide_tabs=True)
+            return messages.Quote(asked, None, 1, ware, wide_tabs=True, keeps_runs=True)
         is_timed = self._wares.is_timed(capability)
-        slots = min(ware.jobs, messages.WINDOW_MAX) if is_timed else UNSET
-        model, window = self._wares.models.get(capability), choose_window(ware.jobs)
-        context = UNSET if model is None else model.context
+        model = self._wares.models.get(capability)
+        account_max = 0
+        if self._debts.may_begin(buyer) and (credit := self.billing.count_credit(buyer)):
+            account_max = min(self._debts.get(buyer, self._me).amount + credit, (1 << 63) - 1)
         return messages.Quote(
-            capability,
+            asked,
             ware.rates,
-            window,
-            slots=slots,
-            context=context,
+            choose_window(ware.jobs),
+            slots=min(ware.jobs, messages.WINDOW_MAX) if is_timed else UNSET,
+            context=UNSET if model is None else model.context,
             wide_tabs=True,
             per_core=is_timed or UNSET,
+            capacity=self._describe_capacity(capability, ware),
+            keeps_runs=True,
+            account_max=account_max or UNSET,
         )
 
-    def _begin(self, buyer: bytes, begin: messages.BeginSession) -> None:
-        node, totals = self._node, self._totals
-        cover = totals.read_cover(buyer, node.key.public)
-        total = read_total(begin.total, node.network, node.main_id)[1]
-        terms = totals.make_terms(buyer, node.key.public, total.tab)
+    # --- sessions -----------------------------------------------------------------------------
+
+    def _find_tab(self, buyer: bytes, statement: bytes) -> Terms | None:
+        """The tab of a signed total, if calls may be billed to it. Raises InvalidBytes."""
+        totals = self._totals
+        cover = totals.read_cover(buyer, self._me)
+        total = read_total(statement, self._node.network, self._node.main_id)[1]
+        terms = totals.make_terms(buyer, self._me, total.tab)
         is_current = cover.credits and cover.tab == total.tab and not totals.is_superseded(terms)
-        is_over = totals.is_expired(buyer, node.key.public)
-        if not is_current or is_over or total.amount < cover.total_min:
+        if not is_current or totals.is_expired(buyer, self._me) or total.amount < cover.total_min:
+            return None
+        return terms
+
+    def _begin(self, buyer: bytes, begin: messages.BeginSession) -> None:
+        terms = self._find_tab(buyer, begin.total)
+        has_account = bool(begin.account) and begin.runs is not UNSET and self._debts.is_usable
+        # If the two ledgers differ and the committee works, they will agree in a moment.
+        needs_no_tab = bool(begin.runs) and not self._totals.read_cover(buyer, self._me).credits
+        may_begin = terms or (has_account and (needs_no_tab or self._debts.is_committee_away))
+        if not (may_begin and self._is_running):
             self._wire.send(buyer, messages.Gone(begin.session, "unknown"))
             return
         self._end_session(buyer)
-        till = Till(terms)
-        if stored := totals.get(terms):
-            till.take(stored)
-        self._take(till, begin.total)
-        self.sales[buyer] = Sale(till, begin.session)
-        self._wire.send(buyer, messages.Ready(begin.session, till.signed))
+        till = account = None
+        new_on_tab = new_on_account = 0
+        if terms is not None:
+            till, new_on_tab = self.billing.open_till(terms, begin.total)
+        if has_account:
+            account_terms = self._totals.make_terms(buyer, self._me, ACCOUNT_TAB)
+            account, new_on_account = self.billing.open_till(account_terms, begin.account or b"")
+        customer = self.customers.setdefault(buyer, Customer(buyer))
+        customer.till = till
+        customer.has_account = has_account
+        customer.session = Session(begin.session, account, begin.runs is not UNSET)
+        self._keep_wanted(customer, begin.runs or (), new_on_tab + new_on_account)
+        known = tuple(
+            messages.KnownRun(run.id, None if run.has_input else run.input_bytes)
+            for run in customer.runs.values()
+        )
+        ready = messages.Ready(
+            begin.session,
+            till.signed if till else begin.total,
+            known if customer.session.keeps_runs else UNSET,
+            account.signed if account else UNSET,
+        )
+        self._wire.send(buyer, ready)
 
-    def _take(self, till: Till, statement: bytes) -> None:
-        """Accept and store a signed total. Only the part within the tab's cover counts as
-        earned."""
-        before, amount = till.signed, till.amount
-        till.take(statement)
-        if till.signed != before:
-            self._totals.put(till.terms, statement)
-        if before and (paid := min(till.amount, self._read_cover(till) * MICRO) - amount) > 0:
-            self.earned += paid
-            self._debtors.note_payment(till.terms.buyer, paid)
+    def _keep_wanted(
+        self, customer: Customer, wanted: tuple[messages.WantedRun, ...], newly_signed: int
+    ) -> None:
+        """Drop the other runs, and credit the payments that were lost with the last session.
 
-    def _read_cover(self, till: Till) -> int:
-        cover = self._totals.read_cover(till.terms.buyer, till.terms.seller)
-        return cover.credits if cover.tab == till.terms.tab else 0
+        The buyer says which runs those were for. A run is dropped if the totals fall short of that
+        by more than one step of its time, which a crash of the buyer can cause.
+        """
+        paid_by_run = {each.run: each.paid for each in wanted}
+        backing = newly_signed + customer.unconfirmed
+        customer.unconfirmed = unpaid = 0
+        for run in list(customer.runs.values()):
+            claimed = max(0, min(paid_by_run.get(run.id, 0), run.billed) - run.paid)
+            step = run.rates.compute_price(run.input_bytes, UNSIGNED_MS_MAX)
+            if run.id not in paid_by_run or claimed > max(0, backing) + step:
+                unpaid += self._runs.drop(run)
+            else:
+                run.paid += claimed
+                backing -= claimed
+        self.billing.note_loss(customer.buyer, unpaid - backing)
+
+    def _end_session(self, buyer: bytes, why: str = "") -> None:
+        """End a session, and those of its calls that have no run id. If `why` is given, it is sent
+        to the buyer."""
+        customer = self.customers.get(buyer)
+        if customer is None or (session := customer.session) is None:
+            return
+        customer.session = None
+        lost = 0
+        for run in list(session.runs.values()):
+            # The buyer's next program knows nothing of this run, and needs the whole window.
+            if run.limit_ms and not (run.follower and run.follower.offset):
+                run.is_in_window = False
+            self._runs.detach(run)
+            if not run.is_durable:
+                lost += self._runs.drop(run)
+        self.billing.note_loss(buyer, lost)
+        if why:
+            self._wire.send(buyer, messages.Gone(session.number, "lost", why))
 
     # --- calls --------------------------------------------------------------------------------
 
-    def _receive(self, sale: Sale, call: messages.Call) -> None:
+    def _follow(self, customer: Customer, session: Session, follow: messages.Follow) -> None:
+        if (run := customer.runs.get(follow.run)) is None:
+            fail = messages.Fail(session.number, follow.call, "failed", "it has no such run")
+            self._wire.send(customer.buyer, fail)
+            return
+        if session.runs.get(follow.call, run) is not run:
+            raise InvalidSchema("two runs with one call's number")
+        if run.follower is None:
+            if follow.cancelled:
+                unpaid = run.count_unpaid()
+                run.ceiling_ms = follow.ceiling_ms
+                self.billing.lost += max(0, unpaid - run.count_unpaid())
+            self._runs.attach(run, Follower(session, follow.call, follow.offset, run.paid))
+        elif run.follower.offset is None:
+            run.follower.offset = follow.offset
+        run.ceiling_ms = max(run.ceiling_ms, follow.ceiling_ms)
+        if follow.cancelled:
+            self._runs.cancel(run)
+        self._runs.resume(run)
+
+    def _receive(self, customer: Customer, session: Session, call: messages.Call) -> None:
         if call.more and len(call.data) < PIECE_BYTES_MAX:
             raise InvalidSchema("a short piece before the end of an input")
-        run = sale.runs.setdefault(
-            call.call, _Run(call.capability, call.rates, call.limits or None)
-        )
-        if run.work is not None:
+        run = session.runs.get(call.call) or self._open_run(customer, session, call)
+        if run.failed is not None:
+            return
+        if run.has_input:
             raise InvalidSchema("input for a call that has started")
         run.pieces.append(call.data)
-        run.size += len(call.data)
-        sale.held_bytes += len(call.data)
-        self._held_bytes += len(call.data)
-        is_full = max(4 * sale.held_bytes, self._held_bytes) > INPUT_BYTES_HELD_MAX
-        if run.size > BODY_BYTES_MAX or is_full:
-            self._end_session(sale.till.terms.buyer, "the seller has no room for so much input")
+        run.input_bytes += len(call.data)
+        customer.input_bytes += len(call.data)
+        whole = sum(each.input_bytes for each in self.customers.values())
+        is_full = max(4 * customer.input_bytes, whole) > INPUT_BYTES_HELD_MAX
+        if run.input_bytes > BODY_BYTES_MAX or is_full:
+            self._refuse(run, "the seller has no room for so much input")
         elif not call.more:
-            self._start(sale, call.call, run)
+            self._start(session, run)
+        elif trio.current_time() > session.answered_at + _ANSWER_SECONDS:
+            self._answer_ping(customer, session)  # on a slow line, pings queue behind the input
 
-    def _start(self, sale: Sale, number: int, run: _Run) -> None:
-        buyer, capability, data = sale.till.terms.buyer, run.capability, b"".join(run.pieces)
+    def _open_run(self, customer: Customer, session: Session, call: messages.Call) -> SoldRun:
+        if call.run and call.run in customer.runs:
+            raise InvalidSchema("a call with the id of another run")
+        if len(customer.runs) >= RUNS_MAX:
+            raise InvalidSchema(f"more than {RUNS_MAX} runs")
+        run = SoldRun(
+            customer,
+            call.run or secrets.token_bytes(RUN_ID_BYTES),
+            call.capability,
+            call.rates,
+            call.limits or None,
+            is_durable=bool(call.run) and session.keeps_runs,
+            ceiling_ms=call.ceiling_ms or 0,
+            limit_ms=call.limit_ms or 0,
+        )
+        customer.runs[run.id] = run
+        self._runs.attach(run, Follower(session, call.call, 0))
+        return run
+
+    def _refuse(self, run: SoldRun, why: str) -> None:
+        if run.is_durable:
+            self._runs.fail(run, CallFailed("failed", why))
+        else:
+            self._end_session(run.customer.buyer, why)
+
+    def _start(self, session: Session, run: SoldRun) -> None:
+        buyer = run.customer.buyer
+        capability = run.capability
+        data = b"".join(run.pieces)
         run.pieces.clear()
         ware = self._offer(buyer, capability)
         if isinstance(ware, str):
-            self._fail(sale, number, "failed", ware)
+            self._runs.fail(run, CallFailed("failed", ware))
             return
-        window = max(sale.windows.get(capability, 0), choose_window(ware.jobs))
-        sale.windows[capability] = window
-        taken = sum(each.capability == capability for each in sale.runs.values())
-        if not self._accepts_rates(run, ware, data) or taken > window:
+        window = max(session.windows.get(capability, 0), choose_window(ware.jobs))
+        session.windows[capability] = window
+        runs = run.customer.runs.values()
+        unpaid = [each for each in runs if each.is_in_window and each.capability == capability]
+        running = sum(each.ended_ms is None for each in unpaid)
+        if not self._accepts_rates(run, ware, data) or running > window:
             self._wire.send(buyer, self._quote(buyer, capability))
-            self._fail(sale, number, "repriced", "its rates or its window have changed")
+            self._runs.fail(run, CallFailed("repriced", "its rates or its window have changed"))
             return
-        if taken + sale.till.count_unpaid(capability) > window:
-            self._end_session(buyer, "more calls are unpaid than the seller allows")
+        if len(unpaid) > window:
+            self._refuse(run, "more calls are unpaid than the seller allows")
             return
         try:
             meter = ware.make_meter(data)
             if run.limits is not None:
                 meter.narrow(run.limits)
         except InvalidBytes as error:
-            self._fail(sale, number, "rejected", str(error))
+            self._runs.fail(run, CallFailed("rejected", str(error)))
             return
-        assert self._nursery is not None
-        emit = partial(self._emit, buyer, (sale.session, number), run, meter)
-        run.work = Work(buyer, data, meter, emit)
-        if meter.has_limits:
-            run.work.announce = partial(self._announce, buyer, sale.session, number)
-        self._nursery.start_soon(self._work, sale, number, run, ware)
+        self._runs.start(run, ware, data, meter)
 
-    def _accepts_rates(self, run: _Run, ware: Ware, data: bytes) -> bool:
+    def _accepts_rates(self, run: SoldRun, ware: Ware, data: bytes) -> bool:
         """Whether a call names the ware's rates, or those for all the cores that it reserves.
         Buyers of release 0.3.0 always name the rates of one core."""
         if run.rates == ware.rates:
@@ -274,94 +437,3 @@ class Seller:
         except InvalidPack:
             return False
         return run.rates == ware.rates.scale_to_cores(cores)
-
-    async def _announce(self, buyer: bytes, session: int, number: int) -> None:
-        self._wire.send(buyer, messages.Started(session, number))
-
-    async def _emit(
-        self, buyer: bytes, ids: tuple[int, int], run: _Run, meter: ByteMeter, data: bytes
-    ) -> None:
-        for piece, _ in split(data) if data else ():
-            with trio.CancelScope(shield=True):
-                await self._wire.wait_room(buyer, len(piece), run.scope)
-            if run.scope.cancel_called:
-                return
-            try:
-                meter.feed(piece)
-            except InvalidBytes as error:
-                run.failed = CallFailed("failed", f"its output cannot be passed on: {error}")
-                run.scope.cancel()
-                return
-            self._wire.send(buyer, messages.Output(*ids, piece))
-
-    async def _admit(self, till: Till, number: int, most: int) -> None:
-        """Wait until the tab covers a call that may cost `most`. Raises CallFailed on timeout."""
-        until = trio.current_time() + COVER_SECONDS
-        while not till.admit(number, most, self._read_cover(till)):
-            if trio.current_time() > until:
-                raise CallFailed("failed", "its log shows too little prepayment for this call")
-            await trio.sleep(_COVER_PAUSE_SECONDS)
-
-    async def _work(self, sale: Sale, number: int, run: _Run, ware: Ware) -> None:
-        work = run.work
-        assert work is not None
-        with run.scope:
-            try:
-                await self._admit(sale.till, number, compute_most(run.rates, work.meter))
-                await ware.run(work)
-            except CallFailed as error:
-                run.failed = error
-        if sale.runs.get(number) is not run:
-            return
-        if (failed := run.failed) is not None:
-            self._fail(sale, number, failed.failure, failed.detail, failed.code, failed.report)
-        elif run.scope.cancel_called and not work.has_begun:
-            self._fail(sale, number, "cancelled", "")
-        else:
-            bill = _make_bill(sale.session, number, work)
-            price = run.rates.compute_price(bill.inputs, bill.outputs) - (bill.discount or 0)
-            sale.till.bill(number, run.capability, price)
-            self.calls += 1
-            self._forget(sale, number)
-            self._wire.send(work.buyer, bill)
-            run_ms = bill.outputs if work.meter.is_timed else 0
-            self._wire.on_billed(work.buyer, self._node.key.public, run_ms, price)
-            if work.meter.is_timed:  # the call's input and its payment
-                self._wire.note_paid(work.buyer, run.size, messages=2)
-
-    def _fail(
-        self,
-        sale: Sale,
-        number: int,
-        failure: Failure,
-        detail: str,
-        code: str = "",
-        report: bytes = b"",
-    ) -> None:
-        self._forget(sale, number)
-        sale.till.drop(number)
-        detail = detail[:DETAIL_CHARS_MAX]
-        message = messages.Fail(sale.session, number, failure, detail, code, report or UNSET)
-        self._wire.send(sale.till.terms.buyer, message)
-
-    def _forget(self, sale: Sale, number: int) -> None:
-        if (run := sale.runs.pop(number, None)) is not None:
-            sale.held_bytes -= run.size
-            self._held_bytes -= run.size
-
-    def _end_session(self, buyer: bytes, why: str = "") -> None:
-        """End a session and its calls without a bill, and count the loss against the buyer. If
-        `why` is given, it is sent to the buyer."""
-        sale, begun = self.sales.pop(buyer, None), 0
-        if sale is None:
-            return
-        for number, run in list(sale.runs.items()):
-            run.scope.cancel()
-            self._forget(sale, number)
-            if run.work is not None and run.work.has_begun:
-                begun += run.rates.compute_price(*run.work.count_units())
-        lost = sale.till.write_off(begun)
-        self.lost += lost
-        self._debtors.note_loss(buyer, lost, read_trio_ms())
-        if why:
-            self._wire.send(buyer, messages.Gone(sale.session, "lost", why))

@@ -15,7 +15,7 @@ from identity.keys import compute_peer_id
 from node.features.calls import schemas
 from node.features.calls.buyer import Buyer, Deliver, Order, Receipt
 from node.features.calls.market import ABOVE_POSTED
-from node.features.calls.reserves import Reserves
+from node.features.calls.outlook import Outlook
 from node.features.calls.seller import Seller
 from node.features.calls.totals import Totals
 from node.features.calls.wares import make_rates, takes_calls
@@ -111,13 +111,13 @@ class CallService:
             tabs=tuple(self._describe(*each) for each in self._totals.list_open()),
             sellers=tuple(self._list_known()),
             spent=self._buyer.spent / MICRO,
-            earned=self._seller.earned / MICRO,
-            prepaid=self._node.services[Reserves].describe(),
+            earned=self._seller.billing.earned / MICRO,
+            prepaid=self._node.services[Outlook].describe(),
         )
 
     def _describe(self, terms: Terms, statement: bytes) -> schemas.OpenTab:
         is_buyer, total = terms.buyer == self._node.key.public, terms.read(statement)
-        deal, sale = self._buyer.deals.all.get(terms.seller), self._seller.sales.get(terms.buyer)
+        deal = self._buyer.deals.all.get(terms.seller)
         cover = self._totals.read_cover(terms.buyer, terms.seller)
         held = self._node.main.chain.state.books.tabs.get(terms.buyer, terms.seller)
         return schemas.OpenTab(
@@ -126,7 +126,7 @@ class CallService:
             cover=cover.credits,
             calls=total.calls,
             total=total.amount / MICRO,
-            under_way=len(deal.exchanges if deal else sale.runs if sale else ()),
+            under_way=len(deal.exchanges) if deal else self._seller.count_under_way(terms.buyer),
             cell="" if held else name_prepaid(terms.seller, PURPOSE),
             paid=held.paid if held else cover.credits,
             ends_ms=cover.ends_ms,

@@ -70,6 +70,9 @@ class Spending:
         others = grant.reserved - purse.reserved
         return max(0, asker.grant.limit - grant.spent - others) * MICRO + purse.change
 
+    def find_held(self, asker: Asker | None) -> int:
+        return 0 if asker is None else self._get(asker).held
+
     def refuse(self, asker: Asker | None, most: int) -> None:
         """Raise the spending-limit Problem for a call that may cost more than `find_left`."""
         assert asker is not None

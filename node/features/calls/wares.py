@@ -5,20 +5,22 @@ counts its units (bytes, tokens or milliseconds). The units times the ware's rat
 """
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 import trio
 
 from crdt.facts import OfferedCapability
+from crdt.facts.tasks import FileRef
 from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from node.agents.offers import Offers
+from node.machine.turn import Turn
 from node.native.promise import NAME as NATIVE
 from node.place import NodeContext
 from node.work.context import Emit, RunContext
 from node.work.executor import ExecutorClosed, Failed
 from protocols.agents.strategies import KIB, MIB, Cost
-from protocols.calls.messages import Failure
+from protocols.calls.messages import Capacity, Failure
 from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import MICRO, RATE_MAX, Rates
 from protocols.genesis import PPM
@@ -41,7 +43,7 @@ class Work:
 
     The ware keeps `units` (of input and output) up to date: they are billed, even if the buyer
     cancels the call after some output. `emit` sends output and counts it in `meter`. A ware that is
-    paid by time sets `read_ms`, which then gives the units of output.
+    paid by time sets `turn`, whose stopwatch then gives the units of output.
     """
 
     buyer: bytes
@@ -49,7 +51,13 @@ class Work:
     meter: ByteMeter
     emit: Emit
     units: tuple[int, int] = (0, 0)
-    read_ms: Callable[[], int] | None = None
+    turn: Turn | None = None
+    run: bytes = b""
+    """The buyer's id for the call, if the call outlives its session."""
+    limit_ms: int = 0
+    """If set, this time limit replaces the allowance in the input, and the call may be frozen."""
+    files: list[FileRef] = field(default_factory=list)
+    """The stored files that the output names. They are kept as long as the output."""
     announce: Callable[[], Awaitable[None]] | None = None
     """Tells the buyer that a model's server has accepted the call."""
     discount: int = 0
@@ -64,13 +72,13 @@ class Work:
         """Whether the call has produced output or used paid time. If so, it is billed even if the
         buyer cancels it.
         """
-        return bool(self.meter.size or (self.read_ms and self.read_ms()))
+        return bool(self.meter.size or (self.turn and self.turn.read_ms()))
 
     def count_units(self) -> tuple[int, int]:
         """The units so far, within the meter's bounds."""
         self.tally()
         inputs, outputs = self.units
-        return self.meter.limit(inputs, self.read_ms() if self.read_ms else outputs)
+        return self.meter.limit(inputs, self.turn.read_ms() if self.turn else outputs)
 
 
 class Ware(Protocol):
@@ -188,8 +196,23 @@ class Wares:
             return "it does not offer that now"
         return ware if ware.serves(buyer) else "it serves other buyers only"
 
+    def choose_any(self, buyer: bytes) -> bytes:
+        """The id of some ware that this buyer can have; empty if there is none."""
+        self._look()
+        wares = {**self._timed, **self.models, **self._capabilities}
+        return next((id_ for id_, ware in wares.items() if ware.serves(buyer)), b"")
+
     def is_timed(self, capability: bytes) -> bool:
         return capability in self._timed
+
+    def describe_capacity(self, capability: bytes, slots: int, calls: int) -> Capacity:
+        """The load of a ware with so many `slots`, and direct `calls` under way."""
+        executor = self._node.executor
+        if self.is_timed(capability):  # tasks and other wares use the same workers
+            calls = max(calls, executor.count_busy())
+        unclaimed = max(0, executor.admission.get_left()[0])
+        memory_bytes = min(executor.admission.resources.memory_bytes, unclaimed)
+        return Capacity(max(0, slots - calls), max(0, calls - slots), memory_bytes)
 
     def _look(self) -> None:
         changes, until = self._known

@@ -44,7 +44,8 @@ class Side(Protocol[_M_contra]):
 class Wire:
     """Sends call messages, and passes received ones to the buying or the selling side.
 
-    A lost frame ends all sessions with that peer, so no session has a gap.
+    A lost frame ends all sessions with that peer, so no session has a gap. The next session
+    resumes their runs.
     """
 
     buyer: Side[ToBuyer]

@@ -1,7 +1,8 @@
 """The node's end of a line: the WebSocket over which a program sends one job's packs (batches of
 function calls) to be run directly by sellers, many at a time.
 
-`econode.formats.direct_packs` defines the frames. Closing the line cancels its packs.
+`econode.formats.direct_packs` defines the frames. Closing the line cancels its packs, except
+those that the program has asked to keep.
 
 Each pack names its seller. The node buys the run, and answers with the output and the bill: the
 price, the billed time, and the allowance, which is the most run time that the node agreed to pay
@@ -9,7 +10,7 @@ for.
 """
 
 import json
-from functools import lru_cache
+from functools import lru_cache, partial
 from urllib.parse import parse_qs
 
 import trio
@@ -19,9 +20,12 @@ from econode.formats.direct_packs import (
     BILL,
     CANCEL,
     DONE,
+    DURABLE_RUN,
     FAILED,
     FRAME,
+    NOTICE,
     RUN,
+    RUN_TERMS,
     SUBPROTOCOL,
     TARGET,
     Frames,
@@ -57,7 +61,7 @@ async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send:
 class _Line:
     def __init__(self, purchases: Purchases, run: str, native: bytes, send: Send) -> None:
         self._purchases, self._run, self._native, self._send = purchases, run, native, send
-        self._packs: dict[int, trio.CancelScope] = {}
+        self._packs: dict[int, tuple[Purchase, trio.CancelScope]] = {}
         self._held_bytes, self._sending = 0, trio.StrictFIFOLock()
 
     async def read(self, receive: Receive, nursery: trio.Nursery) -> None:
@@ -67,38 +71,68 @@ class _Line:
             while data := (await receive()).get("bytes"):
                 for kind, number, body in frames.feed(data):
                     if kind == CANCEL and number in self._packs:
-                        self._packs[number].cancel()
+                        self._cancel(number)
                     elif kind != CANCEL:
-                        self._admit(kind, number, body)
-                        nursery.start_soon(self._answer, number, body)
+                        purchase = self._admit(kind, number, body)
+                        purchase.on_notice = partial(self._start_notice, nursery, number)
+                        nursery.start_soon(self._answer, number, TARGET.unpack_from(body)[0])
         except InvalidPack:
             return
 
-    def _admit(self, kind: bytes, number: int, body: memoryview) -> None:
-        self._held_bytes += len(body)
-        is_full = len(self._packs) >= PACKS_MAX or self._held_bytes > HELD_BYTES_MAX
-        if kind != RUN or number in self._packs or len(body) < TARGET.size or is_full:
+    def _admit(self, kind: bytes, number: int, body: memoryview) -> Purchase:
+        start = TARGET.size + RUN_TERMS.size * (kind == DURABLE_RUN)
+        is_full = len(self._packs) >= PACKS_MAX or self._held_bytes + len(body) > HELD_BYTES_MAX
+        if kind not in (RUN, DURABLE_RUN) or number in self._packs or len(body) < start or is_full:
             raise InvalidPack("the frame starts no pack")
-        self._packs[number] = trio.CancelScope()
+        least_ms = TARGET.unpack_from(body)[1]
+        purchase = Purchase(self._run, self._native, b"", bytes(body[start:]), least_ms)
+        if kind == DURABLE_RUN:
+            terms = RUN_TERMS.unpack_from(body, TARGET.size)
+            purchase.id, purchase.limit_ms, purchase.is_kept = terms
+        self._held_bytes += len(purchase.data)
+        self._packs[number] = purchase, trio.CancelScope()
+        return purchase
 
-    async def _answer(self, number: int, body: memoryview) -> None:
-        peer, least_ms = TARGET.unpack_from(body)
-        purchase = Purchase(self._run, self._native, b"", bytes(body[TARGET.size :]), least_ms)
+    def _cancel(self, number: int) -> None:
+        purchase, scope = self._packs[number]
+        purchase.is_kept = False
+        if purchase.bought is not None:
+            purchase.bought.is_kept = False
+        scope.cancel()
+
+    def _start_notice(self, nursery: trio.Nursery, number: int, text: str) -> None:
+        if number in self._packs:
+            body = text.encode()
+            nursery.start_soon(self._write, [FRAME.pack(NOTICE, number, len(body)), body])
+
+    async def _answer(self, number: int, peer: bytes) -> None:
+        purchase = self._packs[number][0]
+        size = None
+        try:
+            size = await self._buy(number, peer)
+        finally:
+            self._purchases.finish(purchase, size)
+            self._held_bytes -= len(purchase.data)
+            del self._packs[number]
+
+    async def _buy(self, number: int, peer: bytes) -> int:
+        """Buy a pack and send the response. Returns the response's size."""
+        purchase, scope = self._packs[number]
         kind, pieces = FAILED, [b'{"type": "cancelled", "detail": "the pack was cancelled"}']
         try:
-            with self._packs[number]:
+            with scope:
                 purchase.seller = _read_seller(peer)
                 kind, pieces = DONE, await self._purchases.buy(purchase)
         except Problem as problem:
             told = {"type": problem.type, "detail": problem.detail, "remedy": problem.remedy}
             pieces = [json.dumps(told).encode()]
-        price, billed_ms = (purchase.paid.price, purchase.paid.outputs) if purchase.paid else (0, 0)
+        price, billed_ms = purchase.read_bill()
         size = BILL.size + sum(map(len, pieces))
         head = FRAME.pack(kind, number, size) + BILL.pack(price, billed_ms, purchase.allowance_ms)
         self._held_bytes += size
         await self._write([head, *pieces])
-        self._held_bytes -= size + len(body)
-        del self._packs[number]
+        self._held_bytes -= size
+        return size
 
     async def _write(self, pieces: list[bytes]) -> None:
         try:

@@ -1,16 +1,16 @@
 """Buys the runs of a job's packs (batches of function calls) directly from sellers.
 
 Each pack has an allowance: the most run time that the buyer pays for. The allowance is lowered if
-the available credits would not pay for it, and the pack's bill is counted against the job.
+the available credits would not pay for it, and the pack's bill is counted against the job. A pack
+with an id is paid as it runs: its allowance is only the first estimate, and may be outlasted.
 
 A job is the set of one program's calls, with an optional budget. Packs are paid from a tab, the
 prepaid balance at their seller. `native` is the id of the capability that runs Python functions.
 """
 
-from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from weakref import WeakValueDictionary
 
@@ -18,20 +18,22 @@ import trio
 
 from crdt.facts.resources import Needs
 from crdt.facts.tasks import FileRef
-from econode.formats.direct_packs import ALLOWANCE_MS_MIN, decode_input, replace_head
+from econode.formats.direct_packs import ALLOWANCE_MS_MIN, decode_input, read_head, replace_head
 from econode.formats.file_calls import find_files
 from econode.formats.pack_format import LEFT_OUT, InvalidPack, read_statuses
 from identity.keys import compute_peer_id
+from node.features.calls.bought_runs import AHEAD_MS
 from node.features.calls.buyer import Buyer, Order
-from node.features.calls.deals import Paid
+from node.features.calls.exchanges import BoughtRun, Paid
 from node.features.calls.market import UNREACHED, Market
+from node.features.calls.payer import Payer
 from node.features.calls.prepayments import Demand, Prepayments
 from node.features.calls.spending import Spending
 from node.features.functions.sellers import Sellers
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import Job
 from node.grants.purse import ASKER
-from node.machine.clock import read_elapsed_ms
+from node.machine.clock import read_clock_ms, read_elapsed_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.services.files import Files
@@ -45,6 +47,8 @@ _WAIT_SECONDS = 0.05
 _SLACK_PARTS = 8
 """Packs do not count on the last 1/_SLACK_PARTS of the cover that a tab could get. Otherwise every
 bill would cause a funding, and its fee."""
+_COVERED_MS_MAX = 600_000
+"""A pack that is paid as it runs needs cover for at most this much time to begin."""
 _make_meter = partial(TimeMeter, read_ms=read_elapsed_ms)
 
 
@@ -62,8 +66,20 @@ class Purchase:
     seller: bytes
     data: bytes
     least_ms: int
+    id: bytes = b""
+    """If set, sending the pack again resumes its run. Without `data`, it is only resumed."""
+    limit_ms: int = 0
+    is_kept: bool = False
+    on_notice: Callable[[str], None] = lambda _: None
     allowance_ms: int = 0
     paid: Paid | None = None
+    bought: BoughtRun | None = None
+
+    def read_bill(self) -> tuple[int, int]:
+        """The price and the milliseconds that were paid."""
+        if self.paid is not None:
+            return self.paid.price, self.paid.outputs
+        return (self.bought.paid, self.bought.paid_ms) if self.bought else (0, 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +88,7 @@ class _Claim:
     needs that its seller runs at once, and `all_slots` those at all sellers."""
 
     job: Job
+    payer: Payer
     seller: bytes
     rates: Rates
     size: int
@@ -79,6 +96,7 @@ class _Claim:
     least_ms: int
     slots: int
     all_slots: int
+    is_run: bool
 
     def price(self, run_ms: int) -> int:
         return self.rates.compute_price(self.size, run_ms)
@@ -92,28 +110,67 @@ class Purchases:
         self._sellers, self._store = node.services[Sellers], node.services[Files].store
         self._prepayments = node.services[Prepayments]
         self._spending = node.services[Spending]
-        self._held = Counter[int | None]()
-        """By API token, or None for the owner: the most that its admitted packs may cost."""
         self._queues = WeakValueDictionary[tuple[bytes, bytes], trio.StrictFIFOLock]()
         """By job and seller: the lock at which packs queue for credits."""
         self._released = trio.lowlevel.ParkingLot()
 
     async def buy(self, purchase: Purchase) -> list[bytes]:
-        """Have the seller run a pack, and return the pieces of its output."""
+        """Have the seller run a pack, and return the pieces of its output. Call `finish` after."""
+        job = self._jobs.get_run(purchase.run)
         try:
-            head, items = decode_input(purchase.data)
+            items = decode_input(purchase.data)[1] if purchase.data else []
         except InvalidPack as error:
             raise Problem("invalid-request", f"the pack cannot be read: {error}") from None
-        job, market = self._jobs.get_run(purchase.run), self._sellers.get_market(purchase.native)
-        name, record = compute_peer_id(purchase.seller), market.records.get(purchase.seller)
-        if record is None or (rates := record.rates) is None:
-            raise Problem("seller-failed", f"seller {name}: {UNREACHED}", status=502)
+        with ExitStack() as pins:
+            for root, size in {file[:2] for item in items for file in find_files(item)}:
+                pins.enter_context(self._store.pin(FileRef(root, size)))
+            pieces = await self._resume(purchase) or await self._begin(purchase, job)
+        with suppress(InvalidPack):  # an invalid result is left to the program to handle
+            statuses = read_statuses(pieces[0], len(items) or 1)
+            calls = len(statuses) - statuses.count(LEFT_OUT)
+            self._jobs.note_direct(job, compute_peer_id(purchase.seller), calls)
+        return pieces
+
+    def finish(self, purchase: Purchase, output_bytes: int | None) -> None:
+        """Note that an output of this size has reached the program; None if it could not."""
+        if purchase.bought is not None:
+            self._buyer.runs.finish(purchase.bought, output_bytes)
+
+    async def _resume(self, purchase: Purchase) -> list[bytes] | None:
+        run = self._buyer.runs.find(purchase.id)
+        if run is None:
+            return None
+        asker = ASKER.get()
+        if (
+            run.is_cancelled
+            or run.seller != purchase.seller
+            or (asker and asker.grant.id != run.grant)
+        ):
+            raise Problem("cancelled", "the run was cancelled, or is another's", status=409)
+        purchase.bought = run
+        run.is_kept = purchase.is_kept
+        purchase.allowance_ms = run.limit_ms
+        market = self._sellers.get_market(purchase.native)
+        if (receipt := await self._buyer.resume(run, purchase.on_notice, market)) is None:
+            return None
+        purchase.paid = receipt.paid
+        return receipt.pieces
+
+    async def _begin(self, purchase: Purchase, job: Job) -> list[bytes]:
+        market = self._sellers.get_market(purchase.native)
+        record = market.records.get(purchase.seller)
+        if record is None or (rates := record.rates) is None or not purchase.data:
+            why = UNREACHED if purchase.data else "it no longer has this run"
+            detail = f"seller {compute_peer_id(purchase.seller)}: {why}"
+            raise Problem("seller-failed", detail, status=502)
+        head = read_head(purchase.data)
         needs = Needs(head.memory_bytes, head.cores)
         cores = self._sellers.count_paid_cores(market, needs) if record.bills_cores else 1
         slots, all_slots = self._count_slots(market, record, needs)
         asked_ms = max(1, head.allowance_ms)
         claim = _Claim(
             job=job,
+            payer=self._buyer.runs.make_payer(ASKER.get(), job, purchase.seller),
             seller=purchase.seller,
             rates=rates.scale_to_cores(cores),
             size=len(purchase.data),
@@ -121,31 +178,36 @@ class Purchases:
             least_ms=min(max(purchase.least_ms, ALLOWANCE_MS_MIN), asked_ms),
             slots=slots,
             all_slots=all_slots,
+            is_run=bool(purchase.id and record.quote and record.quote.keeps_runs),
         )
-        allowance_ms = await self._wait_for_allowance(claim)
+        allowance_ms, held_ms = await self._wait_for_allowance(claim)
         purchase.allowance_ms, data = allowance_ms, purchase.data
         if allowance_ms != head.allowance_ms:
             data = replace_head(data, head._replace(allowance_ms=allowance_ms))
+        if claim.is_run:
+            purchase.bought = _make_run(purchase, claim, market.capability, held_ms)
+            purchase.allowance_ms = purchase.bought.limit_ms
 
         def judge(seller: bytes, quoted: Rates) -> str:
             objection = "" if quoted.is_within(rates) else "it has raised its rates"
             return objection or self._sellers.judge(purchase.native, seller, quoted)
 
-        def on_paid(paid: Paid) -> None:
-            purchase.paid = paid
-            self._jobs.note_direct(job, name, 0, paid.outputs, paid.price)
-
-        order = Order(market.capability, market.name, market.list_sellers, data, _make_meter)
-        order.judge, order.seller, order.on_paid = judge, purchase.seller, on_paid
-        order.cores = cores
-        with self._hold(claim, claim.price(allowance_ms)), ExitStack() as pins:
-            for root, size in {file[:2] for item in items for file in find_files(item)}:
-                pins.enter_context(self._store.pin(FileRef(root, size)))
-            pieces = (await self._buyer.call(order)).pieces
-        with suppress(InvalidPack):  # an invalid result is left to the program to handle
-            statuses = read_statuses(pieces[0], len(items))
-            self._jobs.note_direct(job, name, len(statuses) - statuses.count(LEFT_OUT))
-        return pieces
+        order = Order(
+            market.capability,
+            market.name,
+            market.list_sellers,
+            data,
+            _make_meter,
+            judge=judge,
+            seller=purchase.seller,
+            on_paid=partial(setattr, purchase, "paid"),
+            cores=cores,
+            payer=claim.payer,
+            run=purchase.bought if claim.is_run else None,
+            on_notice=purchase.on_notice,
+        )
+        with self._hold(claim, allowance_ms, held_ms):
+            return (await self._buyer.call(order)).pieces
 
     def _count_slots(self, market: Market, record: Record, needs: Needs) -> tuple[int, int]:
         """The packs with these needs that run at once at one seller, and at all quoting sellers."""
@@ -154,52 +216,47 @@ class Purchases:
         return slots, slots + sum(self._sellers.count_slots(each, needs) for each in others)
 
     @contextmanager
-    def _hold(self, claim: _Claim, most: int) -> Iterator[None]:
-        """Hold a pack's highest price in its job's budget, its token's limit and its tab."""
-        asker = ASKER.get()
-        token = asker.grant.id if asker else None
+    def _hold(self, claim: _Claim, covered_ms: int, held_ms: int) -> Iterator[None]:
+        """Hold the price of `covered_ms` in the tab, and of `held_ms` in the budget and limit."""
 
         def add(amount: int) -> None:
-            claim.job.reserved += amount
-            self._held[token] += amount
-            if not self._held[token]:
-                del self._held[token]
             before = self._prepayments.demands.pop(claim.seller, None)
             if held := amount + (before.held if before else 0):
                 self._prepayments.demands[claim.seller] = Demand(claim.slots, claim.all_slots, held)
 
-        add(most)
+        add(claim.price(covered_ms))
+        claim.payer.hold(claim.price(held_ms))
         try:
             yield
         finally:
-            add(-most)
+            add(-claim.price(covered_ms))
+            claim.payer.release()
             self._released.unpark_all()
 
-    async def _wait_for_allowance(self, claim: _Claim) -> int:
+    async def _wait_for_allowance(self, claim: _Claim) -> tuple[int, int]:
         """Wait until credits are free for a pack, behind its job's earlier packs for that seller.
         The caller must hold the credits before it awaits anything else."""
         key = claim.job.record.id, claim.seller
-        if key not in self._queues and (allowance_ms := self._fit_allowance(claim)):
-            return allowance_ms
+        if key not in self._queues and (times := self._fit_allowance(claim)):
+            return times
         async with self._queues.setdefault(key, trio.StrictFIFOLock()):
-            while not (allowance_ms := self._fit_allowance(claim)):
+            while not (times := self._fit_allowance(claim)):
                 with trio.move_on_after(_WAIT_SECONDS):
                     await self._released.park()
-            return allowance_ms
+            return times
 
-    def _fit_allowance(self, claim: _Claim) -> int | None:
+    def _fit_allowance(self, claim: _Claim) -> tuple[int, int] | None:
         """Choose the pack's allowance in milliseconds: the requested one, lowered to one slot's
-        share of the job's budget, of the API token's limit and of the cover at the seller.
+        share of the job's budget, of the API token's limit and of the cover at the seller. Also
+        returns the time to hold in the first two, which for a run may be longer.
 
         Returns None if the pack must wait, because other work holds those credits. Raises Problem.
         """
         job, asker = claim.job, ASKER.get()
-        if job.record.is_cancelled:
-            raise Problem("job-cancelled", "the job was cancelled", status=409)
+        if problem := claim.payer.find_objection():
+            raise problem
         least = claim.price(claim.least_ms)
         sharing = min(claim.all_slots, _count_unfinished(job) or claim.all_slots)
-        # `Buyer.call` refuses a pack whose least price is above `credits_max`.
-        funds = [Fund(max(least, self._node.config.calls.credits_max * MICRO), 0, 1)]
         if (free := job.find_free()) is not None:
             # Wait while the job is opening tasks, because the credits for those tasks are not yet
             # included in `job.held`.
@@ -207,21 +264,35 @@ class Purchases:
                 return None
             if free < least:
                 raise _explain_budget(job, least)
-            funds.append(Fund(free + job.reserved, job.reserved, sharing))
         if asker and (left := self._spending.find_left(asker)) is not None:
             if left < least and job.open:  # its tasks may cost less than they hold
                 return None
             if left < least:
                 self._spending.refuse(asker, least)
-            funds.append(Fund(left, self._held[asker.grant.id], sharing))
-        funds.append(self._find_cover(claim, least))
+        funds = claim.payer.list_funds(sharing)
+        if not claim.is_run:
+            allowance_ms = self._fit_cover(claim, funds)
+            return (allowance_ms, allowance_ms) if allowance_ms else None
+        held_ms = fit_allowance(claim.rates, claim.size, claim.asked_ms, claim.least_ms, funds)
+        if not held_ms:
+            return None
+        least_ms = min(claim.least_ms, ALLOWANCE_MS_MIN)
+        start = replace(claim, asked_ms=min(held_ms, _COVERED_MS_MAX), least_ms=least_ms)
+        allowance_ms = self._fit_cover(start, [])
+        return (allowance_ms, held_ms) if allowance_ms else None
+
+    def _fit_cover(self, claim: _Claim, funds: list[Fund]) -> int | None:
+        least = claim.price(claim.least_ms)
+        # `Buyer.call` refuses a pack whose least price is above `credits_max`.
+        cap = Fund(max(least, self._node.config.calls.credits_max * MICRO), 0, 1)
+        funds = [*funds, cap, self._find_cover(claim, least)]
         return fit_allowance(claim.rates, claim.size, claim.asked_ms, claim.least_ms, funds)
 
     def _find_cover(self, claim: _Claim, least: int) -> Fund:
         """The cover that the seller's tab has or can get. Raises Problem."""
         tab = self._buyer.deals.get(claim.seller).tab
         demand = self._prepayments.demands.get(claim.seller)
-        present = Fund(tab.left, demand.held if demand else 0, claim.slots)
+        present = Fund(tab.left + tab.credit, demand.held if demand else 0, claim.slots)
         asked = claim.price(claim.asked_ms)
         if present.left >= max(claim.slots * asked, present.held + asked):
             return present
@@ -233,6 +304,24 @@ class Purchases:
         reach = self._prepayments.find_reach(tab, Demand(claim.slots, claim.all_slots)) * MICRO
         # One pack is always admitted: `Buyer.call` funds it, or says why it cannot.
         return present._replace(left=max(present.left, reach - reach // _SLACK_PARTS, least))
+
+
+def _make_run(purchase: Purchase, claim: _Claim, capability: bytes, held_ms: int) -> BoughtRun:
+    limit_ms = max(purchase.limit_ms, held_ms)
+    asker = claim.payer.asker
+    return BoughtRun(
+        id=purchase.id,
+        seller=purchase.seller,
+        capability=capability,
+        rates=claim.rates,
+        input_bytes=claim.size,
+        ceiling_ms=held_ms if claim.payer.list_funds() else min(limit_ms, AHEAD_MS),
+        limit_ms=limit_ms,
+        began_ms=read_clock_ms(),
+        job=claim.job.record.id,
+        grant=asker.grant.id if asker else None,
+        is_kept=purchase.is_kept,
+    )
 
 
 def _count_unfinished(job: Job) -> int:

@@ -36,7 +36,7 @@ class FunctionSeller(Answer, frozen=True):
     tasks, and `note` says why. `rate` is its price of a second of such a pack, in credits. `passed`
     counts its passed checks. It is `suspect` if it or an account that invited it was outvoted, and
     `avoided` for a week after that. `rank` is its place in the list, from 0 for the best, by price,
-    expected finish and reputation.
+    expected finish and reputation. If it `keeps_runs`, its packs outlive their connection.
     """
 
     peer: str
@@ -47,6 +47,7 @@ class FunctionSeller(Answer, frozen=True):
     suspect: bool
     avoided: bool
     rank: int = 0
+    keeps_runs: bool = False
 
 
 class FunctionSellers(Answer, frozen=True):

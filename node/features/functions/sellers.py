@@ -218,13 +218,18 @@ class Sellers:
         elif record is None or rates is None or record.paused_until_ms > read_trio_ms():
             note = (record and record.note) or "it has not quoted a price"
         elif not (note := self.judge(native, seller, rates)) and not is_trading:
-            unspent = self._buyer.deals.get(seller).tab.unspent * MICRO
-            if unspent < max(1, rates.per_output * _COVER_MS_MIN):
-                note = "its tab has no cover left, and the committee cannot add any now"
+            tab = self._buyer.deals.get(seller).tab
+            if tab.left + tab.credit < max(1, rates.per_output * _COVER_MS_MIN):
+                note = "its tab has no cover left, and it does not work on account now"
         slots = self.count_slots(record, needs) if record and not note else 0
         if rates and record and record.bills_cores:
             rates = rates.scale_to_cores(self.count_paid_cores(market, needs))
         rate = rates.per_output * 1_000 / MICRO if rates else price / MICRO
         return FunctionSeller(
-            compute_peer_id(seller), slots, rate, note, *self._records.read(seller)
+            compute_peer_id(seller),
+            slots,
+            rate,
+            note,
+            *self._records.read(seller),
+            keeps_runs=bool(record and record.quote and record.quote.keeps_runs),
         )

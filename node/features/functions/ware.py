@@ -114,11 +114,12 @@ class _Functions:
                 f"expected an allowance of at least {ALLOWANCE_MS_MIN} ms, got {head.allowance_ms}"
             )
             raise CallFailed("rejected", detail, "InvalidPack")
-        turn, results = Turn(head.allowance_ms / 1_000), _Results(len(items))
-        work.read_ms = turn.read_ms
+        turn = work.turn = Turn((work.limit_ms or head.allowance_ms) / 1_000)
+        turn.may_freeze = bool(work.limit_ms)
+        results = _Results(len(items))
         try:
             with ExitStack() as pins:
-                context = _make_context(self._node.services[Files], work.buyer, head, pins)
+                context = _make_context(self._node.services[Files], work, head, pins)
                 await self._run_turns(replace(context, turn=turn), head, items, results)
         except ExecutorClosed:
             raise CallFailed("failed", "the seller's node is stopping") from None
@@ -196,9 +197,10 @@ class _Results:
         )
 
 
-def _make_context(files: Files, buyer: bytes, head: Head, pins: ExitStack) -> RunContext:
+def _make_context(files: Files, work: Work, head: Head, pins: ExitStack) -> RunContext:
     """Make the context of a pack's run. Its files are fetched only from its buyer, and are kept
     until `pins` closes."""
+    buyer = work.buyer
 
     async def fetch(named: NamedFile) -> Path:
         pins.enter_context(files.store.pin(file := FileRef(named.root, named.size)))
@@ -214,6 +216,7 @@ def _make_context(files: Files, buyer: bytes, head: Head, pins: ExitStack) -> Ru
             why = error.strerror if isinstance(error, OSError) else error
             raise RunFailed(NO_FILE, f"cannot store the file {path.name}: {why}") from None
         pins.enter_context(files.store.pin(file))
+        work.files.append(file)
         return NamedFile(file.root, file.size, path.name)
 
     needs = Needs(head.memory_bytes, head.cores) if head.memory_bytes or head.cores else UNSET

@@ -171,7 +171,7 @@ class Jobs:
         If the API token `grant` has JOBS_MAX such jobs, also forget the one that changed least
         recently. Jobs that their program has closed go first, since nobody will resume them.
         """
-        idle = [x.record for x in self._jobs.values() if not (x.open or x.turn.locked())]
+        idle = [x.record for x in self._jobs.values() if not (x.open or x.runs or x.turn.locked())]
         idle = [each for each in idle if each.id not in self.cancellers]
         old = {each.id for each in idle if each.changed_ms < now_ms - KEPT_MS}
         if len(own := [each for each in idle if each.grant == grant]) >= JOBS_MAX:
@@ -210,6 +210,9 @@ class Jobs:
         record.paid, record.changed_ms = record.paid + round_up(job.direct_price) - before, now_ms
         if record.id in self._jobs:
             self._store.put(record.id, record)
+
+    def find(self, id_: bytes) -> Job | None:
+        return self._jobs.get(id_)
 
     def get_run(self, run: str) -> Job:
         """The job whose current attempt has the id `run`. Raises Problem."""

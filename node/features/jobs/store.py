@@ -109,6 +109,8 @@ class Job:
     turn: trio.Lock
     heard_ms: int = 0
     reserved: int = 0
+    runs: int = 0
+    """Its direct runs at sellers, as last counted."""
 
     @property
     def held(self) -> int:
@@ -156,8 +158,8 @@ class Job:
         state: State = "failed" if failed else "stopped" if is_short else "done"
         if record.is_cancelled:
             state = "cancelled"
-        elif self.open or not report.closed:
-            is_alive = self.open or now_ms < record.changed_ms + SILENT_MS
+        elif self.open or (self.runs and state != "done") or not report.closed:
+            is_alive = self.open or self.runs or now_ms < record.changed_ms + SILENT_MS
             state = "running" if is_alive else "done" if total and done >= total else "stopped"
         (began_ms, before), left_ms = record.began, None
         waits = self._explain_wait(now_ms) if state == "running" else ""

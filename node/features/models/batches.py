@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from node.features.calls.buyer import Receipt
-from node.features.calls.deals import Paid
+from node.features.calls.exchanges import Paid
 from node.features.models.answers import read_fields
 from node.problem import Problem
 

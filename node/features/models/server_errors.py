@@ -13,7 +13,7 @@ import msgspec
 
 from econode.selling.calling import REJECTING_STATUSES
 from node.features.calls.buyer import explain_rejection
-from node.features.calls.deals import Unpaid
+from node.features.calls.exchanges import Unpaid
 from node.features.calls.market import make_plain
 from node.features.calls.wares import CallFailed
 from node.problem import Problem

@@ -14,7 +14,7 @@ import trio
 
 from identity.errors import InvalidBytes
 from node.features.calls.buyer import Buyer, Deliver, Order, Receipt
-from node.features.calls.deals import Paid, Unpaid
+from node.features.calls.exchanges import Paid, Unpaid
 from node.features.calls.market import ABOVE_POSTED
 from node.features.calls.wares import CallFailed, Work
 from node.features.models import schemas

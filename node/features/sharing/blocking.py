@@ -12,6 +12,7 @@ import trio
 
 from identity.keys import parse_peer_id
 from identity.schema import Key
+from node.features.calls.debts import Debts
 from node.features.forecasts.inviters import CHAIN_MAX, trace_inviters
 from node.home.config_sharing import Sharing
 from node.machine.beat import await_beat
@@ -41,6 +42,20 @@ class Blocking:
         self._named = self._with_invited = frozenset[bytes]()
         self._turn, self._trouble = trio.Lock(), ""
         self.configure(node.config.sharing)
+        node.services[Debts].count_accounts = lambda: len(self._payers)
+        node.services[Debts].is_new_key = self.is_new_key
+
+    def is_new_key(self, account: bytes, payer: bytes, known: int) -> bool:
+        """Whether an account came after the first `known` ones, by payments that go back to
+        `payer` through such accounts. One whose inviter is not looked up yet counts."""
+        newer = dict(islice(self._payers.items(), known, None))
+        link: bytes | None = account
+        for _ in range(CHAIN_MAX):
+            if link is None or link not in newer:
+                return link is not None and link not in self._payers
+            if (link := newer[link]) == payer:
+                break
+        return True
 
     def configure(self, settings: Sharing) -> None:
         self._with_invited = frozenset(map(parse_peer_id, settings.blocked_with_invited))

@@ -13,8 +13,7 @@ from identity.keys import PrivateKey
 from node.features.calls.totals import TotalFile
 from protocols.calls import routing
 from protocols.calls.buying import Tab
-from protocols.calls.messages import Bill
-from protocols.calls.metering import BRACKETS_MAX, FRAME_TOKENS, ByteMeter, TokenMeter, join_request
+from protocols.calls.metering import BRACKETS_MAX, FRAME_TOKENS, TokenMeter, join_request
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.routing import Record, choose
 from protocols.calls.selling import PAUSE_MS, Debtors, Till
@@ -52,22 +51,20 @@ def test_json_that_would_hold_up_the_node_is_refused_unread():
         meter_of().feed(b"{}\n{}\n")
 
 
-def test_the_cover_bounds_calls_under_way_on_both_sides():
-    tab, till = Tab(TERMS, BUYER, 3), Till(TERMS)
-    assert [till.admit(tab.open(MICRO), MICRO, 3) for _ in range(3)] == [True] * 3
+def test_cover_and_credit_bound_the_calls_under_way():
+    tab = Tab(TERMS, BUYER, 2)
+    tab.credit = MICRO
+    calls = [tab.open(MICRO) for _ in range(3)]
     assert not tab.covers(1)
-    assert not till.admit(4, 1, 3)
-    tab.drop(1)
-    till.drop(1)
+    tab.drop(calls[0])
     assert tab.covers(MICRO)
-    assert till.admit(4, MICRO, 3)
 
 
 def test_a_total_frees_only_the_calls_that_it_pays():
     till = Till(TERMS)
-    for call in (1, 2):
-        till.admit(call, MICRO, 3)
-        till.bill(call, b"ware", MICRO)
+    till.bill(b"first", MICRO)
+    till.bill(b"long", 5, is_last=False)
+    till.bill(b"last", MICRO)
     for wrong in (
         TERMS.sign(BUYER, 2, MICRO),
         TERMS.sign(SELLER, 2, 2 * MICRO),
@@ -76,8 +73,9 @@ def test_a_total_frees_only_the_calls_that_it_pays():
     ):
         with pytest.raises(InvalidBytes):
             till.take(wrong)
-    till.take(TERMS.sign(BUYER, 1, MICRO))
-    assert (till.count_unpaid(b"ware"), till.write_off(0)) == (1, MICRO)
+    assert [bill.run for bill in till.take(TERMS.sign(BUYER, 1, MICRO + 4))] == [b"first"]
+    assert [bill.run for bill in till.take(TERMS.sign(BUYER, 1, MICRO + 5))] == [b"long"]
+    assert till.billed - till.amount == MICRO
 
 
 def test_a_debtor_is_forgiven_once_and_again_after_paying():
@@ -113,7 +111,8 @@ def test_cover_suffices_for_each_call_and_stays_within_what_a_seller_honours(cal
         if tab.covers(most):
             call, tab.has_answered = tab.open(most), True
             if ends:
-                tab.pay(Bill(0, call, 0, 0), Rates(most * percent // 100, 0, 0), ByteMeter(b""))
+                tab.drop(call)
+                tab.pay(most * percent // 100)
 
 
 def test_routing_weighs_price_time_load_failures_and_conversations():

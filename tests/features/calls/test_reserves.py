@@ -31,6 +31,7 @@ def fundings(monkeypatch):
 
     def start(sim, *arguments, start=Simulation.start, **options):
         sims.append(sim)
+        sim.configs["m1"] = Config(calls=Calls(on_account_max=0))
         start(sim, *arguments, **options)
 
     def describe_trading(_):

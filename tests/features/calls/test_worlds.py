@@ -4,13 +4,14 @@ import pytest
 import trio
 import trio.testing
 
+from node.features.calls import debts, seller
 from node.features.calls.totals import TotalFile
 from node.services import orders
-from protocols.calls import selling
 from protocols.calls.metering import TokenMeter
-from protocols.calls.rates import MICRO, compute_most, round_up
+from protocols.calls.rates import MICRO, round_up
 from protocols.calls.tabs import UNSPENT_MAX
-from tests.features.calls.world import PRICE, RATES, REQUEST, Simulation
+from protocols.economy.cells.rules import PREPAID_DEPOSIT
+from tests.features.calls.world import PRICE, Simulation
 
 SESSIONS_OF_A_CHEAT = 2
 """A buyer that stops signing is forgiven once; its pause then outlasts these calls."""
@@ -19,6 +20,7 @@ SESSIONS_OF_A_CHEAT = 2
 @pytest.fixture(autouse=True)
 def repeatable(monkeypatch):
     monkeypatch.setattr(orders, "find_refusal", lambda _: None)
+    monkeypatch.setattr(debts, "describe_trading", lambda place: place.describe_trading())
     monkeypatch.setattr(TotalFile, "sync", lambda _: trio.lowlevel.checkpoint())
     monkeypatch.setattr(trio._core._run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)
 
@@ -35,19 +37,20 @@ def check_world(seed, folder, semantics=6):
     assert world.state.stake.is_conserved(), about
     if semantics > 5:
         held = [world.state.stake.get(world.keys["alice"], x) for x in ("escrow", "locked")]
-        assert (held, found.claimed) == ([0, 0], round_up(paid)), f"{about}: the tab's end"
+        deposit = PREPAID_DEPOSIT * bool(sim.read_account("alice").paid)
+        assert (held, found.claimed) == ([0, deposit], round_up(paid)), f"{about}: the tab's end"
     assert 0 <= found.cover - signed < (UNSPENT_MAX + 1) * MICRO, about
     assert paid == signed or sim.fault == "unsigned", f"{about}: the sums differ"
-    assert signed <= min(found.seen, found.made), f"{about}: the buyer paid for unsent tokens"
+    paid += found.on_account
+    assert signed + found.on_account <= min(found.seen, found.made), (
+        f"{about}: the buyer paid for unsent tokens"
+    )
     windows = {"unsigned": SESSIONS_OF_A_CHEAT, "committee": 0}.get(sim.fault, 1)
     assert found.made - paid <= windows * found.window * PRICE, f"{about}: the seller lost more"
     if sim.fault == "overcount":
         assert found.whole_after_fault <= found.window, about
     if sim.fault in ("committee", "link"):
-        is_dry = sim.fault == "committee" and found.unspent < compute_most(
-            RATES, TokenMeter(REQUEST)
-        )
-        assert found.whole_after_fault > 0 or is_dry, f"{about}: {found.problems}"
+        assert found.whole_after_fault > 0, f"{about}: {found.problems}"
 
 
 @pytest.mark.parametrize("first", [*range(0, 24, 6), 288])
@@ -75,6 +78,6 @@ def test_the_worlds_notice_a_buyer_that_believes_any_bill(tmp_path, monkeypatch)
 
 
 def test_the_worlds_notice_a_seller_that_trusts_without_end(tmp_path, monkeypatch):
-    monkeypatch.setattr(selling.Till, "count_unpaid", lambda *_: 0)
+    monkeypatch.setattr(seller, "choose_window", lambda _: 512)
     with pytest.raises(AssertionError, match="the seller lost more"):
         [check_world(seed, tmp_path) for seed in range(5, 60, 6)]

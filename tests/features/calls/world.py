@@ -17,12 +17,15 @@ from identity.keys import PrivateKey
 from node.consensus.account import Ordered
 from node.features.calls.buyer import Buyer, Order
 from node.features.calls.claims import Claims
+from node.features.calls.debts import Debts
 from node.features.calls.seller import Seller
 from node.features.calls.totals import Totals
 from node.features.calls.wares import Wares
 from node.features.calls.wire import Wire
+from node.features.jobs.service import Jobs
 from node.home.config import Config
 from node.problem import Problem
+from node.schemas.service import Trading
 from node.service_set import ServiceSet
 from protocols.calls import messages
 from protocols.calls.metering import TokenMeter, compute_model_id, join_request
@@ -96,7 +99,11 @@ class Streams:
                     self.sim.break_links()
 
     def can_reach(self, peer):
-        return self.sim.world.names[peer] in self.sim.ends
+        is_alive = self.sim.ends.get(self.name) is self
+        return is_alive and self.sim.is_linked and self.sim.world.names[peer] in self.sim.ends
+
+    def note_wanted(self, *_):
+        pass
 
     def count_waiting(self, peer):
         return 0
@@ -121,6 +128,7 @@ class Outcome:
     window: int = 0
     unspent: int = 0
     """Before the committee is back."""
+    on_account: int = 0
     cover: int = 0
     paid: int = 0
     signed: int = 0
@@ -133,17 +141,19 @@ class Outcome:
 class Simulation:
     """Alice calls the model of m1 from several callers. One fault comes in mid-stream."""
 
-    services = (Wire, Totals, Seller, Claims, Buyer)
+    services = (Wire, Totals, Debts, Seller, Claims, Buyer)
 
     def __init__(self, seed, folder, semantics=6):
         self.chance = chance = random.Random(seed)
         self.world, self._folder = World(semantics=semantics), folder
         self.fault, self.is_faulty = FAULTS[seed % len(FAULTS)], False
         self.model = Model(chance.randint(1, 4), chance)
+        self._jobs = {}
         self._models = {"m1": self.model}
         self.outcome = Outcome(window=choose_window(self.model.jobs))
         self.delay_s, self.link_epoch = chance.choice([0.001, 0.02, 0.3]), 0
         self.nodes, self.ends, self._scopes, self._pool = {}, {}, {}, []
+        self.configs, self.is_linked = {}, True
         self._is_ordering, self._is_calling, self.skipped_ms = True, True, 0
 
     def read_ms(self):
@@ -168,6 +178,9 @@ class Simulation:
                 ordered.request = SimpleNamespace(operation=operation.operation)
                 ordered.settle(world.state.position, facts, rejected.get(operation.digest))
 
+    def _describe_trading(self):
+        return Trading(True) if self._is_ordering else Trading(False, "members-away")
+
     async def _run_committee(self):
         while True:
             await pass_time(0.2)
@@ -188,7 +201,7 @@ class Simulation:
             key=KEYS[world.keys[name]],
             network=world.committee.network,
             main_id=world.committee.id,
-            config=Config(),
+            config=self.configs.get(name, Config()),
             home=SimpleNamespace(path=self._folder / name),
             transport=SimpleNamespace(open_side=open_side),
             services=services,
@@ -202,13 +215,18 @@ class Simulation:
             chain=SimpleNamespace(state=world.state),
             seat=SimpleNamespace(catch_up=catch_up, core=core, is_halted=False),
             account=SimpleNamespace(submit=lambda body: self._submit(name, body)),
+            describe_trading=self._describe_trading,
             estimate_agreed_ms=self.read_ms,
             flush=trio.lowlevel.checkpoint,
         )
         node.home.path.mkdir(exist_ok=True)
         wares = services.share(Wares.__new__(Wares))
         wares.find = lambda *_: self._models.get(name, "it sells nothing")
-        wares.models, wares.is_timed = {MODEL: Model}, lambda _: False
+        wares.models, wares.is_timed = {MODEL: Model}, lambda id_: id_ != MODEL
+        wares.describe_capacity = lambda _, slots, calls: messages.Capacity(
+            max(0, slots - calls), max(0, calls - slots), 0
+        )
+        services.share(self._jobs.setdefault(name, Jobs(node)))
         services.build(self.services, node)
         return node
 
@@ -243,6 +261,10 @@ class Simulation:
         """The amount and the statement of the total that a node has."""
         ((terms, statement),) = self.nodes[name].services[Totals].list_open()
         return terms.read(statement).amount, statement
+
+    def read_account(self, name):
+        keys = self.world.keys
+        return self.nodes[name].services[Debts].get(keys["alice"], keys["m1"])
 
     def read_cover(self, seller="m1"):
         keys = self.world.keys
@@ -283,7 +305,9 @@ class Simulation:
         """What a cheat sends in the place of an honest frame."""
         message = messages.decode_call_message(frame)
         if isinstance(message, messages.Output):
-            self.outcome.seen += RATES.per_output + INPUTS * RATES.per_input
+            self.outcome.seen += (
+                message.data.count(b"\n") * RATES.per_output + INPUTS * RATES.per_input
+            )
         if not self.is_faulty:
             return frame
         if self.fault == "overcount" and isinstance(message, messages.Bill):
@@ -342,6 +366,7 @@ class Simulation:
             await pass_time(1)
             found = self.outcome
             found.paid, found.signed = self.read_tab("m1")[0], self.read_tab("alice")[0]
+            found.on_account = self.read_account("m1").amount
             found.cover = self.read_cover() * MICRO
             await self._let_lapse()
             nursery.cancel_scope.cancel()

@@ -12,84 +12,35 @@ from identity.errors import InvalidBytes
 from node.features.functions.turns import Turns
 from node.features.jobs.machines import SPANS_MAX, Use
 from node.machine.turn import Turn
-from protocols.calls.buying import Tab
+from protocols.calls.buying import check_bill
 from protocols.calls.messages import Bill
-from protocols.calls.rates import MICRO, Rates, compute_most
-from protocols.calls.selling import Till, choose_window
+from protocols.calls.rates import Rates
 from protocols.calls.timed import TimeMeter
-from tests.features.calls.test_accounts import BUYER, TERMS
 
-RATES, COVER, WINDOW = Rates(0, 1, 100), 20, choose_window(1)
-STEPS = st.one_of(
-    st.tuples(st.just("send"), st.integers(1, 60_000)),
-    st.tuples(st.just("pass"), st.integers(0, 40_000)),
-    st.tuples(st.just("bill"), st.sampled_from([0.5, 1, 1, 1, 1.5, 1_000])),
-    st.tuples(st.sampled_from(["sign", "sign", "kill"]), st.just(0)),
-)
+RATES = Rates(0, 1, 100)
 
 
-@given(st.lists(STEPS, max_size=60), st.sampled_from([0.992, 1, 1.008]))
-def test_nobody_loses_more_than_the_manual_says(steps, drift):
-    """The seller may bill any multiple of its time, the buyer may stop signing, and a kill of
-    either ends the session. The committee is off throughout: the cover never grows."""
+@given(st.integers(1, 60_000), st.integers(0, 90_000), st.sampled_from([0.992, 1, 1.008]))
+def test_an_honest_bill_is_accepted_although_the_clocks_drift(allowance_ms, run_ms, drift):
     now = Counter()
-    tab, till, running, unsent, bound = Tab(TERMS, BUYER, COVER), Till(TERMS), {}, [], 0
-
-    def end_session():
-        at_stake = len(running) + till.count_unpaid(b"ware")
-        assert at_stake <= WINDOW
-        assert till.write_off(0) <= at_stake * RATES.compute_price(100, 60_000)
-        for call in running:
-            tab.drop(call)
-        running.clear()
-        unsent.clear()
-        till.take(tab.begin())
-
-    for step, value in steps:
-        if step == "send":
-            data = encode_input(Head(value, 0, 1), [b"call"])
-            ours = TimeMeter(data, lambda: now["ms"])
-            theirs = TimeMeter(data, lambda: int(now["ms"] * drift))
-            has_room = len(running) + till.count_unpaid(b"ware") < WINDOW
-            if has_room and tab.covers(most := compute_most(RATES, ours)):
-                call = tab.open(most)
-                assert till.admit(call, most, COVER)
-                running[call] = (ours, theirs, now["ms"], value)
-        elif step == "pass":
-            now["ms"] += value
-        elif step == "bill" and running:
-            ours, theirs, sent_ms, allowance_ms = running[call := next(iter(running))]
-            honest = theirs.limit(0, int((now["ms"] - sent_ms) * min(drift, 1)))[1]
-            bill = Bill(0, call, 0, int(honest * value))
-            try:
-                till.bill(call, b"ware", tab.pay(bill, RATES, ours))
-            except InvalidBytes:
-                assert value > 1
-                end_session()
-            else:
-                del running[call]
-                unsent.append(tab.signed)
-                bound += RATES.compute_price(
-                    0, min(allowance_ms, int(1.01 * (now["ms"] - sent_ms + 1)))
-                )
-        elif step == "sign" and unsent:
-            till.take(unsent.pop(0))
-        elif step == "kill":
-            end_session()
-        assert till.amount <= tab.amount <= min(bound, COVER * MICRO)
+    data = encode_input(Head(allowance_ms, 0, 1), [b"call"])
+    ours = TimeMeter(data, lambda: now["ms"])
+    theirs = TimeMeter(data, lambda: int(now["ms"] * drift))
+    now["ms"] = run_ms
+    bill = Bill(0, 0, *theirs.limit(0, int(run_ms * drift)))
+    assert check_bill(bill, RATES, ours) <= RATES.compute_price(0, allowance_ms)
 
 
 @pytest.mark.parametrize(("billed", "is_signed"), [(1_010, True), (1_012, False)])
 def test_a_bill_above_the_buyers_clock_is_not_signed(billed, is_signed):
-    times, tab = iter([0, 1_000, 1_000]), Tab(TERMS, BUYER, COVER)
+    times = iter([0, 1_000, 1_000])
     meter = TimeMeter(encode_input(Head(5_000, 0, 1), [b""]), lambda: next(times))
-    bill = Bill(0, tab.open(compute_most(RATES, meter)), 0, billed)
+    bill = Bill(0, 0, 0, billed)
     if is_signed:
-        tab.pay(bill, RATES, meter)
+        assert check_bill(bill, RATES, meter) == 100 * billed
     else:
         with pytest.raises(InvalidBytes, match="billed"):
-            tab.pay(bill, RATES, meter)
-    assert tab.amount == 100 * billed * is_signed
+            check_bill(bill, RATES, meter)
 
 
 async def test_the_buyer_with_the_fewest_packs_is_next_and_the_other_is_asked_to_yield(nursery):

@@ -35,7 +35,7 @@ from protocols.calls.timed import TimeMeter
 from protocols.economy.operations.operation import Transfer
 from tests.features.calls.test_cheats import play, rewrite
 from tests.features.calls.test_worlds import repeatable  # noqa: F401
-from tests.features.calls.world import Streams, pass_time
+from tests.features.calls.world import pass_time
 
 WARE, RUN, ASKED_MS = b"w" * 32, "ab" * 16, 600_000
 make_meter = partial(TimeMeter, read_ms=read_trio_ms)
@@ -106,7 +106,6 @@ def simulated(monkeypatch):
     monkeypatch.setattr(
         purchases, "describe_trading", lambda x: SimpleNamespace(works=x.is_trading)
     )
-    monkeypatch.setattr(Streams, "note_wanted", lambda *_: None, raising=False)
 
 
 def quote_as_old(sim):
@@ -139,6 +138,7 @@ def test_cover_that_cannot_grow_is_divided_among_the_slots(tmp_path, cause):
             await sim._submit("alice", Transfer(partner.key, free - 500))
         elif cause == "no committee":
             await partner.buy(1)
+            sim.nodes["m1"].config = Config(calls=Calls(on_account_max=0))
             sim._is_ordering = False
         allowances = [pack.allowance_ms for pack in await partner.buy(64)]
         assert partner.running_max == len(allowances) == 64

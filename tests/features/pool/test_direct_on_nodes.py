@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 import econode
+from devnet.processes import stop_all
 from econode.client.transport import finish
 from econode.formats.direct_packs import SUBPROTOCOL
 from econode.pool.local.own_machine import OwnWorker
@@ -216,13 +217,65 @@ def test_the_cache_keeps_direct_results(open_pool):
     assert (cost() > 0, cost()) == (True, 0)
 
 
-def test_a_call_that_outlasts_its_allowance_becomes_a_task(node, open_pool, monkeypatch):
+def test_a_call_that_outlasts_its_allowance_goes_on(node, open_pool, monkeypatch):
     monkeypatch.setattr("econode.pool.scheduling.timing.FIRST_ALLOWANCE_SECONDS", 1)
     monkeypatch.setattr("econode.pool.scheduling.timing.LONG_SECONDS", 0.9)
     with open_pool(checks="none") as pool:
         assert pool.submit(time.sleep, 2).result(90) is None
     job = read_job(node)
-    assert (job["tasks"], [each["run_ms"] for each in job["machines"]]) == (1, [1_000])
+    assert (job["tasks"], [(x["calls"], x["run_ms"] >= 2_000) for x in job["machines"]]) == (
+        0,
+        [(1, True)],
+    )
+
+
+def make_gated():
+    """A function that returns its process id once the test has put a file into its folder."""
+
+    def wait_for_gate():
+        Path("begun").write_text(str(os.getpid()))
+        while not Path("gate").exists():
+            time.sleep(0.02)  # simulated work
+        for name in ("begun", "gate"):
+            Path(name).unlink()
+        return os.getpid()
+
+    return wait_for_gate
+
+
+def find_begun(lab):
+    def list_marks():
+        return [x for x in (lab.folder / "seller/native/runs").rglob("begun") if x.read_text()]
+
+    wait_until(list_marks, "the call's start", 60)
+    (mark,) = list_marks()
+    return int(mark.read_text()), mark.with_name("gate")
+
+
+@pytest.mark.filterwarnings("ignore:partners' results wait", "ignore:.*cannot be reached")
+@pytest.mark.parametrize("is_killed", [True, False])
+def test_a_call_outlives_a_restart_of_its_own_node(lab, node, open_pool, is_killed):
+    with open_pool(checks="none") as pool:
+        future = pool.submit(make_gated())
+        pid, gate = find_begun(lab)
+        if is_killed:
+            lab.nodes["buyer"].kill()
+        stop_all([lab.nodes["buyer"]])
+        gate.touch()
+        lab.start("buyer")
+        assert future.result(90) == pid
+
+
+def test_a_cached_call_outlives_its_program(lab, node, open_pool):
+    with pytest.raises(KeyboardInterrupt), open_pool(checks="none", cache=True) as pool:  # noqa: PT012
+        pool.submit(make_gated())
+        pid, gate = find_begun(lab)
+        raise KeyboardInterrupt
+    gate.touch()
+    wait_until(lambda: list((lab.folder / "seller").glob("call-results/*")), "the result", 60)
+    with open_pool(checks="none", cache=True) as pool:
+        assert pool.submit(make_gated()).result(60) == pid
+    wait_under_way(node, 0)
 
 
 def test_the_budget_holds(node, open_pool):

@@ -1,0 +1,204 @@
+"""Bills a seller's runs, takes the buyers' signed totals, and limits what they may owe.
+
+A bill goes to the buyer's tab (its escrow for this seller) if the cover suffices, and else on
+account. Amounts are in millionths of a credit.
+"""
+
+from msgspec import UNSET
+
+from identity.errors import InvalidSchema
+from node.features.calls.debts import Debts
+from node.features.calls.sales import Customer, Follower, SoldRun
+from node.features.calls.totals import Totals
+from node.features.calls.wire import Wire
+from node.machine.beat import read_trio_ms
+from node.place import NodeContext
+from protocols.calls import messages
+from protocols.calls.accounts import ACCOUNT_TAB
+from protocols.calls.rates import MICRO
+from protocols.calls.selling import Billed, Debtors, Till
+from protocols.calls.tabs import Terms
+
+CHARGE_MS = 10_000
+"""A present buyer signs for a run's time in steps of this length."""
+UNSIGNED_MS_MAX = 2 * CHARGE_MS
+"""A result is held back while more of its run time than this is unpaid."""
+
+
+class Billing:
+    """The counters `calls`, `earned` and `lost` run since the node started."""
+
+    def __init__(self, node: NodeContext, customers: dict[bytes, Customer]) -> None:
+        self._me = node.key.public
+        self._wire = node.services[Wire]
+        self._totals = node.services[Totals]
+        self._debts = node.services[Debts]
+        self._customers = customers
+        self.debtors = Debtors()
+        self.calls = self.earned = self.lost = 0
+
+    def open_till(self, terms: Terms, statement: bytes) -> tuple[Till, int]:
+        """Begin a session's till from the buyer's total. Also returns how much of that total is new
+        to this node. Raises InvalidBytes."""
+        till = Till(terms)
+        if terms.tab == ACCOUNT_TAB:
+            stored = self._debts.get(terms.buyer, self._me).statement
+        else:
+            stored = self._totals.get(terms) or b""
+        if stored:
+            till.take(stored)
+        before = till.amount
+        self._take(till, statement)
+        return till, max(0, self._count_backed(till) - before)
+
+    def take_payment(self, customer: Customer, pay: messages.Pay) -> list[Billed]:
+        """Return the bills that a signed total pays. Raises InvalidBytes."""
+        assert customer.session is not None
+        till = customer.session.account if pay.on_account else customer.till
+        if till is None:
+            raise InvalidSchema("a payment that was not asked for")
+        return self._take(till, pay.total)
+
+    def _take(self, till: Till, statement: bytes) -> list[Billed]:
+        signed, amount = till.signed, till.amount
+        paid = till.take(statement)
+        if till.signed == signed:
+            return paid
+        if till.terms.tab == ACCOUNT_TAB:
+            self._debts.put(till.terms.buyer, self._me, till.amount, statement)
+        else:
+            self._totals.put(till.terms, statement)
+        if signed and (earned := self._count_backed(till) - amount) > 0:
+            self.earned += earned
+            self.debtors.note_payment(till.terms.buyer, earned)
+        return paid
+
+    def _count_backed(self, till: Till) -> int:
+        if till.terms.tab == ACCOUNT_TAB:
+            return till.amount
+        return min(till.amount, self._read_cover(till))
+
+    def note_loss(self, buyer: bytes, amount: int) -> None:
+        if amount > 0:
+            self.lost += amount
+            self.debtors.note_loss(buyer, amount, read_trio_ms())
+
+    # --- what a buyer can pay ---------------------------------------------------------------------
+
+    def _read_cover(self, till: Till) -> int:
+        cover = self._totals.read_cover(till.terms.buyer, self._me)
+        return cover.credits * MICRO if cover.tab == till.terms.tab else 0
+
+    def _count_unbilled_cover(self, customer: Customer) -> int:
+        till = customer.till
+        return 0 if till is None else max(0, self._read_cover(till) - till.billed)
+
+    def count_credit(self, buyer: bytes) -> int:
+        others = sum(each.uncovered for each in self._customers.values() if each.buyer != buyer)
+        return self._debts.count_credit(buyer, others)
+
+    def admit(self, run: SoldRun, most: int) -> bool:
+        """Reserve `most` for a new run, if the buyer can pay that beside its other runs."""
+        customer = run.customer
+        lacking = customer.reserved + most - self._count_unbilled_cover(customer)
+        if lacking > 0:
+            if not (customer.has_account and self._debts.may_begin(customer.buyer)):
+                return False
+            if customer.session and (account := customer.session.account):
+                lacking += account.billed - account.amount
+            if lacking > self.count_credit(customer.buyer):
+                return False
+        run.reserved = most
+        customer.reserved += most
+        return True
+
+    def list_unfunded(self, customer: Customer, running: list[SoldRun]) -> list[SoldRun]:
+        """Those of a customer's running runs for which neither cover nor credit is left."""
+        till = customer.till
+        cover = 0 if till is None else max(0, self._read_cover(till) - till.amount)
+        unpaid = sum(run.count_unpaid() for run in customer.runs.values() if run.is_timed)
+        customer.uncovered = max(0, unpaid - cover)
+        # A run keeps this right: its buyer may be asleep when the committee returns.
+        if running and customer.has_account and not self._debts.has_defaulted(customer.buyer):
+            for run in running:
+                run.may_owe = True
+        if unpaid < cover:
+            return []
+        has_credit = customer.uncovered < self.count_credit(customer.buyer)
+        return [x for x in running if x.rates.per_output and not (x.may_owe and has_credit)]
+
+    # --- bills ------------------------------------------------------------------------------------
+
+    def withholds(self, run: SoldRun) -> bool:
+        if not run.limit_ms:
+            return False
+        return run.count_unpaid() > run.rates.compute_price(run.units[0], UNSIGNED_MS_MAX)
+
+    def charge_if_due(self, run: SoldRun) -> None:
+        """Bill the time of a run that is not delivered yet, and report whether it is frozen."""
+        follower = run.follower
+        if follower is None or follower.has_ending or follower.charged > run.paid or run.failed:
+            return
+        run_ms = run.count_units()[1]
+        due = max(0, run.compute_price() - follower.charged)
+        is_resting = run.frozen or (
+            run.ended_ms and (follower.offset is None or self.withholds(run))
+        )
+        has_news = run.frozen != follower.frozen or run_ms >= follower.charged_ms + CHARGE_MS
+        price = self._limit(run, follower, due)
+        if not (has_news or (is_resting and price)):
+            return
+        charged = follower.charged
+        on_account = bool(price) and self._enter(run, follower, price, is_last=False)
+        follower.charged_ms = run_ms
+        follower.frozen = run.frozen
+        ids = follower.session.number, follower.call
+        charge = messages.Charge(*ids, run_ms, charged, price, on_account, run.frozen)
+        self._wire.send(run.customer.buyer, charge)
+
+    def send_bill(self, run: SoldRun, follower: Follower) -> None:
+        due = max(0, run.compute_price() - follower.charged)
+        price = self._limit(run, follower, due) if follower.session.keeps_runs else due
+        run.discount += due - price
+        self.lost += due - price
+        charged = follower.charged
+        on_account = self._enter(run, follower, price, is_last=True)
+        bill = messages.Bill(
+            follower.session.number,
+            follower.call,
+            *run.count_units(),
+            discount=run.discount or UNSET,
+            report=run.report or UNSET,
+            charged=charged or UNSET,
+            on_account=on_account or UNSET,
+        )
+        self.count(run, follower.charged)
+        self._wire.send(run.customer.buyer, bill)
+        if run.is_timed:  # the call's input and its payment
+            self._wire.note_paid(run.customer.buyer, run.input_bytes, messages=2)
+
+    def count(self, run: SoldRun, price: int) -> None:
+        """Add a run to the statistics, once."""
+        if not run.is_counted:
+            run.is_counted = True
+            self.calls += 1
+            run_ms = run.count_units()[1] if run.is_timed else 0
+            self._wire.on_billed(run.customer.buyer, self._me, run_ms, price)
+
+    def _limit(self, run: SoldRun, follower: Follower, price: int) -> int:
+        if follower.session.account is not None:
+            return price
+        return min(price, self._count_unbilled_cover(run.customer))
+
+    def _enter(self, run: SoldRun, follower: Follower, price: int, *, is_last: bool) -> bool:
+        """Add a price to the tab or to the account. Returns whether it went on account."""
+        customer = run.customer
+        till = customer.till
+        if till is None or price > self._count_unbilled_cover(customer):
+            till = follower.session.account or till
+        assert till is not None
+        till.bill(run.id, price, is_last=is_last)
+        customer.release(run)
+        follower.charged += price
+        run.billed = max(run.billed, follower.charged)
+        return till is not customer.till

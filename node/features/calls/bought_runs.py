@@ -1,0 +1,275 @@
+"""Looks after a buyer's calls while they run: resumes them, raises their ceilings, and gives them
+up if another seller would be sooner.
+
+A run is a call that is paid by time at a seller that keeps runs. It is unattended while no program
+waits for it: after a restart of this node, or if its program has asked to keep it and has ended.
+Such a run is still paid for, and its result stays at the seller.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable
+
+import trio
+
+from econode.formats.direct_packs import Head, encode_input
+from identity.keys import compute_peer_id
+from node.features.calls.deals import Deals
+from node.features.calls.debts import Debts
+from node.features.calls.exchanges import BoughtRun, Deal, Exchange, Unpaid
+from node.features.calls.kept_results import KEPT_MS
+from node.features.calls.payer import Payer
+from node.features.calls.prepayments import Prepayments
+from node.features.calls.spending import Spending
+from node.features.calls.wire import Wire
+from node.features.jobs.service import Jobs
+from node.features.jobs.store import Job
+from node.grants.book import GrantBook
+from node.grants.purse import Asker
+from node.machine.beat import await_beat
+from node.machine.clock import read_elapsed_ms
+from node.place import NodeContext
+from node.problem import Problem
+from protocols.calls.allowance import plan_raise
+from protocols.calls.rates import MICRO
+from protocols.calls.timed import TimeMeter
+
+AHEAD_MS = 3 * 86_400_000
+"""Without a budget, a run may go on for this long after its last payment: a long weekend."""
+RETURN_SECONDS = 60.0
+"""How long a run waits for its program after this node's restart."""
+STREAM_WAIT_SECONDS = 150.0
+"""How long a call that is not paid by time waits for its unreachable seller."""
+MOVE_SECONDS_MIN = 3.0
+"""A stalled run moves to an idle seller after as long as it has run, and at least this long."""
+_TICK_SECONDS = 0.5
+_NOTICE_SECONDS = 5.0
+_YOUNG_SECONDS = 2.0
+"""Younger runs get no larger share of a budget, which short calls would then lack."""
+_COVERED_MS, _COVERED_MAX = 60_000, 500 * MICRO
+_RELEASED_MAX, _RELEASED_BYTES_MAX = 512, 32 << 20
+_STALLS = {
+    None: "cannot be reached; its calls go on there, and their results come when it is back",
+    "pause": "has frozen its calls while its owner pauses sharing; that time is free",
+    "credit": "has frozen its calls until this account can pay for more; see `econode status`",
+    "ceiling": "has frozen a call that has used its share of the budget",
+}
+
+
+class BoughtRuns:
+    def __init__(self, node: NodeContext, deals: Deals, prepayments: Prepayments) -> None:
+        self._node = node
+        self._deals = deals
+        self._prepayments = prepayments
+        self._wire = node.services[Wire]
+        self._received: list[BoughtRun] = []
+        self._received_bytes = 0
+        self._busy_jobs: set[Job] = set()
+        self.is_stopping = False
+
+    def load(self) -> None:
+        self._deals.runs.load()
+        for run in list(self._deals.runs.records.values()):
+            self._restore(run)
+
+    async def run(self) -> None:
+        while True:
+            await await_beat(_TICK_SECONDS if self._deals.all else 4 * _TICK_SECONDS)
+            self.release_received()
+            self._supervise()
+            await self._deals.runs.sync()
+
+    def make_payer(self, asker: Asker | None, job: Job | None, seller: bytes) -> Payer:
+        services = self._node.services
+        return Payer(services[Spending], services[Jobs], asker, job, compute_peer_id(seller))
+
+    def list_exchanges(self) -> list[Exchange]:
+        return [each for deal in self._deals.all.values() for each in deal.exchanges.values()]
+
+    # --- programs come and go -----------------------------------------------------------------
+
+    def find(self, id_: bytes) -> BoughtRun | None:
+        return self._deals.runs.records.get(id_)
+
+    def _find_exchange(self, run: BoughtRun) -> Exchange | None:
+        exchanges = self._deals.get(run.seller).exchanges.values()
+        return next((each for each in exchanges if each.run is run), None)
+
+    def attend(self, run: BoughtRun, on_notice: Callable[[str], None]) -> Exchange:
+        """Ask for a run's output, in the place of any program that waited for it."""
+        exchange = self._find_exchange(run)
+        if exchange is None or exchange.wants_output:
+            exchange = self._restore(run)
+        exchange.wants_output = True
+        exchange.on_notice = on_notice
+        self._deals.follow(self._deals.get(run.seller), exchange)
+        return exchange
+
+    def abandon(self, exchange: Exchange) -> None:
+        """Cancel the call of a caller that leaves, unless its run is to go on unattended."""
+        run = exchange.run
+        if exchange.end is not None:
+            return
+        if run is not None and not run.is_cancelled and (run.is_kept or self.is_stopping):
+            self._restore(run)
+        else:
+            self._deals.cancel(self._deals.get(exchange.seller), exchange)
+
+    def finish(self, run: BoughtRun, output_bytes: int | None) -> None:
+        """Note that a result of this size has reached its program; None if it could not."""
+        if run.id not in self._deals.get(run.seller).delivered:
+            return
+        if output_bytes is None and (run.is_kept or self.is_stopping):
+            self._restore(run)
+            return
+        self._received.append(run)
+        self._received_bytes += output_bytes or 0
+        if len(self._received) >= _RELEASED_MAX or self._received_bytes > _RELEASED_BYTES_MAX:
+            self.release_received()
+
+    def release_received(self) -> None:
+        by_deal = defaultdict[Deal, list[bytes]](list)
+        for run in self._received:
+            deal = self._deals.get(run.seller)
+            if run.id in deal.delivered:
+                by_deal[deal].append(run.id)
+        self._received.clear()
+        self._received_bytes = 0
+        for deal, ids in by_deal.items():
+            self._deals.release(deal, ids)
+
+    def _restore(self, run: BoughtRun) -> Exchange:
+        """Make a run unattended. That takes a new session, since output may be on its way."""
+        deal = self._deals.get(run.seller)
+        deal.keeps_runs = True
+        self._deals.interrupt(deal, "a program has left", "well")
+        deal.delivered.pop(run.id, None)
+        if (former := self._find_exchange(run)) is not None:
+            former.problem = Problem("run-taken", "another program follows this run", status=409)
+            self._deals.remove(deal, former, Unpaid("its program has left", may_repeat=True))
+            if former.payer is not None:
+                former.payer.release()
+        payer = self._restore_payer(run)
+        meter = TimeMeter(encode_input(Head(0, 0, 0), []), read_elapsed_ms)
+        meter.inputs_max = run.input_bytes
+        meter.outputs_max = run.ceiling_ms
+        exchange = Exchange(
+            run.id,
+            run.seller,
+            run.capability,
+            meter,
+            run.rates,
+            on_end=lambda _: payer.release(),
+            run=run,
+            payer=payer,
+            wants_output=False,
+            is_sent=True,
+            cancelled_at=trio.current_time() if run.is_cancelled else None,
+        )
+        self._deals.add(deal, exchange, 0)
+        return exchange
+
+    def _restore_payer(self, run: BoughtRun) -> Payer:
+        asker = None
+        if run.grant is not None:
+            book = self._node.services[GrantBook]
+            try:
+                asker = Asker(book, book.get(run.grant))
+            except Problem:
+                run.is_cancelled = True
+        payer = self.make_payer(asker, self._node.services[Jobs].find(run.job), run.seller)
+        if payer.list_funds() and not run.is_cancelled:
+            payer.hold(run.rates.compute_price(run.input_bytes, run.ceiling_ms) - run.paid)
+        return payer
+
+    # --- each tick ----------------------------------------------------------------------------
+
+    def _supervise(self) -> None:
+        for seller in [seller for seller, deal in self._deals.all.items() if deal.exchanges]:
+            deal = self._deals.get(seller)
+            if self._wire.can_reach(seller):
+                self._deals.begin(deal)
+            for exchange in list(deal.exchanges.values()):
+                if exchange.end is None:
+                    self._watch_stall(deal, exchange)
+            self._keep_covered(deal)
+        live = [x for x in self.list_exchanges() if x.run and x.cancelled_at is None]
+        runs_by_job = Counter(x.payer.job for x in live if x.payer)
+        spending_jobs = {x.payer.job for x in live if x.payer and x.frozen != "ceiling"}
+        for exchange in live:
+            if (run := exchange.run) and (payer := exchange.payer) and exchange.end is None:
+                self._raise_ceiling(exchange, run, payer, runs_by_job[payer.job])
+                self._cancel_if_due(exchange, run, payer, payer.job in spending_jobs)
+        busy_jobs = set(filter(None, runs_by_job))
+        for job in self._busy_jobs | busy_jobs:
+            job.runs = runs_by_job[job]
+        self._busy_jobs = busy_jobs
+
+    def _watch_stall(self, deal: Deal, exchange: Exchange) -> None:
+        if deal.is_ready and exchange.frozen is None:
+            exchange.stalled_s = exchange.movable_s = 0.0
+            return
+        # Count ticks, because the time in which this machine slept says nothing of the seller.
+        exchange.stalled_s += _TICK_SECONDS
+        cause = exchange.frozen if deal.is_ready else None
+        if exchange.stalled_s == _NOTICE_SECONDS:
+            exchange.on_notice(f"worker {compute_peer_id(deal.seller)} {_STALLS[cause]}")
+        if exchange.cancelled_at is not None and exchange.payer and not deal.is_ready:
+            exchange.payer.release()  # the seller may never return
+        is_movable = cause != "ceiling" and exchange.cancelled_at is None and exchange.may_move()
+        exchange.movable_s += _TICK_SECONDS * is_movable
+        move_s, wait_s = 0.0, STREAM_WAIT_SECONDS
+        if (run := exchange.run) is not None:
+            move_s = max(MOVE_SECONDS_MIN, run.paid_ms / 1_000)
+            wait_ms = (
+                min(run.limit_ms, KEPT_MS) if exchange.wants_output else run.limit_ms + KEPT_MS
+            )
+            wait_s = wait_ms / 1_000
+        if (is_movable and exchange.movable_s >= move_s) or exchange.stalled_s > wait_s:
+            why = "it has frozen the call" if cause else "the connection was lost"
+            if deal.is_ready:
+                exchange.problem = Problem("seller-failed", why, status=502)
+                self._deals.cancel(deal, exchange)
+                exchange.news.set()
+            else:
+                self._deals.end(deal, exchange, Unpaid(why, is_outage=True))
+
+    def _keep_covered(self, deal: Deal) -> None:
+        """Fund the tab ahead of the next charges, so that they need not go on account."""
+        long = (each for each in deal.exchanges.values() if each.paid or each.frozen)
+        most = min(_COVERED_MS * sum(each.rates.per_output for each in long), _COVERED_MAX)
+        nursery = self._deals.nursery
+        if most and deal.is_ready and nursery and not self._node.services[Debts].is_committee_away:
+            self._prepayments.cover(deal.tab, most, nursery)
+
+    def _raise_ceiling(self, exchange: Exchange, run: BoughtRun, payer: Payer, runs: int) -> None:
+        wanted_ms = min(run.limit_ms, run.paid_ms + AHEAD_MS) - run.ceiling_ms
+        is_young = trio.current_time() < exchange.began_at + _YOUNG_SECONDS
+        if wanted_ms <= 0 or (is_young and not exchange.frozen):
+            return
+        rate = run.rates.per_output
+        if rate and (funds := payer.list_funds(runs)):
+            if payer.job is not None and payer.job.turn.locked():  # tasks are being opened
+                return
+            ahead_ms = run.ceiling_ms - run.paid_ms
+            wanted_ms = min(wanted_ms, plan_raise(rate, ahead_ms, funds))
+            wanted_ms = payer.hold(wanted_ms * rate) // rate
+        elif wanted_ms < AHEAD_MS // 100 and run.ceiling_ms + wanted_ms < run.limit_ms:
+            return
+        if wanted_ms:
+            run.ceiling_ms = exchange.meter.outputs_max = run.ceiling_ms + wanted_ms
+            self._deals.runs.put(run)
+            self._deals.follow(self._deals.get(run.seller), exchange)
+
+    def _cancel_if_due(
+        self, exchange: Exchange, run: BoughtRun, payer: Payer, may_get_more: bool
+    ) -> None:
+        problem = payer.find_objection()
+        is_spent = exchange.frozen == "ceiling" and run.paid_ms >= run.ceiling_ms
+        if problem is None and is_spent and not may_get_more:
+            detail = f"the budget or the token's limit was used up after {run.paid_ms // 1_000} s"
+            problem = Problem("limit-reached", detail, remedy="raise the budget", status=403)
+        is_awaited = exchange.wants_output or run.is_kept
+        if problem or not (is_awaited or trio.current_time() < exchange.began_at + RETURN_SECONDS):
+            exchange.problem = problem
+            exchange.news.set()
+            self._deals.cancel(self._deals.get(run.seller), exchange)

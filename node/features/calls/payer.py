@@ -1,0 +1,69 @@
+"""Counts one run against its job's budget and its API token's limit, in millionths of a credit."""
+
+from node.features.calls.spending import Spending
+from node.features.jobs.service import Jobs
+from node.features.jobs.store import Job
+from node.grants.purse import Asker
+from node.machine.clock import read_clock_ms
+from node.problem import Problem
+from protocols.calls.allowance import Fund
+
+
+class Payer:
+    """Holds what the run may still cost. `asker` is None for the owner; `seller` is a PeerId."""
+
+    def __init__(
+        self, spending: Spending, jobs: Jobs, asker: Asker | None, job: Job | None, seller: str
+    ) -> None:
+        self._spending = spending
+        self._jobs = jobs
+        self._seller = seller
+        self.asker = asker
+        self.job = job
+        self.held = 0
+
+    def list_funds(self, slots: int = 1) -> list[Fund]:
+        """The budget and the limit, as far as there are any."""
+        funds = []
+        if self.job is not None and (free := self.job.find_free()) is not None:
+            funds.append(Fund(free + self.job.reserved, self.job.reserved, slots))
+        if (left := self._spending.find_left(self.asker)) is not None:
+            funds.append(Fund(left, self._spending.find_held(self.asker), slots))
+        return funds
+
+    def find_objection(self) -> Problem | None:
+        """Why the run must end: its job was cancelled, or its token is no longer valid."""
+        if self.job is not None and self.job.record.is_cancelled:
+            return Problem("job-cancelled", "the job was cancelled", status=409)
+        try:
+            if self.asker is not None:
+                self.asker.book.check(self.asker.grant, read_clock_ms())
+        except Problem as problem:
+            return problem
+        return None
+
+    def hold(self, wanted: int) -> int:
+        """Hold up to `wanted` more, and return how much the funds had free."""
+        amount = max(0, min([wanted, *(fund.left - fund.held for fund in self.list_funds())]))
+        try:
+            self._spending.reserve(self.asker, amount)
+        except Problem:  # the token has ended, and `find_objection` reports that
+            return 0
+        self.held += amount
+        if self.job is not None:
+            self.job.reserved += amount
+        return amount
+
+    def pay(self, price: int, run_ms: int) -> None:
+        self._settle(min(price, self.held), price)
+        if self.job is not None:
+            self._jobs.note_direct(self.job, self._seller, 0, run_ms, price)
+
+    def release(self) -> None:
+        self._settle(self.held, 0)
+
+    def _settle(self, released: int, price: int) -> None:
+        self._spending.settle(self.asker, released, price)
+        self.held -= released
+        if self.job is not None:
+            self.job.reserved -= released

@@ -1,0 +1,134 @@
+"""A seller's records: its customers, their runs, and their sessions.
+
+A run is one direct call at its seller. It belongs to the buyer's account, and outlives the sessions
+over which the buyer follows it. Amounts are in millionths of a credit.
+"""
+
+from dataclasses import dataclass, field
+
+import trio
+
+from crdt.facts.tasks import FileRef
+from node.features.calls.wares import CallFailed, Work
+from protocols.calls.messages import Frozen
+from protocols.calls.metering import Limits
+from protocols.calls.rates import Rates
+from protocols.calls.selling import Till
+
+
+@dataclass(slots=True, eq=False)
+class Session:
+    """One session with a buyer. `account` is its total on account, if it can pay that way."""
+
+    number: int
+    account: Till | None
+    keeps_runs: bool
+    runs: "dict[int, SoldRun]" = field(default_factory=dict)
+    windows: dict[bytes, int] = field(default_factory=dict)
+    """By capability: the largest window that has applied in this session. The seller keeps
+    honouring it, because the buyer may not know yet that the window has shrunk.
+    """
+    heard_at: float = field(default_factory=trio.current_time)
+    answered_at: float = field(default_factory=trio.current_time)
+
+
+@dataclass(slots=True, eq=False)
+class Follower:
+    """A run's place in the present session. `offset` is the next byte of output to send, or None
+    while the buyer wants none."""
+
+    session: Session
+    call: int
+    offset: int | None
+    charged: int = 0
+    charged_ms: int = 0
+    frozen: Frozen | None = None
+    has_ending: bool = False
+
+
+@dataclass(slots=True, eq=False)
+class SoldRun:
+    customer: "Customer"
+    id: bytes
+    capability: bytes
+    rates: Rates
+    limits: Limits | None = None
+    is_durable: bool = True
+    is_timed: bool = False
+    ceiling_ms: int = 0
+    limit_ms: int = 0
+    follower: Follower | None = None
+    left_at: float = 0.0
+    """When the run last lost its follower."""
+    is_in_window: bool = True
+
+    pieces: list[bytes] = field(default_factory=list)
+    input_bytes: int = 0
+    work: Work | None = None
+    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+    is_announced: bool = False
+    is_cancelled: bool = False
+    frozen: Frozen | None = None
+    frozen_at: float = 0.0
+
+    output: bytearray = field(default_factory=bytearray)
+    """Empty while the output is only on disk."""
+    output_bytes: int = 0
+    files: list[FileRef] = field(default_factory=list)
+    is_sending: bool = False
+    ended_ms: int | None = None
+    failed: CallFailed | None = None
+    units: tuple[int, int] = (0, 0)
+    discount: int = 0
+    report: bytes = b""
+
+    reserved: int = 0
+    """The cover that is set aside for the run until its first bill."""
+    may_owe: bool = False
+    billed: int = 0
+    """The most that any session has billed."""
+    paid: int = 0
+    is_counted: bool = False
+
+    @property
+    def has_input(self) -> bool:
+        return self.work is not None or self.ended_ms is not None
+
+    def count_units(self) -> tuple[int, int]:
+        """The billable units so far."""
+        is_working = self.work is not None and self.work.has_begun
+        inputs, outputs = self.work.count_units() if self.work and is_working else self.units
+        return inputs, min(outputs, self.ceiling_ms) if self.limit_ms else outputs
+
+    def compute_price(self) -> int:
+        has_begun = self.work.has_begun if self.work else self.ended_ms is not None
+        if self.failed or not has_begun:
+            return 0
+        return self.rates.compute_price(*self.count_units()) - self.discount
+
+    def count_unpaid(self) -> int:
+        return max(0, self.compute_price() - self.paid)
+
+
+@dataclass(slots=True, eq=False)
+class Customer:
+    """A buyer with a session or with runs. `till` is its tab as of the last session, if usable."""
+
+    buyer: bytes
+    till: Till | None = None
+    session: Session | None = None
+    has_account: bool = False
+    runs: dict[bytes, SoldRun] = field(default_factory=dict)
+    input_bytes: int = 0
+    reserved: int = 0
+    unconfirmed: int = 0
+    """Payments that the buyer may have made without this node knowing for which run: on a tab that
+    has closed since, or before a restart."""
+    uncovered: int = 0
+    """The unpaid price of its runs that its tab does not cover, as last computed."""
+    waiting_bytes: int = 0
+    """The size of its unfetched results that could not be stored, as last computed."""
+
+    def release(self, run: SoldRun) -> None:
+        self.reserved -= run.reserved
+        run.reserved = 0

@@ -1,0 +1,287 @@
+"""Carries out a seller's runs, and sends their output to whichever session follows them.
+
+A run goes on while its buyer is unreachable. If it is paid by time, it is frozen at the buyer's
+ceiling or at the end of its credit, and its result is stored until the buyer releases it.
+"""
+
+from collections.abc import Callable
+from functools import partial
+
+import trio
+from msgspec import UNSET
+
+from identity.errors import InvalidBytes
+from node.features.calls.billing import CHARGE_MS, Billing
+from node.features.calls.kept_results import KEPT_MS, KeptResults
+from node.features.calls.sales import Customer, Follower, SoldRun
+from node.features.calls.wares import CallFailed, Ware, Work
+from node.features.calls.wire import Wire, split
+from node.machine.clock import read_clock_ms
+from node.place import NodeContext
+from protocols.calls import messages
+from protocols.calls.messages import DETAIL_CHARS_MAX, PIECE_BYTES_MAX, Frozen
+from protocols.calls.metering import ByteMeter
+from protocols.calls.rates import compute_most
+
+COVER_SECONDS = 8.0
+"""The longest time that a call waits for this node's log to show a prepayment that the buyer has
+already seen."""
+UNFOLLOWED_SECONDS_MAX = 600.0
+"""How long an incomplete input, or a call that is not paid by time, waits for its buyer."""
+FROZEN_SECONDS_MIN = 60.0
+"""A run that its buyer leaves frozen keeps its worker from other calls for as long as it has run,
+and at least for this time."""
+_COVER_PAUSE_SECONDS = 0.02
+_UNSTORED_MS = 3_000
+"""Most short results are released within this time, and never reach the disk."""
+
+
+class SoldRuns:
+    """`has_queue` says whether calls wait for a worker that a given run could free."""
+
+    nursery: trio.Nursery
+
+    def __init__(
+        self, node: NodeContext, billing: Billing, has_queue: Callable[[SoldRun], bool]
+    ) -> None:
+        self._wire = node.services[Wire]
+        self._billing = billing
+        self._has_queue = has_queue
+        self.kept = KeptResults(node)
+
+    def start(self, run: SoldRun, ware: Ware, data: bytes, meter: ByteMeter) -> None:
+        most = compute_most(run.rates, meter)
+        work = run.work = Work(run.customer.buyer, data, meter, partial(self._emit, run, meter))
+        run.is_timed = meter.is_timed
+        if not (run.is_timed and run.is_durable):
+            run.limit_ms = 0
+        if run.limit_ms:
+            run.ceiling_ms = max(run.ceiling_ms, meter.outputs_max)
+            run.limit_ms = max(run.limit_ms, meter.outputs_max)
+            work.limit_ms = meter.outputs_max = run.limit_ms
+            work.run = run.id
+        if meter.has_limits:
+            work.announce = partial(self._announce, run)
+        self.nursery.start_soon(self._work, run, work, ware, most)
+
+    async def _work(self, run: SoldRun, work: Work, ware: Ware, most: int) -> None:
+        with run.scope:
+            try:
+                await self._admit(run, most)
+                await ware.run(work)
+            except CallFailed as error:
+                run.failed = run.failed or error
+        if run.scope.cancel_called and not work.has_begun:
+            run.failed = run.failed or CallFailed("cancelled", "")
+        run.units = work.count_units()
+        run.files = work.files
+        if work.meter.has_limits:  # other buyers always sign for the full price
+            run.discount = work.discount
+            run.report = work.report
+        self._end(run)
+        await self._send(run)
+
+    async def _admit(self, run: SoldRun, most: int) -> None:
+        until = trio.current_time() + COVER_SECONDS
+        await trio.lowlevel.checkpoint_if_cancelled()
+        while not self._billing.admit(run, most):
+            if trio.current_time() > until:
+                raise CallFailed("failed", "its log shows too little prepayment for this call")
+            await trio.sleep(_COVER_PAUSE_SECONDS)
+
+    def _end(self, run: SoldRun) -> None:
+        if run.ended_ms is None:
+            run.ended_ms = read_clock_ms()
+            run.customer.input_bytes -= run.input_bytes
+            run.pieces.clear()
+            run.work = run.frozen = None
+
+    def fail(self, run: SoldRun, failed: CallFailed) -> None:
+        """End a run without a further bill."""
+        run.failed = failed
+        run.scope.cancel()
+        self._end(run)
+        self._send_ending(run)
+
+    def cancel(self, run: SoldRun) -> None:
+        run.is_cancelled = True
+        run.scope.cancel()
+        if run.has_input:
+            self._send_ending(run)
+        else:
+            self.fail(run, CallFailed("cancelled", ""))
+
+    def drop(self, run: SoldRun) -> int:
+        """Stop and forget a run. Returns the part of its price that was never paid."""
+        unpaid = run.count_unpaid()
+        if run.paid:
+            self._billing.count(run, run.paid)
+        run.scope.cancel()
+        self._end(run)
+        self.detach(run)
+        run.customer.release(run)
+        run.customer.runs.pop(run.id, None)
+        self.kept.remove(run)
+        return unpaid
+
+    # --- output -----------------------------------------------------------------------------------
+
+    def attach(self, run: SoldRun, follower: Follower) -> None:
+        run.follower = follower
+        follower.session.runs[follower.call] = run
+        if run.is_announced:
+            self._send_started(run)
+
+    def detach(self, run: SoldRun) -> None:
+        if run.follower is not None:
+            del run.follower.session.runs[run.follower.call]
+            run.follower = None
+            run.left_at = trio.current_time()
+
+    def resume(self, run: SoldRun) -> None:
+        """Send whatever the run's follower is due."""
+        if run.limit_ms:
+            self._billing.charge_if_due(run)
+        if not run.is_sending:
+            self.nursery.start_soon(self._send, run)
+
+    async def _announce(self, run: SoldRun) -> None:
+        run.is_announced = True
+        self._send_started(run)
+
+    def _send_started(self, run: SoldRun) -> None:
+        if follower := run.follower:
+            started = messages.Started(follower.session.number, follower.call)
+            self._wire.send(run.customer.buyer, started)
+
+    async def _emit(self, run: SoldRun, meter: ByteMeter, data: bytes) -> None:
+        for piece, _ in split(data) if data else ():
+            if run.scope.cancel_called:
+                return
+            try:
+                meter.feed(piece)
+            except InvalidBytes as error:
+                run.failed = CallFailed("failed", f"its output cannot be passed on: {error}")
+                run.scope.cancel()
+                return
+            run.output += piece
+            run.output_bytes += len(piece)
+            if not run.is_timed:
+                with trio.CancelScope(shield=True):
+                    await self._send(run)
+
+    def _count_unsent(self, run: SoldRun) -> int:
+        follower = run.follower
+        if follower is None or follower.offset is None or _needs_no_output(run):
+            return 0
+        return max(0, run.output_bytes - follower.offset)
+
+    async def _send(self, run: SoldRun) -> None:
+        if run.is_sending:
+            return
+        run.is_sending = True
+        try:
+            while (unsent := self._count_unsent(run)) and not self._billing.withholds(run):
+                run.output = run.output or await self.kept.read(run)
+                size = min(unsent, PIECE_BYTES_MAX)
+                await self._wire.wait_room(run.customer.buyer, size, run.scope)
+                self._send_piece(run)
+        except (OSError, InvalidBytes):
+            run.failed = CallFailed("failed", "its disk has lost the result")
+        finally:
+            run.is_sending = False
+        self._send_ending(run)
+
+    def _send_piece(self, run: SoldRun) -> None:
+        follower = run.follower
+        if follower is None or follower.offset is None or not self._count_unsent(run):
+            return
+        piece = bytes(run.output[follower.offset : follower.offset + PIECE_BYTES_MAX])
+        follower.offset += len(piece)
+        output = messages.Output(follower.session.number, follower.call, piece)
+        self._wire.send(run.customer.buyer, output)
+
+    def _send_ending(self, run: SoldRun) -> None:
+        follower = run.follower
+        if follower is None or follower.has_ending or run.ended_ms is None:
+            return
+        if not _needs_no_output(run) and (follower.offset is None or self._count_unsent(run)):
+            return
+        follower.has_ending = True
+        if (failed := run.failed) is None:
+            self._billing.send_bill(run, follower)
+            return
+        run.customer.release(run)
+        run.is_in_window = False
+        if not run.is_durable:
+            self.drop(run)
+        ids = follower.session.number, follower.call
+        detail = failed.detail[:DETAIL_CHARS_MAX]
+        fail = messages.Fail(*ids, failed.failure, detail, failed.code, failed.report or UNSET)
+        self._wire.send(run.customer.buyer, fail)
+
+    # --- upkeep -----------------------------------------------------------------------------------
+
+    def supervise(self, customer: Customer) -> None:
+        """Freeze, thaw, charge and expire a customer's runs."""
+        running = [run for run in customer.runs.values() if run.limit_ms and run.work]
+        unfunded = set(self._billing.list_unfunded(customer, running))
+        for run in running:
+            self._regulate(run, is_funded=run not in unfunded)
+        lost = 0
+        now_ms = read_clock_ms()
+        for run in list(customer.runs.values()):
+            if _has_expired(run, now_ms):
+                lost += run.count_unpaid()
+                self.fail(run, CallFailed("failed", "the result was not fetched within a week"))
+                self.drop(run)
+            elif run.limit_ms:
+                self._billing.charge_if_due(run)
+        self._billing.note_loss(customer.buyer, lost)
+
+    def _regulate(self, run: SoldRun, *, is_funded: bool) -> None:
+        if run.work is None or (turn := run.work.turn) is None:
+            return
+        cause: Frozen | None = None
+        if run.ceiling_ms < run.limit_ms and turn.read_ms() >= run.ceiling_ms:
+            cause = "ceiling"
+        elif not is_funded:
+            cause = "credit"
+        turn.set_frozen("payment", cause is not None)
+        now = trio.current_time()
+        if run.frozen in (None, "pause"):
+            run.frozen_at = now
+        run.frozen = cause or ("pause" if turn.is_frozen else None)
+        frozen_s = now - run.frozen_at
+        if cause is None or frozen_s <= max(FROZEN_SECONDS_MIN, turn.used_s):
+            return
+        if 1_000 * frozen_s > KEPT_MS or self._has_queue(run):
+            self._billing.note_loss(run.customer.buyer, run.count_unpaid())
+            detail = f"the run stood still for {frozen_s:.0f} s at the end of the buyer's {cause}"
+            self.fail(run, CallFailed("failed", detail))
+
+    async def store_results(self, customer: Customer, *, is_stopping: bool = False) -> None:
+        """Move a customer's unfetched results from memory to disk."""
+        waiting_bytes = 0
+        for run in list(customer.runs.values()):
+            if run.ended_ms is None or not run.output:
+                continue
+            is_old = read_clock_ms() > run.ended_ms + _UNSTORED_MS and not run.is_sending
+            is_due = is_old or is_stopping or run.units[1] >= CHARGE_MS
+            if run.limit_ms and is_due and not _needs_no_output(run):
+                await self.kept.store(run)
+            if (run in self.kept or _needs_no_output(run)) and not run.is_sending:
+                run.output = bytearray()
+            elif is_old:
+                waiting_bytes += len(run.output)
+        customer.waiting_bytes = waiting_bytes
+
+
+def _needs_no_output(run: SoldRun) -> bool:
+    return run.failed is not None or (run.is_cancelled and run.is_timed)
+
+
+def _has_expired(run: SoldRun, now_ms: int) -> bool:
+    if run.limit_ms and run.has_input:
+        return run.ended_ms is not None and now_ms > run.ended_ms + KEPT_MS
+    return run.follower is None and trio.current_time() > run.left_at + UNFOLLOWED_SECONDS_MAX
