@@ -61,13 +61,15 @@ class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         ),
     ] = True
     on_account_max: Annotated[
-        Credits | None,
+        int,
         Meta(
+            ge=-1,
+            le=1 << 40,
             description="As a seller: the most that all buyers together may owe beyond their tabs,"
-            " while they or the committee are unreachable. Default: the price of 12 hours on all"
+            " while they or the committee are unreachable. -1: the price of 12 hours on all"
             " workers."
         ),
-    ] = None
+    ] = -1
     result_bytes_max: Annotated[
         int,
         Meta(

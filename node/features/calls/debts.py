@@ -164,7 +164,7 @@ class Debts:
     def limit(self) -> int:
         """The most that all buyers together may owe this node."""
         config = self._node.config
-        if config.calls.on_account_max is not None:
+        if config.calls.on_account_max >= 0:
             return config.calls.on_account_max * MICRO
         second_price = config.agent.price_per_run_second or _USUAL_SECOND_PRICE
         return round(self._cores * NIGHT_SECONDS * second_price * MICRO)
