@@ -234,6 +234,7 @@ class NodeContext:
         wanted = tuple(peers)[:PARTNERS_MAX]
         if wanted != self.partners.get(feature, ()):
             self.partners[feature] = wanted
+            self.transport.awaited = frozenset().union(*self.partners.values())
             self.update_peers()
 
     def update_peers(self) -> None:

@@ -29,6 +29,7 @@ RETRY_SECONDS_MIN = 0.1
 RETRY_SECONDS_MAX = 1.5  # a peer that returns is found within two seconds
 RETRY_SLOW_SECONDS_MAX = 15.0  # ... unless it was unreachable for AWAY_SECONDS
 AWAY_SECONDS = 300.0
+_AWAITED_SECONDS = 3.0  # the longest pause before dialling a peer that a feature waits for
 SETTLED_SECONDS = 5.0  # a stream that lasted this long resets the backoff
 STALE_SECONDS = 10.0  # queued frames are dropped when the peer is absent this long
 RESET_SECONDS_MAX = 1.0
@@ -67,13 +68,16 @@ class Link:
         on_change: Callable[[bool], None] = lambda _is_up: None,
         on_refused: Callable[[], None] = lambda: None,
         is_patient: Callable[[], bool] = lambda: False,
+        is_awaited: Callable[[], bool] = lambda: False,
     ) -> None:
         """`on_change` is called when the stream opens (True) and when it ends (False).
 
         `on_refused` is called when a lost stream could not be reopened at once. While
         `is_patient()` is true, a peer that accepts a connection and then closes it (probably
-        because it is full) is redialled less often.
+        because it is full) is redialled less often. While `is_awaited()` is true, a peer is
+        redialled every few seconds even after a long absence.
         """
+        self._is_awaited = is_awaited
         self._is_patient, self._was_turned_away = is_patient, False
         self.peer = peer
         self._on_change = on_change
@@ -203,7 +207,10 @@ class Link:
                     hurried_at = now
                     continue
                 is_crowded = self._was_turned_away and self._is_patient()
-                with trio.move_on_after(compute_retry(failures, now - lost_at, is_crowded)):
+                pause_s = compute_retry(failures, now - lost_at, is_crowded)
+                if self._is_awaited() and not is_crowded:
+                    pause_s = min(pause_s, _AWAITED_SECONDS)
+                with trio.move_on_after(pause_s):
                     await self._poked.wait()
         finally:
             self.drops += self.queue.clear()

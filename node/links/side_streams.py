@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import trio
 from libp2p.stream_muxer.exceptions import MuxedStreamError
@@ -19,11 +20,10 @@ from node.links.bans import FAULT
 from node.links.faults import Faults
 from node.links.features import ASK_AGAIN_SECONDS
 from node.links.framing import FrameSplitter, FrameViolation
-from node.links.host import Host, read_public_key
+from node.links.host import STREAM_OPEN_SECONDS_MAX, Host, read_public_key
 from node.links.wire import READ_BYTES
-from node.links.yamux import BYTE_SECONDS, READ_SECONDS
+from node.links.yamux import BYTE_SECONDS, READ_SECONDS, SILENCE_SECONDS_MAX
 from node.logger.lines import about
-from protocols.bounded import put_newest
 
 logger = logging.getLogger("econode.links")
 
@@ -32,7 +32,6 @@ WAITING_MAX = 2_048
 IDLE_SECONDS = 60.0
 """A stream that is idle for this long is closed, at the latest after twice the time."""
 PATIENT_SECONDS = 0.005
-_DECLINED_MAX = 1_024
 
 MakeFrame = Callable[[], Awaitable[bytes]]
 """A function that builds a long frame just before it is written, so that queued long frames take no
@@ -76,7 +75,8 @@ class SideStreams:
         self._frame_bytes_max, self._on_frame, self._on_away = frame_bytes_max, on_frame, on_away
         self._outboxes: dict[bytes, _Outbox] = {}
         self._readers: dict[bytes, trio.CancelScope] = {}
-        self._declined: dict[bytes, float] = {}
+        self._declined: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
+        """For each connection on which the protocol was declined: when to ask again."""
         self._nursery: trio.Nursery | None = None
         self.meet: Callable[[bytes], Awaitable[None]] | None = None
         """Awaited before an unknown peer is refused; it may find out that the peer is allowed."""
@@ -93,8 +93,18 @@ class SideStreams:
 
     def can_reach(self, peer: bytes) -> bool:
         """Whether the peer is connected, and has not declined the protocol lately."""
-        has_declined = peer in self._declined and trio.current_time() < self._declined[peer]
-        return not has_declined and self._host.get_connection(peer) is not None
+        connection = self._host.get_connection(peer)
+        if connection is None:
+            return False
+        until = self._declined.get(connection)
+        return until is None or trio.current_time() >= until
+
+    def is_responsive(self, peer: bytes) -> bool:
+        """Whether the peer is connected and not silent. A dead connection stays open a while."""
+        connection = self._host.get_connection(peer)
+        if connection is None:
+            return False
+        return bool(trio.current_time() - connection.muxed_conn.last_heard <= SILENCE_SECONDS_MAX)
 
     def note_wanted(self, peer: bytes, size: int, reads: int = 0) -> None:
         """Exempt data that this node requested (`size` bytes in `reads` reads) from part of the
@@ -139,6 +149,7 @@ class SideStreams:
 
     async def _write(self, peer: bytes, outbox: _Outbox) -> None:
         connection, stream, is_idle = self._host.get_connection(peer), None, False
+        began_s = trio.current_time()
         try:
             stream = (await self._host.open_stream(connection, self._protocol)).muxed_stream
             async with trio.open_nursery() as nursery:
@@ -151,9 +162,9 @@ class SideStreams:
         # When both nodes stop at once, the error comes in a group with the cancellation.
         except* Exception as error:
             logger.debug("a side stream ended: %r", error, extra=about("side_stream_ended"))
-            if stream is None and connection is not None and not connection.is_closed:
-                until = trio.current_time() + ASK_AGAIN_SECONDS
-                put_newest(self._declined, peer, until, _DECLINED_MAX)
+            has_timed_out = trio.current_time() - began_s >= STREAM_OPEN_SECONDS_MAX
+            if stream is None and connection is not None and not has_timed_out:
+                self._declined[connection] = trio.current_time() + ASK_AGAIN_SECONDS
         finally:
             del self._outboxes[peer]
             if stream is not None:
@@ -170,7 +181,8 @@ class SideStreams:
             return
         if peer in self._readers:
             self._readers[peer].cancel()
-        self._declined.pop(peer, None)
+        if (connection := self._host.get_connection(peer)) is not None:
+            self._declined.pop(connection, None)
         scope = self._readers[peer] = trio.CancelScope()
         splitter = FrameSplitter(self._frame_bytes_max)
         try:

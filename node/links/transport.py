@@ -164,6 +164,8 @@ class Transport:
         """Called by the reading task, to wake the consumer of frames that it put into `inbound`."""
         self.guests: frozenset[bytes] = frozenset()
         """Peers from `set_peers` that are dialled, but get no more rights than any account."""
+        self.awaited: frozenset[bytes] = frozenset()
+        """Peers from `set_peers` that are redialled often, however long they are unreachable."""
         self.unknown_drops = 0  # frames for peers we have no link to
         self.violations = 0  # streams ended for breaking the framing
         self.faults.on_fault = self._on_fault
@@ -456,6 +458,7 @@ class Transport:
             lambda is_up: self.on_link(peer, is_up),
             lambda: self.on_refused(peer),
             is_patient=lambda: not self._is_member_key(self.public_key),
+            is_awaited=lambda: peer in self.awaited,
         )
 
     def _start(self, link: Link) -> None:

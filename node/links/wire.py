@@ -28,6 +28,7 @@ READ_BYTES, PACED_BYTES = 64 * 1024, 8 * 1024
 _PACED_FRAMES_BYTES = 32 * 1024
 PLAIN_BYTES_MAX = 65_535 - 16
 """The most plaintext in one Noise message, beside its authentication tag."""
+_WRITE_AGAIN_SECONDS = 0.5
 _LENGTH_BYTES = 2
 _NONCE = struct.Struct("<4xQ")
 """The nonce of ChaCha20-Poly1305 in Noise: the number of the message."""
@@ -190,7 +191,10 @@ class DirectWire:
 
     async def write_rest(self, rest: memoryview) -> None:
         while rest:
-            await trio.lowlevel.wait_writable(self._socket)
+            # Linux reports a socket as writable only once a third of its buffer is free. On a slow
+            # line that takes longer than a write may, although there is room much sooner.
+            with trio.move_on_after(_WRITE_AGAIN_SECONDS):
+                await trio.lowlevel.wait_writable(self._socket)
             rest = self._send(rest)
 
     def _send(self, data: memoryview) -> memoryview:

@@ -83,6 +83,7 @@ SILENCE_SECONDS_MAX, CALLER_SILENCE_SECONDS_MAX = 4.0, 12.0
 Callers get longer: a busy seller may stall, and consensus never waits for a non-member.
 """
 STALL_SECONDS = 1.0  # if our own event loop stalled this long, a peer's silence is excused
+_BULK_BYTES = 8 * 1024  # a peer that sends this much between two checks gets a sign of life
 GO_AWAY_SECONDS_MAX = 0.2
 TEARDOWN_SECONDS_MAX = 1.0
 
@@ -132,6 +133,8 @@ class BoundedYamux(Yamux):
         self._inbound_open = self._opened = 0
         self._opening = RateLimit(STREAMS_PER_SECOND_MAX, STREAMS_BURST_MAX)
         self._broken = False
+        self._received_bytes = self._received_on = 0
+        """The bytes of data since the last `_confirm_bulk`, and the id of the latest's stream."""
         self._awaited_ping = 0
         self._ping_sent_at = 0.0
         self.answered_at = 0.0
@@ -264,6 +267,8 @@ class BoundedYamux(Yamux):
                     continue  # closed here a moment ago; what was in flight is dropped
                 if length:
                     stream.recv_window -= length
+                    self._received_bytes += length
+                    self._received_on = stream_id
                     stream.accept(bytes(buffer[start:at]))
                 if flags:
                     self._accept_flags(stream, flags)
@@ -417,6 +422,16 @@ class BoundedYamux(Yamux):
                 self._polled.end()
             if now - self.last_heard >= ping_s or now - self._ping_sent_at >= rtt_s:
                 self.ping(now)
+            self._confirm_bulk()
+
+    def _confirm_bulk(self) -> None:
+        """Send an empty window update to a peer that is sending much data.
+
+        On a slow line the peer's pings queue behind its data, so it would take this node for dead.
+        """
+        if self._received_bytes >= _BULK_BYTES:
+            self.reply(TYPE_WINDOW_UPDATE, 0, self._received_on, 0)
+        self._received_bytes = 0
 
     def end_if_silent(self) -> None:
         """Cut this connection if it has been silent too long. Called when its peer dials again."""

@@ -2,6 +2,7 @@
 comes in one exception group with the cancellation, which a plain `except` does not catch."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import trio
 from libp2p.stream_muxer.exceptions import MuxedStreamReset
@@ -27,7 +28,7 @@ async def test_a_side_stream_that_is_reset_at_the_stop():
         )
         return SimpleNamespace(muxed_stream=stream)
 
-    connection = SimpleNamespace(is_closed=False)
+    connection = Mock(is_closed=False)
     host = SimpleNamespace(
         serve=lambda *_: None, get_connection=lambda _: connection, open_stream=open_stream
     )

@@ -114,6 +114,18 @@ async def test_bytes_arrive_in_order_and_large_ones_whole(ways):
                 assert await read_all(into, size) == data
 
 
+async def test_a_sender_of_bulk_data_hears_from_its_peer_without_pings(monkeypatch):
+    monkeypatch.setattr(BoundedYamux, "ping", lambda *_: None)
+    async with connected([False, False]) as (one, other):
+        out, into = await open_stream(one, other)
+        await into.write(b"open")
+        await out.read()
+        sent_at = trio.current_time()
+        await out.write(bytes(WINDOW // 4))
+        await until(lambda: one.last_heard > sent_at)
+        assert out.send_window == WINDOW - WINDOW // 4
+
+
 async def test_many_streams_do_not_mix(ways):
     async with connected(ways) as (one, other), trio.open_nursery() as nursery:
 
