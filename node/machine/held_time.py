@@ -32,8 +32,8 @@ class HeldTime:
         self._ticks_before, self._ticked_ns = self._count_ticks(), 0
         self._began_ns = time.monotonic_ns()
 
-    def read_s(self) -> float:
-        """The held time so far, in seconds.
+    def read_s(self, frozen_s: float = 0.0) -> float:
+        """The held time so far, in seconds. The processes were stopped for `frozen_s` in all.
 
         Call this often: when a thread ends, its waiting since the last call is lost.
         """
@@ -46,7 +46,8 @@ class HeldTime:
         ticked_ns = (self._count_ticks() - self._ticks_before) * _TICK_NS
         self._ticked_ns = max(self._ticked_ns, ticked_ns)
         used_ns = max(self._ran_ns, self._ticked_ns)
-        unserved_ns = time.monotonic_ns() - self._began_ns - used_ns / self._cores
+        passed_ns = time.monotonic_ns() - self._began_ns - 1e9 * frozen_s
+        unserved_ns = passed_ns - used_ns / self._cores
         return max(0, min(self._waited_ns, unserved_ns)) / 1e9
 
     def read_memory_bytes(self) -> int:

@@ -2,6 +2,9 @@
 
 A seller's worker process alternates between the packs of different buyers. A turn is one period in
 which a pack has the worker, and the stopwatch runs only during this pack's turns.
+
+A turn can be frozen. A runner supports that by running the buyer's code inside `Turn.control`, and
+by timing its limits with `Turn.read_clock_s`.
 """
 
 import math
@@ -34,6 +37,9 @@ class Turn:
         """Whether the buyer waits for a frozen pack. Buyers of release 0.3.0 do not."""
         self._frozen_by: set[str] = set()
         self._is_measuring = False
+        self._freeze: Callable[[bool], None] | None = None
+        self._thawed = trio.Event()
+        self._frozen_since_s = self._frozen_s = self._held_s = 0.0
 
     @property
     def is_frozen(self) -> bool:
@@ -41,11 +47,53 @@ class Turn:
 
     def set_frozen(self, cause: str, is_frozen: bool) -> None:
         """Add or remove a cause for which the pack's processes and this stopwatch stand still."""
+        was_frozen = self.is_frozen
         if is_frozen:
             self._frozen_by.add(cause)
         else:
             self._frozen_by.discard(cause)
+        if self.is_frozen == was_frozen:
+            return
+        if is_frozen:
+            self._frozen_since_s = trio.current_time()
+            self._thawed = trio.Event()
+        else:
+            self._frozen_s += trio.current_time() - self._frozen_since_s
+            self._thawed.set()
         self._restart()
+        if self._freeze is not None:
+            self._freeze(is_frozen)
+
+    @contextmanager
+    def control(self, freeze: Callable[[bool], None]) -> Iterator[None]:
+        """Call `freeze` with `is_frozen` now, and at each change during the block.
+
+        `freeze` stops or continues all processes of the run, and must not block.
+        """
+        freeze(self.is_frozen)
+        self._freeze = freeze
+        try:
+            yield
+        finally:
+            self._freeze = None
+
+    async def wait_until_thawed(self) -> None:
+        while self.is_frozen:
+            await self._thawed.wait()
+
+    @property
+    def frozen_s(self) -> float:
+        """The total time for which the pack has been frozen."""
+        current_s = trio.current_time() - self._frozen_since_s if self.is_frozen else 0.0
+        return self._frozen_s + current_s
+
+    def read_clock_s(self) -> float:
+        """A clock for time limits, which stands still while the pack is frozen.
+
+        If the buyer waits (`may_freeze`), it also leaves out the time given to `deduct`.
+        """
+        held_s = self._held_s if self.may_freeze else 0.0
+        return trio.current_time() - self.frozen_s - held_s
 
     def _restart(self) -> None:
         self._used_s = self.used_s
@@ -66,6 +114,7 @@ class Turn:
     def deduct(self, held_s: float) -> None:
         """Leave out time in which the seller's own programs have kept the pack waiting."""
         self._used_s -= held_s
+        self._held_s += held_s
 
     def rewind(self, used_s: float) -> None:
         """Reset the watch to an earlier reading, because the later results were discarded."""

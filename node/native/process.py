@@ -11,7 +11,7 @@ import os
 import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple, cast
@@ -323,6 +323,15 @@ class Sandbox:
         if not self._is_being_reaped:
             self._group.send(number)
 
+    def _freeze(self, is_frozen: bool) -> None:
+        """Stop or continue all processes. They cannot continue by themselves, since the filter in
+        `system_calls.py` refuses each way to cause SIGCONT.
+        """
+        self._signal(signal.SIGSTOP if is_frozen else signal.SIGCONT)
+
+    def _read_clock_s(self) -> float:
+        return trio.current_time() if self._turn is None else self._turn.read_clock_s()
+
     # --- calls ----------------------------------------------------------------------------------
 
     async def call(
@@ -333,18 +342,22 @@ class Sandbox:
         The series may end early, but at least one call is made. Only the last outcome may name
         files or be a failure. `listen` gets standard output and error. `turn` is this buyer's time
         slice: it limits the run time, and ends the series early when another buyer is waiting.
+        While it is frozen, all processes are stopped.
         """
         replies: list[Reply] = []
         self._turn, self._is_cut = turn, trio.Event()
-        self.is_sound, self._began_s, self._began_cpu_s = False, trio.current_time(), self._cpu_s
-        self._signal(signal.SIGCONT)
+        self.is_sound, self._began_s, self._began_cpu_s = False, self._read_clock_s(), self._cpu_s
+        if turn is None:
+            self._freeze(False)
         is_over = False
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._follow, listen)
             nursery.start_soon(self._watch, self._look, _LOOK_S)
             nursery.start_soon(self._watch, self._measure_if_due, _MEASURE_S)
             try:
-                await self._exchange(calls, replies, nursery)
+                # Control ends before `_pause`, so that a late thaw cannot wake an idle sandbox.
+                with nullcontext() if turn is None else turn.control(self._freeze):
+                    await self._exchange(calls, replies, nursery)
                 is_over = True
                 await self._pause()
                 await self._measure_if_due(is_due=not self.files.is_tidy())
@@ -400,7 +413,7 @@ class Sandbox:
                 raise _fail_in_protocol()
             names = parse_names(await self._read(names_bytes))
             replies.append(Reply(await self._read(body_bytes), names))
-            self._began_s, self._began_cpu_s = trio.current_time(), None
+            self._began_s, self._began_cpu_s = self._read_clock_s(), None
 
     async def _cut_short(self, turn: Turn) -> None:
         """Once another buyer waits, have the process begin no further call of this request."""
@@ -496,6 +509,8 @@ class Sandbox:
             while True:
                 await trio.sleep(every_s)
                 await check()
+                if self._turn is not None:
+                    await self._turn.wait_until_thawed()
         except RunFailed as failed:
             self._failure = self._failure or failed
         except OSError as error:
@@ -523,9 +538,9 @@ class Sandbox:
             self._began_cpu_s = self._cpu_s
         if self._cpu_s - self._began_cpu_s > bounds.cpu_s:
             raise fail_at_limit("timeout", "the function used too much CPU time", "cpu_s", bounds)
-        if (taken_s := trio.current_time() - self._began_s) > bounds.wall_s:
+        if (taken_s := self._read_clock_s() - self._began_s) > bounds.wall_s:
             raise fail_in_time(bounds.wall_s)
-        if self._turn is not None and self._turn.is_over and not is_alone:
+        if self._turn is not None and self._turn.is_over and not (is_alone or self._turn.is_frozen):
             raise RunFailed(OVERRUN, "the function has used up its allowance")
         if self.files.list_missed() and taken_s > _MISSING_S:
             raise RunFailed("crashed", "the function has missed files")

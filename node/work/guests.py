@@ -2,7 +2,7 @@
 
 It sets their priority, and watches their memory and the time that the owner's programs keep them
 waiting. A run that must give way is "handed back": it ends as a failure of this machine, which is
-neither paid nor fined.
+neither paid nor fined. A long run whose buyer waits is frozen during the owner's pause instead.
 """
 
 import os
@@ -33,6 +33,9 @@ STARVED_SECONDS, and for STARVED_SHARE of the time since it began.
 
 Another machine will be faster, and a buyer that cancels pays for all the time since the award.
 """
+LONG_SECONDS = 10.0
+"""After this much run time, a run whose buyer waits outlasts a pause and the owner's load."""
+_PAUSE = "pause"
 _POLL_SECONDS = 0.1
 _NEEDS_MEMORY = "the machine's owner needs the memory"
 
@@ -49,23 +52,52 @@ class Visit:
     held_s: float = 0.0
     ended_by: str = ""
 
+    @property
+    def may_freeze(self) -> bool:
+        return self.context.turn is not None and self.context.turn.may_freeze
+
+    @property
+    def is_worth_keeping(self) -> bool:
+        """Whether the run is long, and its buyer would rather wait than lose the work."""
+        turn = self.context.turn
+        return turn is not None and turn.may_freeze and turn.used_s >= LONG_SECONDS
+
+    @property
+    def is_frozen(self) -> bool:
+        return self.context.turn is not None and self.context.turn.is_frozen
+
+    @property
+    def frozen_s(self) -> float:
+        return 0.0 if self.context.turn is None else self.context.turn.frozen_s
+
+    def set_paused(self, is_paused: bool) -> None:
+        if self.context.turn is not None:
+            self.context.turn.set_frozen(_PAUSE, is_paused)
+
 
 @dataclass(slots=True, eq=False)
 class _Watch:
-    """The processes of a visit during one call."""
+    """The processes of a visit during one call. Without a `meter`, only memory is watched."""
 
     visit: Visit
-    meter: HeldTime
+    meter: HeldTime | None
     read_memory_bytes: Callable[[], int]
+    frozen_before_s: float
     counted_s: float = 0.0
     began_s: float = field(default_factory=trio.current_time)
 
+    @property
+    def frozen_s(self) -> float:
+        return self.visit.frozen_s - self.frozen_before_s
+
     def is_starved(self) -> bool:
-        passed_s = trio.current_time() - self.began_s
+        passed_s = trio.current_time() - self.began_s - self.frozen_s
         return self.counted_s > max(STARVED_SECONDS, STARVED_SHARE * passed_s)
 
     def count_held_time(self) -> None:
-        more_s = self.meter.read_s() - self.counted_s
+        if self.meter is None:
+            return
+        more_s = self.meter.read_s(self.frozen_s) - self.counted_s
         self.counted_s += more_s
         self.visit.held_s += more_s
         if self.visit.context.turn is not None:
@@ -95,7 +127,7 @@ class Guests:
         is_narrowed = is_idle and 0 < settings.agent.cores < len(cpus)
         self.priority = Priority(is_idle, tuple(cpus[-settings.agent.cores :] * is_narrowed))
         self._memory_bytes_max = settings.agent.memory_bytes or (whole // 2 if is_idle else 0)
-        self._reserve_bytes = whole // RESERVE_PART if is_idle else 0
+        self._reserve_bytes = whole // RESERVE_PART
         self._slots.total_tokens = self._workers = count_workers(settings)
 
     def find_refusal(self, context: RunContext) -> str:
@@ -116,6 +148,22 @@ class Guests:
                 yield
         finally:
             self._visits.remove(visit)
+            visit.set_paused(False)
+
+    def pause(self, why: str) -> None:
+        """Refuse guests' runs with the reason `why`. Freeze the long ones; hand back the rest."""
+        self.absence = why
+        for visit in self._visits:
+            if visit.is_worth_keeping and self._is_guest(visit.context):
+                visit.set_paused(True)
+            else:
+                self._end(visit, why)
+
+    def resume(self) -> None:
+        """Accept guests' runs again, and thaw those that `pause` has frozen."""
+        self.absence = ""
+        for visit in self._visits:
+            visit.set_paused(False)
 
     def hand_back(self, why: str, is_meant: Callable[[Visit], bool] = lambda _: True) -> None:
         """End the guests' runs that `is_meant` selects, with the reason `why`."""
@@ -132,15 +180,22 @@ class Guests:
     def watch(
         self, visit: Visit, pid: int, read_memory_bytes: Callable[[], int] | None = None
     ) -> Iterator[None]:
-        """Meter the process `pid` and its descendants during the block, which is one call."""
-        if not self._memory_bytes_max:  # the owner has asked for no protection
+        """Meter the process `pid` and its descendants during the block, which is one call.
+
+        A runner that can freeze must give `read_memory_bytes`.
+        """
+        if self._memory_bytes_max:
+            needs = visit.context.terms.needs
+            meter = HeldTime(pid, (needs and needs.cores) or 1)
+            read_memory_bytes = read_memory_bytes or meter.read_memory_bytes
+        elif visit.may_freeze:
+            assert read_memory_bytes is not None
+            meter = None
+        else:  # the owner has asked for no protection
             yield
             return
-        needs = visit.context.terms.needs
-        meter = HeldTime(pid, (needs and needs.cores) or 1)
-        self._watches.append(
-            watch := _Watch(visit, meter, read_memory_bytes or meter.read_memory_bytes)
-        )
+        watch = _Watch(visit, meter, read_memory_bytes, visit.frozen_s)
+        self._watches.append(watch)
         self._watching.set()
         try:
             yield
@@ -156,8 +211,10 @@ class Guests:
             await self._watching.wait()
             await trio.sleep(_POLL_SECONDS)
             for watch in self._watches:
+                if watch.visit.is_frozen:
+                    continue
                 watch.count_held_time()
-                if watch.is_starved():
+                if watch.is_starved() and not watch.visit.is_worth_keeping:
                     self._end(watch.visit, "the machine's owner keeps it busy")
             self._guard_memory()
             if trio.current_time() > self._crowded_until_s:
@@ -168,13 +225,14 @@ class Guests:
         """Hand back the newest run if guests use too much memory, so that the oldest can finish.
 
         A single remaining run is bounded by its own memory limit, and is handed back only if the
-        whole machine runs short of memory.
+        whole machine runs short of memory. At normal priority, that counts only during a pause.
         """
         visits = (x for x in self._watches if self._is_guest(x.visit.context))
         running = [each for each in visits if not each.visit.ended_by]
         used = sum(each.read_memory_bytes() for each in running)
-        is_short = used > SMALL_BYTES and read_available_bytes() < self._reserve_bytes
-        if len(running) > 1 and (is_short or used > self._memory_bytes_max):
+        must_yield = (self.priority.is_idle or bool(self.absence)) and used > SMALL_BYTES
+        is_short = must_yield and read_available_bytes() < self._reserve_bytes
+        if len(running) > 1 and (is_short or 0 < self._memory_bytes_max < used):
             self._crowded_until_s = trio.current_time() + SHORTAGE_SECONDS
             self._slots.total_tokens = len(running) - 1
         elif is_short:

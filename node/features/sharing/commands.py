@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 _HOURS = re.compile(r"(\d{1,2})(?::(\d\d))?[-\u2013](\d{1,2})(?::(\d\d))?", re.ASCII)
 _CORES_MAX = 256
+_FROZEN = "any long calls stay frozen in memory until the pause ends; `econode share off` ends them"
 _Changes = dict[tuple[str, str], object]
 """New values by section and key of config.toml."""
 
@@ -87,8 +88,9 @@ def _share(
 ) -> None:
     """Pause or limit others' work.
 
-    Changes apply to the running node, and are kept. A pause hands running work back to its buyers,
-    and is never fined. Without arguments, shows the settings.
+    Changes apply to the running node, and are kept. A pause freezes direct calls that have run for
+    10 s, hands other work back to its buyers, and is never fined. Frozen calls keep their memory
+    until it runs short; `off` ends them. Without arguments, shows the settings.
 
     \b
     Example:
@@ -209,6 +211,8 @@ def _change(
         known = None if changes else client.status().sharing
         state = client.call(routes.RELOAD) if known is None else known
         show(state, as_json, lambda: render_pairs([describe_state(state), *tell_limits(state)]))
+        if action is Action.PAUSE and state.functions:
+            hint(_FROZEN, as_json)
         if action is Action.ON:
             keep_bond(home, client, as_json)
 

@@ -137,11 +137,12 @@ class Sharing:
         logger.info("sharing is %s", absence or "on again", extra=about("sharing_changed"))
         self._offers.absence = absence
         self._offers.note_change()
-        # Buyers learn only that sharing is paused. The reason is private to the owner.
-        self._guests.absence = "its owner has paused sharing" if absence else ""
         if absence:
-            self._guests.hand_back(self._guests.absence)
+            # Buyers learn only that sharing is paused. The reason is private to the owner.
+            self._guests.pause("its owner has paused sharing")
             await self._node.executor.end_idle_processes()
+        else:
+            self._guests.resume()
 
 
 def _read_sizes(settings: Config) -> tuple[object, ...]:

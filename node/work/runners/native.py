@@ -270,6 +270,8 @@ class Native(Runner):
         executable, self._environments.priority = key.interpreter.executable, key.bounds.priority
         held, sandbox = await self._environments.hold(lock, executable, key.buyer), None
         try:
+            if context.turn is not None:  # stopped at its very start, it could outlive the node
+                await context.turn.wait_until_thawed()
             sandbox = Sandbox(
                 self._runs / token_hex(8), held.packages, held.bytecode, key.bounds, executable
             )

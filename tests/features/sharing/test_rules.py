@@ -12,6 +12,7 @@ from unittest.mock import MagicMock
 import pytest
 import trio
 import typer
+from trio.testing import wait_all_tasks_blocked
 
 from identity.keys import PrivateKey, compute_peer_id
 from node.features.sharing import schedule
@@ -155,7 +156,7 @@ def machine(monkeypatch):
     found = SimpleNamespace(available=8 * GIB, slots=trio.CapacityLimiter(3), ended=[])
     monkeypatch.setattr(guests, "read_memory_bytes", lambda: 16 * GIB)
     monkeypatch.setattr(guests, "read_available_bytes", lambda: found.available)
-    monkeypatch.setattr(guests, "HeldTime", lambda *_: SimpleNamespace(read_s=lambda: 1.0))
+    monkeypatch.setattr(guests, "HeldTime", lambda *_: SimpleNamespace(read_s=lambda _: 1.0))
     found.guests = Guests(found.slots)
     found.guests.owner = b"owner"
     found.guests.configure(Config(sharing=Sharing(priority="idle"), agent=Agent(workers=3)))
@@ -190,8 +191,7 @@ async def test_a_pause_spares_own_runs_and_those_whose_loss_is_fined(machine, au
         for context in contexts:
             nursery.start_soon(machine.run, context)
         await trio.sleep(1)
-        machine.guests.absence = "paused"
-        machine.guests.hand_back("paused")
+        machine.guests.pause("paused")
     assert sorted(machine.ended) == [(b"guest", True), (b"owed", False), (b"owner", False)]
     assert list(map(machine.guests.find_refusal, contexts)) == ["paused", "", ""]
 
@@ -201,6 +201,51 @@ async def test_a_starved_run_is_handed_back(machine, nursery, monkeypatch, autoj
     nursery.start_soon(machine.guests.run)
     await machine.run(RunContext(b"guest"))
     assert machine.ended == [(b"guest", True)]
+
+
+def start_turn(machine, nursery, buyer, used_s=60, may_freeze=True):
+    turn = Turn(3_600)
+    turn.may_freeze = may_freeze
+    turn.rewind(used_s)
+    nursery.start_soon(machine.run, RunContext(buyer, turn=turn), GIB)
+    return turn
+
+
+async def test_a_pause_freezes_long_runs_whose_buyers_wait(machine, nursery, autojump_clock):
+    turns = [start_turn(machine, nursery, buyer) for buyer in (b"long", b"capped", b"owner")]
+    start_turn(machine, nursery, b"short", used_s=9)
+    start_turn(machine, nursery, b"old", may_freeze=False)
+    await wait_all_tasks_blocked()
+    turns[1].set_frozen("ceiling", True)
+    machine.guests.pause("paused")
+    await wait_all_tasks_blocked()
+    assert sorted(machine.ended) == [(b"old", True), (b"short", True)]
+    assert [each.is_frozen for each in turns] == [True, True, False]
+    machine.guests.resume()
+    assert [each.is_frozen for each in turns] == [False, True, False]
+
+
+@pytest.mark.parametrize("level", ["idle", "normal"])
+async def test_a_frozen_run_gives_up_needed_memory(machine, nursery, autojump_clock, level):
+    machine.guests.configure(Config(sharing=Sharing(priority=level)))
+    nursery.start_soon(machine.guests.run)
+    turn = start_turn(machine, nursery, b"long")
+    await wait_all_tasks_blocked()
+    machine.guests.pause("paused")
+    await trio.sleep(1)
+    assert (machine.ended, turn.used_s) == ([], 60)
+    machine.available = GIB
+    await trio.sleep(1)
+    assert (machine.ended, turn.is_frozen) == ([(b"long", True)], False)
+
+
+async def test_a_long_starved_run_goes_on(machine, nursery, monkeypatch, autojump_clock):
+    monkeypatch.setattr(guests, "STARVED_SECONDS", 0.5)
+    nursery.start_soon(machine.guests.run)
+    async with trio.open_nursery() as runs:
+        turn = start_turn(machine, runs, b"long")
+    assert machine.ended == [(b"long", False)]
+    assert turn.read_clock_s() == trio.current_time() - 1
 
 
 def test_a_block_stops_no_run_that_is_owed():
