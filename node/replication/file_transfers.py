@@ -54,6 +54,9 @@ OTHERS_BYTES_PER_SECOND_MAX = 64 << 20
 ANSWER_SECONDS_MAX = 3.0
 UNWANTED_SECONDS_MAX = 30.0
 """How long a fetch continues after its last caller has stopped waiting."""
+_ASLEEP_MS = 2_000
+"""A gap of this length between two ticks means that this node was stopped or asleep."""
+_LOOK_SECONDS = 1.0
 _OTHERS = b""
 
 
@@ -67,13 +70,17 @@ class _Job:
 
     `written` has the indexes of the chunks on disk; it is None until those left by an earlier
     attempt have been verified. `is_patient`: this node needs the file itself, and does not merely
-    hold it for another.
+    hold it for another. `outage_waiters` are those of the `waiters` that wait for unreachable
+    holders, and `away_s` is the time that the download has been granted for that.
     """
 
     wanted_at: float
     holders: list[bytes] = field(default_factory=list)
     is_patient: bool = False
     waiters: int = 0
+    outage_waiters: int = 0
+    was_outage_awaited: bool = False
+    away_s: float = 0.0
     written: set[int] | None = None
     fault: str = ""
     has_stopped: trio.Event = field(default_factory=trio.Event)
@@ -82,6 +89,30 @@ class _Job:
     def stop(self, fault: str = "") -> None:
         self.fault = self.fault or fault
         self.has_stopped.set()
+
+    async def wait(self, away_s: float) -> None:
+        """Wait for the download's end. Raises FileUnavailable after outages of `away_s` in all."""
+        # Another caller's longer wait for the same file must not hold up one without `away_s`.
+        limit_s = away_s or fetching.STALL_MS_MAX / 1_000
+        before_s = self.away_s
+        self.waiters += 1
+        self.outage_waiters += away_s > 0
+        try:
+            while not self.has_ended.is_set():
+                if self.away_s - before_s > limit_s:
+                    raise FileUnavailable(f"its holders were unreachable for {limit_s:.0f} s")
+                with trio.move_on_after(_LOOK_SECONDS):
+                    await self.has_ended.wait()
+        finally:
+            self.waiters -= 1
+            self.outage_waiters -= away_s > 0
+            self.wanted_at = trio.current_time()
+            self.was_outage_awaited = away_s > 0
+
+    @property
+    def outlasts_outages(self) -> bool:
+        """Whether a caller waits for unreachable holders, or did so last and may ask again."""
+        return self.outage_waiters > 0 if self.waiters else self.was_outage_awaited
 
 
 class FileTransfers:
@@ -106,6 +137,7 @@ class FileTransfers:
         self._pace = Pace(OTHERS_BYTES_PER_SECOND_MAX, burst_seconds=0.1)
         self._nursery: trio.Nursery | None = None
         self._has_jobs = trio.Event()
+        self._ticked_ms = read_timer_ms()
         self.received_bytes = self.sent_bytes = 0
 
     async def run(self) -> None:
@@ -119,7 +151,9 @@ class FileTransfers:
                         self._has_jobs = trio.Event()
                         await self._has_jobs.wait()
                     await trio.sleep(fetching.ASK_MS_MIN / 1_000)
-                    self._do(self._fetches.on_timer(read_timer_ms()))
+                    now_ms = read_timer_ms()
+                    self._excuse_outages(now_ms)
+                    self._do(self._fetches.on_timer(now_ms))
                     oldest = trio.current_time() - UNWANTED_SECONDS_MAX
                     for job in self._jobs.values():
                         if not job.waiters and job.wanted_at < oldest:
@@ -127,16 +161,45 @@ class FileTransfers:
             finally:
                 self._nursery = None
 
+    def _excuse_outages(self, now_ms: int) -> None:
+        has_slept = now_ms - self._ticked_ms > _ASLEEP_MS
+        self._ticked_ms = now_ms
+        for file, job in self._jobs.items():
+            if job.outlasts_outages and has_slept:
+                self._fetches.excuse(file, now_ms)
+            elif job.outlasts_outages and self.is_cut_off(file):
+                job.away_s += self._fetches.excuse(file, now_ms) / 1_000
+
+    def is_cut_off(self, file: FileRef) -> bool:
+        """Whether the file is being fetched, and all its holders are unreachable."""
+        job = self._jobs.get(file)
+        holders = [] if job is None else job.holders
+        return bool(holders) and not any(map(self._streams.is_responsive, holders))
+
+    def list_awaited(self) -> list[bytes]:
+        """The holders of the downloads that have met an outage, and wait it out."""
+        return sorted({peer for job in self._jobs.values() if job.away_s for peer in job.holders})
+
     def count_fetched_bytes(self, file: FileRef) -> int:
         job, entry = self._jobs.get(file), self._store.entries.get(file)
         chunks = len(job.written) if job and job.written else entry.chunks if entry else 0
         return min(file.size, chunks * CHUNK_BYTES)
 
     async def fetch(
-        self, file: FileRef, holders: Sequence[bytes], sponsor: bytes, *, is_patient: bool = True
+        self,
+        file: FileRef,
+        holders: Sequence[bytes],
+        sponsor: bytes,
+        *,
+        is_patient: bool = True,
+        away_s: float = 0.0,
     ) -> Path:
         """The path of the whole file, which is fetched unless it is here. Raises FileUnavailable
-        or NoRoom."""
+        or NoRoom.
+
+        `away_s` is how long to wait, in all, while no holder is reachable. If it is given, neither
+        that time nor this node's sleep counts against the timeouts for holders that send nothing.
+        """
         if (path := self._find(file)) is not None:
             return path
         if self._nursery is None:
@@ -152,13 +215,10 @@ class FileTransfers:
             self._has_jobs.set()
         known = dict.fromkeys([*job.holders, *holders])
         job.holders = sorted(known, key=lambda peer: not self._streams.can_reach(peer))
-        job.holders, job.waiters = job.holders[: fetching.HOLDERS_MAX], job.waiters + 1
+        job.holders = job.holders[: fetching.HOLDERS_MAX]
         job.is_patient |= is_patient
         self._add_holders(file, job)
-        try:
-            await job.has_ended.wait()
-        finally:
-            job.waiters, job.wanted_at = job.waiters - 1, trio.current_time()
+        await job.wait(away_s)
         if (path := self._find(file)) is None:
             raise FileUnavailable(job.fault or "this node is stopping")
         return path

@@ -77,6 +77,7 @@ class Files:
                 while True:
                     await trio.sleep(LOOK_SECONDS)
                     self._release()
+                    self._node.dial("files", self.transfers.list_awaited())
         finally:  # a stopped node keeps no decrypted copy
             self._remove_copies(set().union(*self.used.values()))
 
@@ -141,15 +142,21 @@ class Files:
         return self.store.locate(copy)
 
     async def fetch(
-        self, file: FileRef, places: Iterable[Place], parties: Sequence[bytes], sponsor: bytes
+        self,
+        file: FileRef,
+        places: Iterable[Place],
+        parties: Sequence[bytes],
+        sponsor: bytes,
+        away_s: float = 0.0,
     ) -> Path:
         """Fetch a file from `parties`, the nodes that take part in its task, or from the members of
-        the committees in `places`. Raises FileUnavailable or NoRoom.
+        the committees in `places`. Waits `away_s` for unreachable holders. Raises FileUnavailable
+        or NoRoom.
         """
         ranks = zip_longest(*(rank_holders(file.root, x.committee.members) for x in places))
         holders = [*parties, *(key for rank in ranks for key in rank if key is not None)]
         others = [key for key in holders if key != self._node.key.public]
-        return await self.transfers.fetch(file, others, sponsor)
+        return await self.transfers.fetch(file, others, sponsor, away_s=away_s)
 
     async def spread(self, place: Place, files: Iterable[FileRef], wait_s: float = 0) -> list[str]:
         """Replicate each stored file to f+1 members, or to as many as accept it.

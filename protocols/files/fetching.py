@@ -229,6 +229,17 @@ class Fetches:
         self._lines.pop(peer, None)
         return self._fill(now_ms)
 
+    def excuse(self, file: FileRef, now_ms: int) -> int:
+        """Restart a fetch's timeout because of an outage. Returns the milliseconds gained."""
+        fetch = self._fetches.get(file)
+        if fetch is None:
+            return 0
+        timeout_ms = STALL_MS_MAX if fetch.was_found else SEARCH_MS_MAX
+        gained_ms = max(0, now_ms + timeout_ms - fetch.deadline_ms)
+        fetch.deadline_ms += gained_ms
+        fetch.overdue.clear()
+        return gained_ms
+
     def on_timer(self, now_ms: int) -> list[Action]:
         actions: list[Action] = []
         for fetch in list(self._fetches.values()):

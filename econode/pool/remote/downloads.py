@@ -26,7 +26,14 @@ AT_ONCE = 8
 """The most results of one seller whose files are downloaded at the same time."""
 WAIT_SECONDS, BYTES_PER_SECOND_MIN = 120.0, 10_000
 """A seller counts as withholding a file if the download takes longer than `WAIT_SECONDS` plus the
-time that its size needs at `BYTES_PER_SECOND_MIN`."""
+time that its size needs at `BYTES_PER_SECOND_MIN`. For a direct call, only the time counts in
+which the seller is reachable and this machine is awake."""
+OUTAGE_SECONDS, SOLE_OUTAGE_SECONDS = 180.0, 7 * 86_400.0
+"""How long to wait for an unreachable seller: if another machine can repeat its calls, and if none
+can."""
+_POLL_SECONDS, _FAILED_POLL_SECONDS = 5.0, 300.0
+"""The most time that one request to the node counts for, if it succeeds and if it fails. During a
+longer one, this machine has slept."""
 AWAY_SECONDS_MAX = 3_600.0
 """How long to wait for the buyer's node while it is unreachable, before giving up on calls that
 depend on sellers."""
@@ -34,6 +41,10 @@ _UNAVAILABLE = "file-unavailable"
 
 Then = Callable[[Outcome | Exception], None]
 IsNeeded = Callable[[], bool]
+
+
+class _SellerUnreachable(Error):
+    """A result's files are given up because of an outage, for which no seller is banned."""
 
 
 def is_withheld(error: Exception) -> bool:
@@ -47,6 +58,8 @@ class Downloads:
         self._caller, self._endings, self._lock = caller, endings, threading.Lock()
         self._waiting: dict[str, deque[tuple[Delivery, IsNeeded, Then]]] = {}
         self._threads = Counter[str]()
+        self._away_s: dict[str, float] = {}
+        """The length of each seller's present outage, so that queued results do not wait anew."""
 
     def fetch(self, result: Delivery, is_needed: IsNeeded, then: Then) -> None:
         """Download a result's files. `then` gets the outcome or the error, maybe in another thread.
@@ -88,27 +101,72 @@ class Downloads:
     ) -> bool:
         """Download a file, and append its local path to `paths`. Returns False if it is no longer
         needed."""
-        began_s, known, away_s = time.monotonic(), len(paths), 0.0
-        task, seller = (result.task, "") if result.task else (None, result.executor)
+        known = len(paths)
+        waited_s = node_away_s = 0.0
+        seller_away_s = self._away_s.get(result.executor, 0.0)
         while is_needed():
             asked_s = time.monotonic()
             try:
-                if finish(has_fetched(self._caller, file, task, seller=seller)):
+                is_whole, is_unreachable = self._poll(result, file)
+                if is_whole:
+                    self._away_s.pop(result.executor, None)
                     if len(paths) == known:
                         paths.append(self._endings.make_path(file.name))
-                    Node(self._caller).files.get(file, paths[-1], task=task)
+                    Node(self._caller).files.get(file, paths[-1], task=result.task or None)
                     return True
             except Error as error:
-                away_s += time.monotonic() - asked_s
-                if not is_away(error) or away_s > AWAY_SECONDS_MAX:
+                node_away_s += min(time.monotonic() - asked_s, _FAILED_POLL_SECONDS)
+                if not is_away(error) or node_away_s > AWAY_SECONDS_MAX:
                     raise
-            waited_s = time.monotonic() - began_s - away_s
+                continue
+            taken_s = time.monotonic() - asked_s
+            if not result.task:
+                taken_s = min(taken_s, _POLL_SECONDS)
+            if is_unreachable:
+                seller_away_s += taken_s
+            else:
+                seller_away_s = 0.0
+                waited_s += taken_s
+            self._note_outage(result.executor, seller_away_s)
             if waited_s > WAIT_SECONDS + file.size / BYTES_PER_SECOND_MIN:
                 raise Error(_UNAVAILABLE, f"{file.name!r} did not come in {waited_s:.0f} s")
         return False
 
+    def _poll(self, result: Delivery, file: NamedFile) -> tuple[bool, bool]:
+        """Have the node fetch a file. Returns whether the file is whole, and whether the seller of
+        a direct call is unreachable."""
+        if result.task:
+            return finish(has_fetched(self._caller, file, result.task)), False
+        body = {"root": file.root.hex(), "size_bytes": file.size, "seller": result.executor}
+        params = {"brief": True, "patient": True}
+        found = finish(self._caller.ask_json("POST", "/v1/files/fetches", params, body=body))
+        return found["whole"], found.get("unreachable", False)  # release 0.3.0 lacks the field
+
+    def _note_outage(self, seller: str, away_s: float) -> None:
+        """Record for how long a seller has been unreachable. Raises Error if that is too long."""
+        self._away_s[seller] = away_s
+        if away_s <= OUTAGE_SECONDS:
+            return
+        if away_s > SOLE_OUTAGE_SECONDS or self._can_replace(seller):
+            raise _SellerUnreachable(_UNAVAILABLE, f"its seller was unreachable for {away_s:.0f} s")
+        told = f"waiting for worker {seller}, which has the files of results but is unreachable"
+        self._endings.dispatcher.warn(told, f"{seller} is awaited")
+
+    def _can_replace(self, seller: str) -> bool:
+        """Whether this machine or another seller could repeat the seller's calls."""
+        dispatcher = self._endings.dispatcher
+        with dispatcher.changed:
+            state = dispatcher.scheduler.state
+            if any(workload.runs_here for workload in state.workloads):
+                return True
+            able = (each for workload in state.workloads for each in state.list_able(workload))
+            return any(account.seller.peer != seller for account in able)
+
     def _note_failure(self, seller: str, error: Exception) -> None:
-        if is_withheld(error):
+        if isinstance(error, _SellerUnreachable):
+            told = f"worker {seller} is unreachable; calls whose files it has run again"
+            self._endings.dispatcher.warn(told, f"{seller} is unreachable")
+        elif is_withheld(error):
             told = f"worker {seller} did not deliver a file; such calls run again: {error}"
             self._endings.dispatcher.warn(told, f"{seller} withholds")
             self._endings.dispatcher.tell(SellerBanned(seller, is_outvoted=False))

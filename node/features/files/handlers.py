@@ -67,13 +67,16 @@ class FileHandlers(Handlers):
         return answer(self._node.services[FileService].announce(wanted, sealed))
 
     @handles(routes.FETCH)
-    async def _fetch(self, request: Request, brief: bool = False) -> Response:
+    async def _fetch(
+        self, request: Request, brief: bool = False, patient: bool = False
+    ) -> Response:
         """Fetch a file from its holders to this node. Repeat the request until it is `whole`.
 
-        The response comes within 20 seconds; with `brief`, within one, to show progress.
+        The response comes within 20 seconds; with `brief`, within one, to show progress. With
+        `patient`, the fetch does not fail while its holders are unreachable.
         """
         wanted = parse(await request.body(), schemas.FetchRequest)
-        return answer(await self._node.services[FileService].fetch(wanted, brief))
+        return answer(await self._node.services[FileService].fetch(wanted, brief, patient))
 
     @handles(routes.INPUTS)
     async def _inputs(

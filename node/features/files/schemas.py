@@ -15,7 +15,7 @@ class StoredFile(Answer, frozen=True):
     """A file on this node: the Merkle root over its chunks, its size and how much of it is here.
 
     In a list, `expires_ms` says when it is deleted unless it is used; None while it is needed,
-    or if files do not expire.
+    or if files do not expire. After a `patient` fetch, `unreachable` says that no holder responds.
     """
 
     root: str
@@ -23,6 +23,7 @@ class StoredFile(Answer, frozen=True):
     held_bytes: int
     whole: bool
     expires_ms: int | None = None
+    unreachable: bool = False
 
 
 class RemovedFile(Answer, frozen=True):

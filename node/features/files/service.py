@@ -8,6 +8,7 @@ encrypted. A pack is one task with many inputs, its items.
 from collections.abc import AsyncIterable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import chain
+from math import inf
 from pathlib import Path
 
 import trio
@@ -87,7 +88,9 @@ class FileService:
             put_newest(self._files.marks, mark, file, REMEMBERED_MAX)
         return self._describe(file)
 
-    async def fetch(self, wanted: schemas.FetchRequest, brief: bool = False) -> schemas.StoredFile:
+    async def fetch(
+        self, wanted: schemas.FetchRequest, brief: bool = False, patient: bool = False
+    ) -> schemas.StoredFile:
         node, file = self._node, FileRef(bytes.fromhex(wanted.root), wanted.size_bytes)
         places, parties = list(node.places.values()), list[bytes]()
         if wanted.task is not None and self._files.store.find(file) is None:
@@ -100,7 +103,9 @@ class FileService:
             places, parties = [], [read_peer_id(wanted.seller, "seller")]
         seconds = _BRIEF_SECONDS if brief else FETCH_SECONDS_MAX
         with trio.move_on_after(seconds), _explain("cannot get the file"):
-            await self._files.fetch(file, places, parties, node.key.public)
+            await self._files.fetch(file, places, parties, node.key.public, inf if patient else 0.0)
+        if patient:
+            return replace(self._describe(file), unreachable=self._files.transfers.is_cut_off(file))
         return self._describe(file)
 
     def read(self, file: FileRef) -> Iterator[bytes]:

@@ -59,6 +59,7 @@ async def parts(tmp_path, nursery):
         Seals(key),
     )
     node.transport = Fake(open_side=lambda *_: streams, is_member=lambda _: False)
+    node.dial = lambda *_: None
     files, running = Files(node), trio.CancelScope()
 
     async def run():

@@ -15,6 +15,8 @@ from contextlib import closing, redirect_stdout, suppress
 from itertools import repeat
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import cloudpickle
 import numpy as np
@@ -124,6 +126,38 @@ def test_a_slow_file_delays_only_its_call_which_then_runs_again(tmp_path, monkey
     wait_until(lambda: slow.stage is Stage.WAITING, "the end of the wait", 10)
     assert "did not deliver a file" in str(recwarn[0].message)
     assert endings.dispatcher.scheduler.list_banned() == ["worker"]
+
+
+@pytest.mark.parametrize(
+    ("runs_here", "is_unreachable", "poll_s", "polls", "expected"),
+    [
+        (False, True, 5, 6_000, Outcome),
+        (True, True, 1, 120, Outcome),
+        (True, False, 30_000, 1, Outcome),
+        (True, True, 1, 200, Error),
+    ],
+    ids=["only seller", "short outage", "own sleep", "dead seller"],
+)
+def test_an_outage_is_not_withholding(
+    tmp_path, monkeypatch, recwarn, runs_here, is_unreachable, poll_s, polls, expected
+):
+    class Polled:
+        count = 0
+
+        async def ask_json(self, *_, **__):
+            self.count += 1
+            return {"whole": self.count > polls, "unreachable": is_unreachable}
+
+    node, endings, outcomes = Polled(), make_endings(tmp_path), []
+    clock = SimpleNamespace(monotonic=lambda: node.count * poll_s)
+    monkeypatch.setattr("econode.pool.remote.downloads.time", clock)
+    monkeypatch.setattr("econode.pool.remote.downloads.Node", MagicMock())
+    send(make_call(tmp_path), endings).program.runs_here = runs_here
+    result = Delivery([CODE], SEVEN, "spot", "", "worker")
+    Downloads(node, endings).fetch(result, lambda: True, outcomes.append)
+    wait_until(lambda: outcomes, "the end of the download", 30)
+    assert isinstance(outcomes[0], expected)
+    assert endings.dispatcher.scheduler.list_banned() == []
 
 
 def test_a_sellers_reason_stays_text():
