@@ -102,6 +102,8 @@ class Transport:
     """
 
     _admits_strangers = _has_taken = False
+    awaited: frozenset[bytes] = frozenset()
+    """Peers from `set_peers` that are redialled often, however long they are unreachable."""
     witnesses: Container[bytes] = ()
     """Peers without a known account that have shown a ledger history of this network. They may send
     any frame.
@@ -164,8 +166,6 @@ class Transport:
         """Called by the reading task, to wake the consumer of frames that it put into `inbound`."""
         self.guests: frozenset[bytes] = frozenset()
         """Peers from `set_peers` that are dialled, but get no more rights than any account."""
-        self.awaited: frozenset[bytes] = frozenset()
-        """Peers from `set_peers` that are redialled often, however long they are unreachable."""
         self.unknown_drops = 0  # frames for peers we have no link to
         self.violations = 0  # streams ended for breaking the framing
         self.faults.on_fault = self._on_fault

@@ -2,6 +2,7 @@
 
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 from identity import schema
 from node.replication import file_transfers
@@ -68,7 +69,7 @@ async def holder(tmp_path, nursery, monkeypatch, autojump_clock):
     transfers = found.transfers = FileTransfers(store, found, lambda: False)
     found.fetch = lambda away_s: transfers.fetch(FILE, [PEER], PEER, away_s=away_s)
     nursery.start_soon(transfers.run)
-    await trio.sleep(1)
+    await wait_all_tasks_blocked()
     return found
 
 
