@@ -102,6 +102,8 @@ class Transport:
     """
 
     _admits_strangers = _has_taken = False
+    awaited: frozenset[bytes] = frozenset()
+    """Peers from `set_peers` that are redialled often, however long they are unreachable."""
     witnesses: Container[bytes] = ()
     """Peers without a known account that have shown a ledger history of this network. They may send
     any frame.
@@ -456,6 +458,7 @@ class Transport:
             lambda is_up: self.on_link(peer, is_up),
             lambda: self.on_refused(peer),
             is_patient=lambda: not self._is_member_key(self.public_key),
+            is_awaited=lambda: peer in self.awaited,
         )
 
     def _start(self, link: Link) -> None:
