@@ -20,6 +20,10 @@ if TYPE_CHECKING:
     from node.home.folder import Home
 
 LOOK_SECONDS = 0.3
+_BOND_WAITS = (
+    "the bond is posted when the committee returns;"
+    " if this node stops before that, run `econode share on` again"
+)
 _TASKS_HELD_MAX = 64
 T = TypeVar("T")
 
@@ -111,10 +115,16 @@ def keep_bond(home: "Home", client: "NodeClient", as_json: bool) -> None:
     # A node that has not read the log yet knows nothing of its account.
     (own,) = _wait(lambda: [x for x in client.stake(me).accounts if x.free or x.bonded])
     if (missing := _choose_bond(home, own.free + own.bonded) - own.bonded) > 0:
+        trading = client.status().trading
+        if trading is not None and trading.code == "members-away":
+            hint("the bond waits for the committee; direct calls are sold meanwhile", as_json)
         try:
             client.bond(missing)
             hint(f"bonded {missing} credits, which a seller needs", as_json)
         except Problem as problem:
+            if problem.type == "timeout":
+                hint(_BOND_WAITS, False)
+                return
             hint(f"no bond, so nothing is sold: {problem.detail}; {problem.remedy}", False)
 
 
