@@ -8,9 +8,11 @@ import ctypes
 import os
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from devnet.slow_line import open_tap
+from node.machine.installation import make_command
 from node.problem import Problem
 
 OWN_NAMESPACE = "/proc/thread-self/ns/net"
@@ -36,9 +38,15 @@ table ip router {
 
 
 class Internet:
-    """The machines `names`, each with a router of its own, and a switch between the routers."""
+    """The machines `names`, each with a router of its own, and a switch between the routers.
 
-    def __init__(self, names: Sequence[str]) -> None:
+    `lines` has the Mbit/s and the round trip in milliseconds of the routers with a slow line.
+    """
+
+    def __init__(
+        self, names: Sequence[str], lines: Mapping[str, tuple[float, float]] | None = None
+    ) -> None:
+        self._lines = lines or {}
         self._prefix, self._undo = f"econode{os.getpid()}", contextlib.ExitStack()
         self._numbers = {name: number for number, name in enumerate(names, 1)}
         self._addresses_given = 0
@@ -56,7 +64,10 @@ class Internet:
         _run("ip", "-n", switch, "link", "add", "bridge", "up", "type", "bridge")
         for name, number in self._numbers.items():
             machine, router = self._add(name), self._add(f"{name}-router")
-            self._connect(router, "wan", switch, f"port{number}")
+            if name in self._lines:
+                self._connect_slowly(name)
+            else:
+                self._connect(router, "wan", switch, f"port{number}")
             _run("ip", "-n", switch, "link", "set", f"port{number}", "master", "bridge")
             self.renumber(name)
             self._connect(machine, "lan", router, "lan")
@@ -71,6 +82,19 @@ class Internet:
         """Forward a TCP port of a machine's router to the machine."""
         rule = f'iifname "wan" tcp dport {port} dnat to 10.0.{self._numbers[name]}.2'
         self._add_rules(name, f"add rule ip router forwarded {rule}\n")
+
+    def set_connected(self, name: str, is_connected: bool) -> None:
+        """Drop all of a machine's packets without a sign, or carry them again."""
+        bridge = ("master", "bridge") if is_connected else ("nomaster",)
+        _run(
+            "ip",
+            "-n",
+            f"{self._prefix}-switch",
+            "link",
+            "set",
+            f"port{self._numbers[name]}",
+            *bridge,
+        )
 
     def renumber(self, name: str) -> None:
         """Give a machine's router a new public address instead of its old one."""
@@ -113,6 +137,18 @@ class Internet:
         self._undo.callback(_run, "ip", "-n", one, "link", "delete", port)
         _run("ip", "-n", one, "link", "set", port, "up")
         _run("ip", "-n", other, "link", "set", other_port, "up")
+
+    def _connect_slowly(self, name: str) -> None:
+        taps = []
+        for role, port in ((f"{name}-router", "wan"), ("switch", f"port{self._numbers[name]}")):
+            with self.enter(role):
+                taps.append(open_tap(port))
+                self._undo.callback(os.close, taps[-1])
+                _run("ip", "link", "set", port, "up", "txqueuelen", "10000")
+        command = [*make_command("devnet.slow_line"), *map(str, (*taps, *self._lines[name]))]
+        line = subprocess.Popen(command, stdin=subprocess.PIPE, pass_fds=taps)
+        self._undo.enter_context(line)
+        self._undo.callback(line.kill)
 
     def _add_rules(self, name: str, rules: str) -> None:
         _run("ip", "netns", "exec", f"{self._prefix}-{name}-router", "nft", "-f", "-", given=rules)

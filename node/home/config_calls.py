@@ -67,7 +67,7 @@ class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             le=1 << 40,
             description="As a seller: the most that all buyers together may owe beyond their tabs,"
             " while they or the committee are unreachable. -1: the price of 12 hours on all"
-            " workers."
+            " workers.",
         ),
     ] = -1
     result_bytes_max: Annotated[

@@ -7,7 +7,18 @@ import typer
 
 from node.commands.common import JsonOption, hint, show
 
-NAMES = ("batch", "takeover", "crowd", "data", "search", "media", "chat", "pair", "club")
+NAMES = (
+    "batch",
+    "takeover",
+    "crowd",
+    "data",
+    "search",
+    "media",
+    "chat",
+    "pair",
+    "club",
+    "overnight",
+)
 
 
 def jobs(
@@ -29,14 +40,14 @@ def jobs(
 
     The exit code is 1 if a task fails, an honest node is fined, or a price is too high; with
     --full, also if a job takes too long. The job chat uses a scripted model server; with --full it
-    runs llama-server on the GGUF file that the variable CHAT_GGUF names. With --full, club
-    puts each owner behind a NAT router, which needs root on Linux, ip and nft.
+    runs llama-server on the GGUF file that the variable CHAT_GGUF names. With --full, club and
+    overnight put each owner behind a NAT router, which needs root on Linux, ip and nft.
 
     \b
     Example:
       econode bench jobs batch --full
     """
-    from devnet.bench.jobs import batch, chat, club, crowd, functions, media, pair
+    from devnet.bench.jobs import batch, chat, club, crowd, functions, media, overnight, pair
     from devnet.bench.jobs.result import JobsReport, render
     from devnet.bench.report import Recorder
 
@@ -45,6 +56,7 @@ def jobs(
     runs = {"batch": batch.run_batch, "takeover": batch.run_takeover, "crowd": crowd.run_crowd}
     runs |= {"data": functions.run_data, "search": functions.run_search, "media": media.run_media}
     runs |= {"chat": chat.run_chat, "pair": pair.run_pair, "club": club.run_club}
+    runs |= {"overnight": overnight.run_overnight}
     recorder = Recorder("jobs", {})
     chosen, skipped = [name] if name else list(NAMES), []
     if name is None and not media.has_ffmpeg():

@@ -1,4 +1,4 @@
-"""The simulated networks between the machines of the benchmark scenario `club`.
+"""The simulated networks between the machines of the benchmark scenarios.
 
 Either all nodes run on loopback, or each runs behind its own NAT router.
 """
@@ -8,7 +8,7 @@ import io
 import json
 import os
 import zipfile
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from importlib.metadata import distribution
 from pathlib import Path
@@ -63,25 +63,30 @@ class Routers:
     """A site with a NAT router for each machine. `reachable` machines get a forwarded port."""
 
     def __init__(self, internet: Internet, reachable: Collection[str]) -> None:
-        self._internet, self.reachable = internet, reachable
+        self.internet, self.reachable = internet, reachable
         for name in reachable:
             internet.forward(name, _PORT)
 
     def enter(self, name: str) -> AbstractContextManager[None]:
-        return self._internet.enter(name)
+        return self.internet.enter(name)
 
     def list_options(self, name: str) -> list[str]:
-        address = f"{self._internet.addresses[name]}:{_PORT}"
+        address = f"{self.internet.addresses[name]}:{_PORT}"
         return ["--address", address] if name in self.reachable else []
 
     def move(self, name: str, home: Home) -> None:
-        self._internet.renumber(name)
+        self.internet.renumber(name)
 
 
 @contextmanager
-def open_routers(names: Sequence[str], reachable: Collection[str], folder: Path) -> Iterator[Site]:
+def open_routers(
+    names: Sequence[str],
+    reachable: Collection[str],
+    folder: Path,
+    lines: Mapping[str, tuple[float, float]] | None = None,
+) -> Iterator[Routers]:
     """Put each machine behind a NAT router. Raises Problem without network namespaces."""
-    with closing(Internet(names)) as internet:
+    with closing(Internet(names, lines)) as internet:
         internet.build()
         with _replace_index(folder / "wheels"):
             yield Routers(internet, reachable)

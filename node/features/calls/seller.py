@@ -74,6 +74,8 @@ class Seller:
                     await await_beat(BUSY_LOOK_SECONDS if is_busy else LOOK_SECONDS)
                     for customer in list(self.customers.values()):
                         self._supervise(customer)
+                    interrupted = (run.customer.buyer for run in self.list_runs() if run.left_at)
+                    self._node.dial("sales", dict.fromkeys(interrupted))
             finally:
                 self._is_running = False
                 for buyer in list(self.customers):

@@ -40,6 +40,7 @@ from econode.formats.pack_format import (
 from econode.selling.calling import RunFailed, fail_in_output
 from identity.errors import EconodeError
 from node.agents.offers import Offers
+from node.features.calls.sold_runs import UNFOLLOWED_SECONDS_MAX
 from node.features.calls.wares import CallFailed, Ware, Wares, Work, make_rates
 from node.features.functions.turns import Turns
 from node.machine.clock import read_elapsed_ms
@@ -201,11 +202,12 @@ def _make_context(files: Files, work: Work, head: Head, pins: ExitStack) -> RunC
     """Make the context of a pack's run. Its files are fetched only from its buyer, and are kept
     until `pins` closes."""
     buyer = work.buyer
+    away_s = UNFOLLOWED_SECONDS_MAX if work.run else 0.0  # a worker is idle meanwhile
 
     async def fetch(named: NamedFile) -> Path:
         pins.enter_context(files.store.pin(file := FileRef(named.root, named.size)))
         try:
-            return await files.transfers.fetch(file, [buyer], buyer)
+            return await files.transfers.fetch(file, [buyer], buyer, away_s=away_s)
         except EconodeError as error:
             raise RunFailed(NO_FILE, f"cannot get the file {named.name}: {error}") from None
 

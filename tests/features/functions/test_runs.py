@@ -62,9 +62,9 @@ def check_faults(folder, plan, runs=1, seconds=12, budget=None):
                     nursery.start_soon(story.insist, number)
         await pass_time(1)
         sim.tamper, sim._is_ordering = lambda frame: frame, True
-        await pass_time(
-            max((length for _, length in plan.values()), default=0) + 5 + 60 * (runs > 1)
-        )
+        await pass_time(max((length for _, length in plan.values()), default=0) + 5)
+        if runs > 1 or story.alice[Buyer].deals.runs.records:
+            await pass_time(bought_runs.RETURN_SECONDS)
         story.seconds = 1
         await story.insist(99)  # a new session brings the last totals across
         await pass_time(3)

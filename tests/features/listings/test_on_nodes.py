@@ -77,10 +77,6 @@ def test_all_wares_sell_after_both_sides_restart_without_the_members(tmp_path, m
 
 
 def test_a_seller_without_a_bond_begins_and_is_rated_while_the_founder_is_off(tmp_path):
-    def has_quote(node):
-        list_sellers(node)
-        return any(each["rates"] for each in node.tabs()["sellers"])
-
     def list_blamed(node):
         return [x["peer_id"] for x in node.ask("GET", "/v1/reputation")["direct"] if x["bad"]]
 
@@ -96,7 +92,7 @@ def test_a_seller_without_a_bond_begins_and_is_rated_while_the_founder_is_off(tm
         stop_all([lab.nodes.pop(name) for name in ("founder", "buyer")])
         lab.type("seller", "share", "on")
         lab.start("buyer")
-        lab.wait("buyer", has_quote, "get a quote")
+        lab.wait("buyer", has_slots, "get credit")
 
         with lab.connect("buyer") as node:
             list_sellers(node, outvoted=[seller])
