@@ -66,6 +66,7 @@ nav:
           - reference/jobs.md
           - reference/calls.md
           - reference/sellers.md
+          - reference/runs.md
           - reference/packs.md
           - reference/needs.md
           - reference/tolerance.md

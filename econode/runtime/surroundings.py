@@ -342,6 +342,8 @@ class Surroundings:
             return
         self._busy.has_noted = False
         path = os.path.abspath(os.fsdecode(given))
+        if flags & _WRITES and os.path.isdir(path):
+            return  # `tempfile` names the folder first, and then opens a file in it
         is_in_project = self._home is not None and path.startswith(self._folder)
         if is_in_project and flags & (os.O_TRUNC | os.O_EXCL) and not os.path.lexists(path):
             self.created.add(path)

@@ -16,7 +16,7 @@ from protocols.economy.books import Books
 from protocols.economy.cells.rules import PREPAID_DEPOSIT, SERIES_UNIT, count_prepaid
 from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
 
-PURPOSE = b"econode/calls-on-account/v1"
+PURPOSE = b"econode/debts/v1"
 """The `purpose` field of a `prepay` operation that settles a total on account."""
 ACCOUNT_TAB = (1 << 48) - 1
 """The tab number in a total on account. No real tab has it, so it cannot be claimed from escrow."""

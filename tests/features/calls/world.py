@@ -162,6 +162,7 @@ class Simulation:
     # --- the committee --------------------------------------------------------------------------
 
     async def _submit(self, name, body):
+        body = schema.decode(schema.encode(body), type(body), size_max=4_096)  # as a member does
         self._pool.append((name, body, Ordered(None)))
         return self._pool[-1][2]
 
