@@ -42,6 +42,12 @@ class Account(msgspec.Struct, frozen=True, array_like=True):
     awaited: U63 = 0
     waited_s: U63 = 0
     accounts_known: U63 = 0
+    billed: U63 = 0
+    """At the seller: the sum of its bills. A buyer can sign more, to use up the others' credit."""
+
+    @property
+    def at_risk(self) -> int:
+        return max(0, min(self.amount, self.billed) - self.paid)
 
     @property
     def paid(self) -> int:

@@ -208,7 +208,8 @@ class Output(msgspec.Struct, frozen=True, tag="call-output"):
 
 
 class Charge(msgspec.Struct, frozen=True, tag="call-charge"):
-    """Bills a run's time so far: `price` is due now, and `charged` was billed before."""
+    """Bills a run's time so far: `price` is due now, and `charged` was billed before. If the run
+    has `ended`, its result waits, and costs nothing more."""
 
     session: U63
     call: U63
@@ -217,6 +218,7 @@ class Charge(msgspec.Struct, frozen=True, tag="call-charge"):
     price: U63
     on_account: bool
     frozen: Frozen | None
+    ended: bool = False
 
 
 class Bill(msgspec.Struct, frozen=True, tag="call-bill"):

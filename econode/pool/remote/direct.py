@@ -167,13 +167,12 @@ class Direct:
         if not placed.task.startswith(_RUN_PREFIX):
             return False
         seller, _, id_ = placed.task.removeprefix(_RUN_PREFIX).partition("-")
-        is_unchecked = self._dispatcher.scheduler.state.policy.checks == "all"
-        if is_unchecked or not self._is_enabled or seller in self._market.terms.get("avoid", ()):
-            self._dispatcher.tell(Returned(call))
-            return True
         self._record.order["name"] = self._record.order["name"] or call.program.name
         terms = RUN_TERMS.pack(bytes.fromhex(id_), 0, True)
         request = Request(seller, 0, terms, b"", partial(self._end_adopted, call, seller))
+        needs_checks = self._dispatcher.scheduler.state.policy.checks == "all"
+        is_avoided = seller in self._market.terms.get("avoid", ())
+        request.is_cancelled = needs_checks or is_avoided or not self._is_enabled
         self._adopted[call] = request
         self.runs.send(request)
         return True

@@ -75,7 +75,7 @@ class Billing:
 
     def _count_backed(self, till: Till) -> int:
         if till.terms.tab == ACCOUNT_TAB:
-            return till.amount
+            return min(till.amount, self._debts.get(till.terms.buyer, self._me).billed)
         return min(till.amount, self._read_cover(till))
 
     def note_loss(self, buyer: bytes, amount: int) -> None:
@@ -146,14 +146,16 @@ class Billing:
         )
         has_news = run.frozen != follower.frozen or run_ms >= follower.charged_ms + CHARGE_MS
         price = self._limit(run, follower, due)
-        if not (has_news or (is_resting and price)):
+        has_ended = run.ended_ms is not None and follower.offset is None and price == due
+        if not (has_news or (is_resting and price) or has_ended > follower.knows_end):
             return
         charged = follower.charged
         on_account = bool(price) and self._enter(run, follower, price, is_last=False)
         follower.charged_ms = run_ms
         follower.frozen = run.frozen
+        follower.knows_end = has_ended
         ids = follower.session.number, follower.call
-        charge = messages.Charge(*ids, run_ms, charged, price, on_account, run.frozen)
+        charge = messages.Charge(*ids, run_ms, charged, price, on_account, run.frozen, has_ended)
         self._wire.send(run.customer.buyer, charge)
 
     def send_bill(self, run: SoldRun, follower: Follower) -> None:
@@ -201,4 +203,11 @@ class Billing:
         customer.release(run)
         follower.charged += price
         run.billed = max(run.billed, follower.charged)
-        return till is not customer.till
+        if till is customer.till:
+            return False
+        if follower.charged > run.billed_on_account:  # else an earlier session has counted it
+            self._debts.note_billed(
+                customer.buyer, min(price, follower.charged - run.billed_on_account)
+            )
+            run.billed_on_account = follower.charged
+        return True

@@ -26,7 +26,7 @@ from node.features.jobs.store import Job
 from node.grants.book import GrantBook
 from node.grants.purse import Asker
 from node.machine.beat import await_beat
-from node.machine.clock import read_elapsed_ms
+from node.machine.clock import read_clock_ms, read_elapsed_ms
 from node.place import NodeContext
 from node.problem import Problem
 from protocols.calls.allowance import plan_raise
@@ -193,12 +193,13 @@ class BoughtRuns:
                     self._watch_stall(deal, exchange)
             self._keep_covered(deal)
         live = [x for x in self.list_exchanges() if x.run and x.cancelled_at is None]
-        runs_by_job = Counter(x.payer.job for x in live if x.payer)
-        spending_jobs = {x.payer.job for x in live if x.payer and x.frozen != "ceiling"}
+        running = [x for x in live if x.run and not x.run.has_ended]
+        runs_by_job = Counter(x.payer.job for x in running if x.payer)
+        spenders = [x.payer for x in running if x.payer and x.frozen != "ceiling"]
         for exchange in live:
             if (run := exchange.run) and (payer := exchange.payer) and exchange.end is None:
                 self._raise_ceiling(exchange, run, payer, runs_by_job[payer.job])
-                self._cancel_if_due(exchange, run, payer, payer.job in spending_jobs)
+                self._cancel_if_due(exchange, run, payer, spenders)
         busy_jobs = set(filter(None, runs_by_job))
         for job in self._busy_jobs | busy_jobs:
             job.runs = runs_by_job[job]
@@ -219,11 +220,10 @@ class BoughtRuns:
         exchange.movable_s += _TICK_SECONDS * is_movable
         move_s, wait_s = 0.0, STREAM_WAIT_SECONDS
         if (run := exchange.run) is not None:
-            move_s = max(MOVE_SECONDS_MIN, run.paid_ms / 1_000)
-            wait_ms = (
-                min(run.limit_ms, KEPT_MS) if exchange.wants_output else run.limit_ms + KEPT_MS
-            )
-            wait_s = wait_ms / 1_000
+            # An unreachable seller may have worked for all the time that this node was away.
+            unseen_s = (read_clock_ms() - run.began_ms) / 1_000 - exchange.movable_s
+            move_s = max(MOVE_SECONDS_MIN, run.paid_ms / 1_000 if cause else unseen_s)
+            wait_s = KEPT_MS / 1_000
         if (is_movable and exchange.movable_s >= move_s) or exchange.stalled_s > wait_s:
             why = "it has frozen the call" if cause else "the connection was lost"
             if deal.is_ready:
@@ -235,16 +235,19 @@ class BoughtRuns:
 
     def _keep_covered(self, deal: Deal) -> None:
         """Fund the tab ahead of the next charges, so that they need not go on account."""
-        long = (each for each in deal.exchanges.values() if each.paid or each.frozen)
+        long = (
+            each for each in deal.exchanges.values() if each.run and (each.paid or each.stalled_s)
+        )
         most = min(_COVERED_MS * sum(each.rates.per_output for each in long), _COVERED_MAX)
         nursery = self._deals.nursery
-        if most and deal.is_ready and nursery and not self._node.services[Debts].is_committee_away:
+        can_fund = self._wire.can_reach(deal.seller) and (deal.is_ready or not deal.tab.cover)
+        if most and can_fund and nursery and not self._node.services[Debts].is_committee_away:
             self._prepayments.cover(deal.tab, most, nursery)
 
     def _raise_ceiling(self, exchange: Exchange, run: BoughtRun, payer: Payer, runs: int) -> None:
         wanted_ms = min(run.limit_ms, run.paid_ms + AHEAD_MS) - run.ceiling_ms
         is_young = trio.current_time() < exchange.began_at + _YOUNG_SECONDS
-        if wanted_ms <= 0 or (is_young and not exchange.frozen):
+        if wanted_ms <= 0 or run.has_ended or (is_young and not exchange.frozen):
             return
         rate = run.rates.per_output
         if rate and (funds := payer.list_funds(runs)):
@@ -261,11 +264,12 @@ class BoughtRuns:
             self._deals.follow(self._deals.get(run.seller), exchange)
 
     def _cancel_if_due(
-        self, exchange: Exchange, run: BoughtRun, payer: Payer, may_get_more: bool
+        self, exchange: Exchange, run: BoughtRun, payer: Payer, spenders: list[Payer]
     ) -> None:
         problem = payer.find_objection()
         is_spent = exchange.frozen == "ceiling" and run.paid_ms >= run.ceiling_ms
-        if problem is None and is_spent and not may_get_more:
+        is_overdrawn = any(fund.left < 0 for fund in payer.list_funds())  # a budget was lowered
+        if problem is None and (is_overdrawn or (is_spent and not payer.may_get_more(spenders))):
             detail = f"the budget or the token's limit was used up after {run.paid_ms // 1_000} s"
             problem = Problem("limit-reached", detail, remedy="raise the budget", status=403)
         is_awaited = exchange.wants_output or run.is_kept

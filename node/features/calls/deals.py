@@ -353,8 +353,12 @@ class Deals:
         if charge.price:
             self._count_payment(exchange, charge.price, charge.run_ms)
             deal.tab.drop(exchange.call)
-            pay = self._sign(deal, charge, charge.price, calls=0)
-            self._wire.send(deal.seller, pay)
+            self._wire.send(deal.seller, self._sign(deal, charge, charge.price, calls=0))
+        if charge.ended and exchange.payer is not None:
+            exchange.run.has_ended = True
+            exchange.run.ceiling_ms = exchange.meter.outputs_max = charge.run_ms
+            self.runs.put(exchange.run)
+            exchange.payer.release()
 
     def _take_bill(self, deal: Deal, exchange: Exchange, bill: messages.Bill) -> None:
         if exchange.cancelled_at is None and not exchange.meter.is_answer:

@@ -169,11 +169,16 @@ class Debts:
         second_price = config.agent.price_per_run_second or _USUAL_SECOND_PRICE
         return round(self._cores * NIGHT_SECONDS * second_price * MICRO)
 
+    def note_billed(self, buyer: bytes, price: int) -> None:
+        account = self.get(buyer, self._me)
+        before = max(account.billed, min(account.amount, account.paid))  # the file may be older
+        self._file.put(replace(account, billed=before + price))
+
     def count_credit(self, buyer: bytes, unbilled_to_others: int) -> int:
         """How much more a buyer may owe, by its free credits and by the owner's limit."""
         if not self.is_usable or self._node.main.chain.state.is_banned(buyer):
             return 0
-        owed_by_all = sum(each.owed for each in self.list_unsettled() if each.seller == self._me)
+        owed_by_all = sum(each.at_risk for each in self.list_unsettled() if each.seller == self._me)
         by_balance = self._count_payable(buyer, self._me) * MICRO - self.get(buyer, self._me).owed
         return max(0, min(by_balance, self.limit - owed_by_all - unbilled_to_others))
 

@@ -62,6 +62,7 @@ class BoughtRun(msgspec.Struct, array_like=True):
     grant: int | None
     is_kept: bool
     is_cancelled: bool = False
+    has_ended: bool = False
     paid: U63 = 0
     paid_ms: U63 = 0
 

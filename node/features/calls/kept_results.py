@@ -135,7 +135,7 @@ class KeptResults:
             run=run.id,
             capability=run.capability,
             rates=run.rates,
-            units=run.units,
+            units=run.count_units(),
             billed=run.billed,
             paid=run.paid,
             ended_ms=run.ended_ms or 0,

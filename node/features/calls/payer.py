@@ -31,6 +31,13 @@ class Payer:
             funds.append(Fund(left, self._spending.find_held(self.asker), slots))
         return funds
 
+    def may_get_more(self, spenders: "list[Payer]") -> bool:
+        """Whether tasks, or the runs of `spenders`, may yet release credits of the same funds."""
+        if self.job is not None and (self.job.open or self.job.turn.locked()):
+            return True
+        has_limit = self._spending.find_left(self.asker) is not None
+        return any(x.job is self.job or (has_limit and x.asker == self.asker) for x in spenders)
+
     def find_objection(self) -> Problem | None:
         """Why the run must end: its job was cancelled, or its token is no longer valid."""
         if self.job is not None and self.job.record.is_cancelled:

@@ -43,6 +43,7 @@ class Follower:
     charged: int = 0
     charged_ms: int = 0
     frozen: Frozen | None = None
+    knows_end: bool = False
     has_ending: bool = False
 
 
@@ -87,7 +88,10 @@ class SoldRun:
     may_owe: bool = False
     billed: int = 0
     """The most that any session has billed."""
+    billed_on_account: int = 0
     paid: int = 0
+    forgiven: int = 0
+    """The part of `paid` for which there is only the buyer's word."""
     is_counted: bool = False
 
     @property

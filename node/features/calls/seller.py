@@ -306,7 +306,8 @@ class Seller:
         for run in list(customer.runs.values()):
             claimed = max(0, min(paid_by_run.get(run.id, 0), run.billed) - run.paid)
             step = run.rates.compute_price(run.input_bytes, UNSIGNED_MS_MAX)
-            if run.id not in paid_by_run or claimed > max(0, backing) + step:
+            run.forgiven += max(0, claimed - max(0, backing))
+            if run.id not in paid_by_run or run.forgiven > step:
                 unpaid += self._runs.drop(run)
             else:
                 run.paid += claimed

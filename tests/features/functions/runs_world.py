@@ -41,7 +41,7 @@ def virtual_clocks(monkeypatch):
         return function(*arguments)
 
     for module in (bought_runs, deals, sold_runs, purchases):
-        monkeypatch.setattr(module, "read_clock_ms", read_trio_ms, raising=False)
+        monkeypatch.setattr(module, "read_clock_ms", read_trio_ms)
     monkeypatch.setattr(bought_runs, "read_elapsed_ms", read_trio_ms)
     monkeypatch.setattr(purchases, "_make_meter", make_meter)
     monkeypatch.setattr(purchases, "describe_trading", lambda place: place.describe_trading())

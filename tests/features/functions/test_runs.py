@@ -16,6 +16,7 @@ from node.home.config import Calls, Config
 from node.problem import Problem
 from protocols.calls import accounts, messages
 from protocols.calls.rates import MICRO, round_up
+from protocols.economy.tabs.rules import TERM_MS
 from tests.features.calls.test_cheats import play, rewrite
 from tests.features.calls.test_worlds import repeatable  # noqa: F401
 from tests.features.calls.world import PRICE, TOKENS, pass_time
@@ -212,6 +213,60 @@ def test_a_buyer_that_only_claims_to_have_paid_gets_no_result(tmp_path):
     during_run(tmp_path, act, error="lost the call")
 
 
+def test_small_false_claims_add_up(tmp_path):
+    async def act(story):
+        story.sim._nursery.start_soon(story.cut, 100)
+        await pass_time(90)
+        (run,) = story.seller.list_runs()
+        run.billed = run.compute_price()
+        for _ in range(2):
+            claim = messages.WantedRun(run.id, run.paid + 15 * SECOND)
+            story.seller._keep_wanted(run.customer, (claim,), 0)
+
+    during_run(tmp_path, act, error="lost the call")
+
+
+def test_a_total_that_was_never_billed_takes_no_credit_from_others(tmp_path):
+    async def tell(sim, _):
+        keys, debts = sim.world.keys, sim.nodes["m1"].services[Debts]
+        before = debts.count_credit(keys["m2"], 0)
+        debts.put(keys["alice"], keys["m1"], 10**15, b"signed")
+        assert debts.count_credit(keys["m2"], 0) == before > debts.count_credit(keys["alice"], 0)
+
+    play(tmp_path, tell)
+
+
+def test_a_rival_that_reconnects_first_does_not_take_a_finished_run(tmp_path):
+    async def act(story):
+        story.sim._nursery.start_soon(story.cut, 160)
+        await pass_time(100)
+        story.alice[Buyer]._has_rival = lambda *_: True
+
+    assert during_run(tmp_path, act).starts[1] == 1
+
+
+@pytest.mark.parametrize("has_accounts", [True, False])
+def test_a_run_outlives_its_tab(tmp_path, monkeypatch, has_accounts):
+    async def act(story):
+        story.sim._nursery.start_soon(story.cut, 30)
+        story.sim.skipped_ms += TERM_MS
+        await pass_time(20)
+        assert not story.sim.read_cover()
+
+    monkeypatch.setattr(Debts, "is_usable", has_accounts)
+    story = during_run(tmp_path, act)
+    assert (story.starts[1], story.job.direct_price) == (1, story.worked)
+
+
+def test_a_run_waits_for_a_budget_that_is_only_busy(tmp_path):
+    async def act(story):
+        async with story.job.turn:
+            await pass_time(100)
+            assert story.turns[0].is_frozen
+
+    during_run(tmp_path, act, budget=7)
+
+
 def test_an_unfetched_result_expires(tmp_path, monkeypatch):
     async def act(story):
         story.sim._nursery.start_soon(story.cut, 200)
@@ -237,7 +292,7 @@ def test_a_result_beyond_the_quota_waits_in_memory(tmp_path):
 @pytest.mark.parametrize("is_kept", [True, False])
 def test_a_program_that_ends_cancels_its_run_unless_it_is_kept(tmp_path, is_kept, is_linked):
     async def tell(sim, _):
-        story = Story(sim, 100)
+        story = Story(sim, 100, budget=50)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(story.buy, 1, is_kept)
             await pass_time(15)
