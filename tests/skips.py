@@ -25,6 +25,8 @@ ALLOWED = {
     "only glibc": "other C libraries have no call that releases memory",
     "no Landlock": "native code runs only on kernels that have it",
     "no native sandbox": "it also needs seccomp filters, glibc and a recent processor",
+    "no containers": "they need bubblewrap, as Chromium, and user namespaces",
+    "this system lacks the program": "containers are tried with R, java and gcc where they exist",
     "no user namespaces": "they let root try the sandbox as an ordinary user",
     "there is no qemu-x86_64": "Debian 12 has version 10 only as a backport",
     "the model ": "it comes from a hub, which may be out of reach",

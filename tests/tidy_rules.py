@@ -45,6 +45,7 @@ NODE_ORDER = (
     "replication",
     "light",
     "work",
+    "containers",
     "service_set",
     "place",
     "feature",

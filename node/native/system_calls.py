@@ -180,29 +180,29 @@ def build_filter(
     through that filter, the node refuses its links; they fail too if the node does not answer.
     """
     column, convention = MACHINES[machine]
-    steps = [(_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, convention), _answer(_END), (_LOAD, 0, 0, 0)]
+    steps = [(_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, convention), answer(_END), (_LOAD, 0, 0, 0)]
 
     def add(calls: str, body: list[_Step]) -> None:
         for number in filter(None, (call.split(":")[column] for call in calls.split())):
             steps.extend([(_IF_EQUAL, 0, len(body), int(number)), *body])
 
-    add(_ALLOWED, [_answer(_ALLOW)])
+    add(_ALLOWED, [answer(_ALLOW)])
     if programs:
-        add(_FOR_PROGRAMS, [_answer(_ALLOW)])
-    add(_TRUNCATE_BY_PATH, [_answer(_ERROR | errno.EACCES if guards_truncation else _ALLOW)])
-    add(_IGNORED, [_answer(_ERROR)])
+        add(_FOR_PROGRAMS, [answer(_ALLOW)])
+    add(_TRUNCATE_BY_PATH, [answer(_ERROR | errno.EACCES if guards_truncation else _ALLOW)])
+    add(_IGNORED, [answer(_ERROR)])
     links = " ".join(call for call, watched in WATCHED.items() if watched.is_refused)
-    add(links, [_answer(_ALLOW if is_watched else _ERROR | errno.EPERM)])
-    add(_REFUSED, [_answer(_ERROR | errno.EPERM)])
-    add(_UNSUPPORTED, [_answer(_ERROR | errno.EOPNOTSUPP)])
-    by_path = _choose([(4, _ALL, (0,)), (5, _ALL, (0,))], _ERROR | errno.EPERM, _ERROR)
+    add(links, [answer(_ALLOW if is_watched else _ERROR | errno.EPERM)])
+    add(_REFUSED, [answer(_ERROR | errno.EPERM)])
+    add(_UNSUPPORTED, [answer(_ERROR | errno.EOPNOTSUPP)])
+    by_path = choose([(4, _ALL, (0,)), (5, _ALL, (0,))], _ERROR | errno.EPERM, _ERROR)
     add(_SET_TIMES, [*_answer_if_zero(1, _ERROR), *by_path])
     for call, error, conditions in _list_conditions(guards_truncation, programs):
-        add(call, _choose(conditions, _ALLOW, _ERROR | error))
+        add(call, choose(conditions, _ALLOW, _ERROR | error))
     add(KILL, _guard_signal(2, pid, programs))
     add(_KILL_THREAD, _guard_signal(4, pid, programs))
-    steps.append(_answer(_ERROR | errno.ENOSYS))
-    return _pack(steps)
+    steps.append(answer(_ERROR | errno.ENOSYS))
+    return pack_steps(steps)
 
 
 def build_asking_filter(machine: str, pid: int, *, signals: bool) -> bytes:
@@ -213,22 +213,22 @@ def build_asking_filter(machine: str, pid: int, *, signals: bool) -> bytes:
     """
     bodies = {call: _ask_about(watched) for call, watched in WATCHED.items()}
     if signals:
-        bodies |= dict.fromkeys((KILL, _KILL_THREAD), _choose([(0, _ALL, (pid,))], _ALLOW, _ASK))
+        bodies |= dict.fromkeys((KILL, _KILL_THREAD), choose([(0, _ALL, (pid,))], _ALLOW, _ASK))
     steps = [(_LOAD, 0, 0, 0)]
     for number, call in number_calls(bodies, machine).items():
         steps += [(_IF_EQUAL, 0, len(bodies[call]), number), *bodies[call]]
-    return _pack([*steps, _answer(_ALLOW)])
+    return pack_steps([*steps, answer(_ALLOW)])
 
 
 def _ask_about(call: Watched) -> list[_Step]:
     if not call.paths:
-        return _choose([(0, _ALL, _SHELL_FAILURES)], _ASK, _ALLOW)
+        return choose([(0, _ALL, _SHELL_FAILURES)], _ASK, _ALLOW)
     if not call.is_open:
-        return [_answer(_ASK)]
+        return [answer(_ASK)]
     # Opening a folder is not watched: the sandbox itself lists its folder around each call.
     flags_word = 2 * (min(call.paths) + 1)
     mask = _ACCESS | UNWATCHED_READ | os.O_DIRECTORY
-    return _choose([(flags_word, mask, (UNWATCHED_READ, os.O_DIRECTORY))], _ALLOW, _ASK)
+    return choose([(flags_word, mask, (UNWATCHED_READ, os.O_DIRECTORY))], _ALLOW, _ASK)
 
 
 def _guard_signal(signal_word: int, pid: int, programs: bool) -> list[_Step]:
@@ -240,15 +240,15 @@ def _guard_signal(signal_word: int, pid: int, programs: bool) -> list[_Step]:
     refusal = _ERROR | errno.EPERM
     signals = tuple(each for each in range(65) if each != signal.SIGCONT)  # it would undo a pause
     target = (0, _SIGN, (0,)) if programs else (0, _ALL, (pid,))
-    unless_zero = [(_LOAD, 0, 0, 16), (_IF_EQUAL, 0, 1, 0), _answer(refusal)]
-    return unless_zero + _choose([target, (signal_word, _ALL, signals)], _ALLOW, refusal)
+    unless_zero = [(_LOAD, 0, 0, 16), (_IF_EQUAL, 0, 1, 0), answer(refusal)]
+    return unless_zero + choose([target, (signal_word, _ALL, signals)], _ALLOW, refusal)
 
 
-def _pack(steps: list[_Step]) -> bytes:
+def pack_steps(steps: list[_Step]) -> bytes:
     return b"".join(struct.pack("=HBBI", *step) for step in steps)
 
 
-def _answer(action: int) -> _Step:
+def answer(action: int) -> _Step:
     return _RETURN, 0, 0, action
 
 
@@ -256,13 +256,13 @@ def _answer_if_zero(argument: int, action: int) -> list[_Step]:
     """BPF steps that return `action` if all 64 bits of an argument are zero, and else continue."""
     low = 16 + 8 * argument
     steps = [(_LOAD, 0, 0, low), (_IF_EQUAL, 0, 3, 0), (_LOAD, 0, 0, low + 4), (_IF_EQUAL, 0, 1, 0)]
-    return [*steps, _answer(action)]
+    return [*steps, answer(action)]
 
 
-def _choose(conditions: list[_Condition], if_all_hold: int, otherwise: int) -> list[_Step]:
+def choose(conditions: list[_Condition], if_all_hold: int, otherwise: int) -> list[_Step]:
     steps: list[_Step] = []
     for word, mask, values in conditions:
         steps += [(_LOAD, 0, 0, 16 + 4 * word), (_AND, 0, 0, mask)]
         steps += [(_IF_EQUAL, len(values) - at, 0, value) for at, value in enumerate(values)]
-        steps.append(_answer(otherwise))
-    return [*steps, _answer(if_all_hold)]
+        steps.append(answer(otherwise))
+    return [*steps, answer(if_all_hold)]

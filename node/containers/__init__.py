@@ -1,0 +1,1 @@
+"""Runs a buyer's command in a bubblewrap container. See docs/reference/container.md."""

@@ -1,0 +1,130 @@
+"""Starts bubblewrap, with options that all its releases from 0.6 have."""
+
+import json
+import marshal
+import os
+import platform
+import shutil
+import signal
+import stat
+import subprocess
+import sys
+from collections.abc import Sequence
+from contextlib import ExitStack
+
+import trio
+
+from econode.selling.calling import RunFailed
+from node.containers import launcher
+from node.containers.layout import USER_ID, Layout
+from node.containers.script import USER
+from node.containers.spec import START_SCRIPT, SYSTEM_PATH, Spec, find_owner
+from node.containers.system_calls import build_filter
+from node.native.confinement import call_libc
+
+NOT_INSTALLED = (
+    "bubblewrap is not installed; the machine's owner can install it, "
+    "for example by `sudo apt install bubblewrap` or `sudo dnf install bubblewrap`"
+)
+_OPTIONS = (
+    *("--unshare-all", "--unshare-user", "--die-with-parent", "--new-session"),
+    *("--uid", str(USER_ID), "--gid", str(USER_ID), "--hostname", USER),
+)
+_READ_BYTES = 4_096
+_PIDFD_OPEN = 434
+
+
+def find_bubblewrap() -> str | None:
+    """The path of bwrap. The system's comes first, since AppArmor's profile is for that one."""
+    return shutil.which("bwrap", path=SYSTEM_PATH) or shutil.which("bwrap")
+
+
+def _hold_bytes(data: bytes, cleanup: ExitStack) -> int:
+    file = cleanup.enter_context(os.fdopen(os.memfd_create("container"), "wb"))
+    file.write(data)
+    file.seek(0)
+    return file.fileno()
+
+
+async def _read(descriptor: int) -> bytes:
+    await trio.lowlevel.wait_readable(descriptor)
+    return os.read(descriptor, _READ_BYTES)
+
+
+def _hand_over_streams(streams: Sequence[int]) -> None:
+    """Give pipes and terminals to the container's user: only their owner can open /dev/stdout."""
+    if owner := find_owner():
+        for each in streams:
+            if stat.S_ISFIFO(os.fstat(each).st_mode) or os.isatty(each):
+                os.fchown(each, *owner)
+
+
+class Bubblewrap:
+    """A bubblewrap process, whose command waits for `release`. Raises RunFailed and OSError.
+
+    It dies with the thread that creates this object, so that must be the event loop's.
+    """
+
+    def __init__(self, spec: Spec, layout: Layout, streams: Sequence[int], cleanup: ExitStack):
+        if (program := find_bubblewrap()) is None:
+            raise RunFailed("crashed", NOT_INSTALLED)
+        _hand_over_streams(streams)
+        self._info = _hold_bytes(b"", cleanup)
+        options = [*_OPTIONS, *layout.options, "--chdir", spec.path]
+        options += ["--info-fd", "6", "--seccomp", "7"]
+        with ExitStack() as passed:
+            rules = _hold_bytes(build_filter(platform.machine()), passed)
+            arguments = _hold_bytes(os.fsencode("\0".join(options) + "\0"), passed)
+            descriptors = [*streams, self._info, rules, arguments]  # these become 3 to 8
+            plan = {
+                "command": [program, "--args", "8", "/bin/sh", START_SCRIPT],
+                "descriptors": descriptors,
+                "owner": find_owner(),
+                "groups": list({device.stat().st_gid for device in layout.devices} - {0}),
+                "sources": layout.sources,
+                "files_max": spec.limits.files_max,
+            }
+            planned = _hold_bytes(marshal.dumps(plan), passed)
+            self.process = subprocess.Popen(
+                [sys.executable, "-IS", launcher.__file__, str(planned)],
+                bufsize=0,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                pass_fds=[planned, *descriptors],
+                cwd="/",
+                start_new_session=True,
+            )
+        cleanup.enter_context(self.process)
+
+    async def wait_ready(self) -> int:
+        """Wait until the container is built, and return the host's id of its process 1."""
+        assert self.process.stdout is not None
+        assert self.process.stderr is not None
+        if await _read(self.process.stdout.fileno()):
+            return int(json.loads(os.pread(self._info, _READ_BYTES, 0))["child-pid"])
+        message = await _read(self.process.stderr.fileno())
+        cause = " ".join(message.decode(errors="replace").split())
+        raise RunFailed("crashed", f"the container did not start: {cause}")
+
+    def release(self) -> None:
+        assert self.process.stdin is not None
+        self.process.stdin.write(b"\n")
+
+    async def wait(self) -> int:
+        """Wait for the command's end, and return its exit code as a shell gives it."""
+        if self.process.returncode is None:
+            descriptor = call_libc("watch a process", "syscall", _PIDFD_OPEN, self.process.pid, 0)
+            try:
+                await trio.lowlevel.wait_readable(descriptor)
+            finally:
+                os.close(descriptor)
+        code = self.process.wait()
+        return code if code >= 0 else 128 - code
+
+    async def end(self) -> None:
+        """Kill bubblewrap, with a child that is still building the container."""
+        if self.process.returncode is None:
+            os.killpg(self.process.pid, signal.SIGKILL)
+        with trio.CancelScope(shield=True):
+            await self.wait()

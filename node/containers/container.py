@@ -1,0 +1,231 @@
+"""Starts a container, watches it, and ends it."""
+
+import os
+import signal
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from functools import partial
+
+import trio
+
+from econode.selling.calling import RunFailed, fail_in_time
+from node.containers import proxy
+from node.containers.bubblewrap import Bubblewrap
+from node.containers.cores import take_cpus
+from node.containers.disk import Disk
+from node.containers.layout import Layout
+from node.containers.processes import GONE, Processes
+from node.containers.spec import Spec
+from node.containers.usage import Usage
+from node.machine.priority import Priority, apply_priority
+from node.native import folders
+
+START_SECONDS_MAX = 60.0
+_POLL_S, _DISK_POLL_S, _BRIEF_S = 0.1, 0.25, 0.001
+_POLL_SHARE, _SLOWEST_POLL_S = 0.02, 0.5
+_FROZEN_CPU_S = 1.0
+"""The CPU time for each core after which a container that runs during a pause is ended."""
+_STOP_ROUNDS = 8
+_COMMAND = 2
+"""The command's process id inside the container."""
+
+
+class Container:
+    """A running command. Its limits are enforced, and its proxy answers, only during `wait`."""
+
+    def __init__(self, spec: Spec, outer: Bubblewrap, processes: Processes, disk: Disk) -> None:
+        self._spec, self._outer, self._processes, self._disk = spec, outer, processes, disk
+        self.pid = outer.process.pid
+        """The process from which all the container's processes descend."""
+        self.services: list[Callable[[], Awaitable[None]]] = [self._watch_disk]
+        self._usage = Usage(spec, processes)
+        self._threads = trio.CapacityLimiter(2)  # the node's other work must not delay a poll
+        self._is_frozen = self._has_ended = False
+        self._frozen_at_cpu_s: float | None = None
+        self._failure: RunFailed | None = None
+
+    @property
+    def memory_bytes(self) -> int:
+        return 0 if self._has_ended else self._usage.memory_bytes
+
+    def set_frozen(self, is_frozen: bool) -> None:
+        """Stop or resume all processes."""
+        if self._has_ended or is_frozen == self._is_frozen:
+            return
+        self._is_frozen, self._frozen_at_cpu_s = is_frozen, None
+        if is_frozen:
+            self._stop_all()
+            return
+        # Children resume first, so that a shell does not see its job stopped.
+        for pid in sorted(self._processes.list_ids(), reverse=True):
+            self._processes.send(pid, signal.SIGCONT)
+
+    def _stop_all(self) -> None:
+        stopped = {1}
+        for _ in range(_STOP_ROUNDS):  # processes may fork meanwhile
+            if not (running := self._processes.list_ids() - stopped):
+                return
+            for pid in sorted(running):
+                self._processes.send(pid, signal.SIGSTOP)
+            stopped |= running
+
+    def send_signal(self, number: int) -> None:
+        """Signal the command's process group. SIGCONT does not end a pause."""
+        if self._has_ended or (self._is_frozen and number == signal.SIGCONT):
+            return
+        with suppress(*GONE):
+            group = self._processes.read(_COMMAND).group
+            for each in list(self._processes.list_all()):
+                if each.group == group and each.pid != 1:
+                    self._processes.send(each.pid, number)
+
+    async def wait(self, read_clock_s: Callable[[], float]) -> int:
+        """Return the command's exit code as a shell gives it, or raise RunFailed at a limit.
+
+        Either way all processes are dead by then. `wall_s` counts from this call, on that clock.
+        """
+        watch = partial(self._watch, read_clock_s, read_clock_s())
+        async with trio.open_nursery() as nursery:
+            for service in (watch, *self.services):
+                nursery.start_soon(self._kill_on_failure, service)
+            code = await self._outer.wait()
+            nursery.cancel_scope.cancel()
+        await self.end()
+        if self._failure is None:
+            await self._kill_on_failure(partial(trio.to_thread.run_sync, self._disk.check, None))
+        if self._failure is not None:
+            raise self._failure
+        return code
+
+    async def end(self) -> None:
+        """Kill all processes and wait for their end, even if cancelled."""
+        self._has_ended = True
+        self._processes.kill()
+        with trio.CancelScope(shield=True):
+            await _poll_until(self._processes.have_ended)
+
+    async def _kill_on_failure(self, service: Callable[[], Awaitable[None]]) -> None:
+        try:
+            await service()
+        except RunFailed as failure:
+            self._failure = self._failure or failure
+        except OSError as error:
+            detail = f"the container cannot be watched: {error.strerror}"
+            self._failure = self._failure or RunFailed("crashed", detail)
+        self._processes.kill()
+
+    def _poll(self) -> float:
+        """Check the limits, and return the CPU time that this took. Blocks."""
+        began_s = time.thread_time()
+        self._usage.poll()
+        self._disk.check_reserve()
+        return time.thread_time() - began_s
+
+    async def _watch(self, read_clock_s: Callable[[], float], began_s: float) -> None:
+        pause_s = _POLL_S
+        while True:
+            await trio.sleep(pause_s)
+            cost_s = await trio.to_thread.run_sync(self._poll, limiter=self._threads)
+            pause_s = min(max(_POLL_S, cost_s / _POLL_SHARE), _SLOWEST_POLL_S)
+            if read_clock_s() - began_s > self._spec.limits.wall_s:
+                raise fail_in_time(self._spec.limits.wall_s)
+            if self._is_frozen:
+                self._keep_frozen()
+
+    def _keep_frozen(self) -> None:
+        self._stop_all()
+        if self._frozen_at_cpu_s is None:
+            self._frozen_at_cpu_s = self._usage.cpu_s
+        if self._usage.cpu_s - self._frozen_at_cpu_s > _FROZEN_CPU_S * self._spec.cores:
+            raise RunFailed("crashed", "the command kept running while the seller had paused it")
+
+    async def _watch_disk(self) -> None:
+        while True:
+            await trio.sleep(_DISK_POLL_S)
+            unnamed = self._usage.unnamed
+            await trio.to_thread.run_sync(self._disk.check, unnamed, limiter=self._threads)
+
+
+async def _poll_until(is_done: Callable[[], bool]) -> None:
+    pause_s = _BRIEF_S
+    while not is_done():
+        await trio.sleep(pause_s)
+        pause_s = min(1.5 * pause_s, _POLL_S)
+
+
+async def _close_in_thread(cleanup: ExitStack) -> None:
+    with trio.CancelScope(shield=True):
+        await trio.to_thread.run_sync(cleanup.close)
+
+
+def _prepare(spec: Spec, cpus: Sequence[int], cleanup: ExitStack) -> tuple[Layout, Disk]:
+    spec.scratch.mkdir(parents=True, exist_ok=True)
+    spec.scratch.chmod(0o700)
+    cleanup.callback(folders.remove, spec.scratch)
+    layout = Layout(spec, cpus, cleanup)
+    return layout, Disk(spec, layout.temporary)
+
+
+def _set_priority(priority: Priority, init: int) -> None:
+    """Apply the priority to the waiting command, the only other process in the session of `init`.
+
+    Doing so this late keeps a busy machine from delaying the container's start.
+    """
+    for pid in map(int, filter(str.isdigit, reversed(os.listdir("/proc")))):
+        with suppress(ProcessLookupError):
+            if pid != init and os.getsid(pid) == init:
+                apply_priority(priority, pid)
+                return
+    raise RunFailed("crashed", "the container did not start: its command's process is missing")
+
+
+def _reap(init: int) -> None:
+    """Reap a container's process 1, in case the node adopts orphans."""
+    with suppress(ChildProcessError):
+        os.waitpid(init, os.WNOHANG)
+
+
+async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> Container:
+    if spec.cores < 1:
+        raise RunFailed("crashed", f"expected at least 1 core, got {spec.cores}")
+    cpus = stack.enter_context(take_cpus(spec.cores, spec.priority.cpus))
+    cleanup = ExitStack()
+    stack.push_async_callback(_close_in_thread, cleanup)
+    layout, disk = await trio.to_thread.run_sync(_prepare, spec, cpus, cleanup)
+    outer = Bubblewrap(spec, layout, streams, cleanup)
+    stack.push_async_callback(outer.end)
+    init = await outer.wait_ready()
+    cleanup.callback(_reap, init)
+    processes = Processes(init, cleanup)
+    container = Container(spec, outer, processes, disk)
+    stack.push_async_callback(container.end)
+    # Once process 1 sleeps, it has asked the kernel to kill it with its parent.
+    await _poll_until(lambda: processes.read(1).state == b"S")
+    await trio.to_thread.run_sync(_set_priority, spec.priority._replace(cpus=cpus), init)
+    if spec.has_network:
+        listener = await stack.enter_async_context(await proxy.listen_inside(init))
+        container.services.append(partial(proxy.serve, listener))
+    outer.release()
+    return container
+
+
+@asynccontextmanager
+async def open_container(
+    spec: Spec, stdin: int, stdout: int, stderr: int
+) -> AsyncIterator[Container]:
+    """Start a command on these pipes or terminals, which the caller may then close.
+
+    Call `Container.wait` at once. After the block all processes are dead, and the scratch folder
+    and the mount points in the buyer's folder are removed. Raises RunFailed.
+    """
+    async with AsyncExitStack() as stack:
+        try:
+            with trio.fail_after(START_SECONDS_MAX):
+                container = await _start(spec, (stdin, stdout, stderr), stack)
+        except OSError as error:
+            raise RunFailed("crashed", f"the container did not start: {error.strerror}") from error
+        except trio.TooSlowError:
+            detail = f"the container did not start within {START_SECONDS_MAX:.0f} s"
+            raise RunFailed("timeout", detail, is_passing=True) from None
+        yield container

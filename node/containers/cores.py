@@ -1,0 +1,47 @@
+"""Assigns CPUs to containers, and writes the files from which programs count them."""
+
+import os
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+_USERS = Counter[int]()
+"""The number of this node's containers on each CPU."""
+
+
+def _rank_in_core(cpu: int) -> int:
+    """0 for a core's first hardware thread, or if Linux does not tell; 1 for its others."""
+    siblings = Path(f"/sys/devices/system/cpu/cpu{cpu}/topology/thread_siblings_list")
+    if not siblings.exists():
+        return 0
+    return int(re.split(r"\D", siblings.read_text())[0] != str(cpu))
+
+
+@contextmanager
+def take_cpus(count: int, permitted: Sequence[int]) -> Iterator[tuple[int, ...]]:
+    """Hold the `count` least used CPUs of `permitted`, or of the node's if that is empty."""
+    cpus = sorted(permitted or os.sched_getaffinity(0))
+    first = os.getpid() % len(cpus)  # several nodes on one machine should not all begin with 0
+    cpus = cpus[first:] + cpus[:first]
+    cpus.sort(key=lambda cpu: (_USERS[cpu], _rank_in_core(cpu)))
+    taken = tuple(cpus[:count])
+    _USERS.update(taken)
+    try:
+        yield taken
+    finally:
+        _USERS.subtract(taken)
+
+
+def describe_cpus(count: int, cpus: Sequence[int]) -> dict[str, str]:
+    """The texts, by path, of the system's files for a machine of `count` CPUs that has `cpus`."""
+    others = [cpu for cpu in range(count) if cpu not in cpus]
+    shown = sorted([*cpus, *others][:count])
+    model = Path("/proc/cpuinfo").read_text().partition("\n\n")[0]
+    model = re.sub(r"(?m)^((?:siblings|cpu cores)\s*:).*", rf"\1 {count}", model)
+    entries = [re.sub(r"(?m)^((?:processor|core id)\s*:).*", rf"\1 {cpu}", model) for cpu in shown]
+    return {
+        "/sys/devices/system/cpu/online": ",".join(map(str, shown)) + "\n",
+        "/proc/cpuinfo": "\n\n".join(entries) + "\n\n",
+    }

@@ -1,0 +1,92 @@
+"""Enforces the limit on the growth of a container's folders.
+
+Walking many files is slow. So a walk is rare, unless the disk has lost enough free space since the
+last one for the limit to be exceeded.
+"""
+
+import os
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+import trio
+
+from econode.selling.calling import RunFailed, name_limit
+from node.containers.processes import Unnamed
+from node.containers.spec import Spec
+from node.native import folders
+
+ENTRIES_MAX = 5_000_000
+_WALK_SHARE = 0.003
+"""The share of a core for walks that the disk's free space does not call for."""
+_FEW_ENTRIES = 1_000
+"""A folder up to this size is also walked before the command starts, and after it ends."""
+
+
+class Disk:
+    """The growth of one container's folder and `temporary` folders. Use it in trio's threads."""
+
+    def __init__(self, spec: Spec, temporary: Sequence[Path]) -> None:
+        self._spec, self._folders = spec, [spec.folder, *temporary]
+        self._reserves = [folders.Reserve(spec.folder)]
+        if spec.scratch.stat().st_dev != spec.folder.stat().st_dev:
+            self._reserves.append(folders.Reserve(spec.scratch))
+        self._began_ns = spec.scratch.stat().st_ctime_ns
+        self._growth = self._lowest_loss = self._changed_bytes = 0
+        self._walk_at_s = 0.0
+        self._first_bytes: int | None
+        try:
+            self._first_bytes = self._walk(_FEW_ENTRIES)
+        except folders.Unmeasurable:  # the first check measures it, while the command runs
+            self._first_bytes = None
+        self._is_small = self._first_bytes is not None
+
+    def _measure_loss(self) -> int:
+        return sum(each.measure_loss() for each in self._reserves)
+
+    def _walk(self, entries_max: int) -> int:
+        linked: set[int] = set()
+
+        def is_counted(found: os.stat_result) -> bool:
+            trio.from_thread.check_cancelled()
+            if found.st_ino in linked:
+                return True
+            if found.st_nlink > 1:
+                linked.add(found.st_ino)
+            if found.st_ctime_ns >= self._began_ns:
+                self._changed_bytes += found.st_size
+            return False
+
+        began_s, self._changed_bytes = time.thread_time(), 0
+        size = folders.measure(self._folders, entries_max, is_counted)
+        self._walk_at_s = time.monotonic() + (time.thread_time() - began_s) / _WALK_SHARE
+        return size
+
+    def _measure_growth(self) -> int:
+        try:
+            size = self._walk(ENTRIES_MAX)
+        except folders.Unmeasurable as error:
+            raise RunFailed("crashed", f"the command made {error}") from None
+        if self._first_bytes is None:
+            written = min(self._changed_bytes, max(0, self._measure_loss()))
+            self._first_bytes = size - written
+        return size - self._first_bytes
+
+    def check_reserve(self) -> None:
+        if any(each.is_touched() for each in self._reserves):
+            raise RunFailed("crashed", "the seller's disk is nearly full")
+
+    def check(self, unnamed: Unnamed | None) -> None:
+        """Raise RunFailed beyond the limit. `unnamed` is None once the command has ended."""
+        loss, limit = self._measure_loss(), self._spec.disk_bytes
+        held = 0
+        if unnamed is not None:
+            held = sum((unnamed.mapped_on_disk | unnamed.open_on_disk).values())
+        self._lowest_loss = min(self._lowest_loss, loss)
+        is_due = self._is_small if unnamed is None else time.monotonic() >= self._walk_at_s
+        if is_due or self._growth + held + loss - self._lowest_loss > limit:
+            self._growth = self._measure_growth()
+            self._lowest_loss = loss
+        if self._growth + held > limit:
+            what = f"the command used too much disk space: {self._growth + held} bytes"
+            raise RunFailed("crashed", name_limit(what, "disk_bytes", limit))

@@ -1,0 +1,134 @@
+"""Tries whether this machine can run containers, and which GPUs work inside one."""
+
+import os
+import platform
+import re
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from secrets import token_hex
+
+import trio
+
+from econode.selling.calling import RunFailed
+from node.containers.bubblewrap import NOT_INSTALLED, find_bubblewrap
+from node.containers.container import open_container
+from node.containers.spec import Mount, Spec
+from node.machine.gpus import list_gpus
+from node.machine.priority import NORMAL
+from node.native import folders
+from node.native.system_calls import MACHINES
+from node.work.limits import Limits
+
+ROOT = Path("/")
+_OLDEST_LINUX = (5, 14)
+"""The first release that limits processes for each user namespace."""
+_SWITCHES = {"user.max_user_namespaces": 15_000, "kernel.unprivileged_userns_clone": 1}
+_IN_DOCKER = (
+    "the node runs in a container that forbids namespaces; the machine's owner can run it on the "
+    "host, or as an ordinary user with `--security-opt seccomp=unconfined --security-opt "
+    "apparmor=unconfined --security-opt systempaths=unconfined`"
+)
+_APPARMOR = (
+    "AppArmor forbids user namespaces; the machine's owner can permit them for bubblewrap by "
+    "`sudo apt install apparmor-profiles && sudo cp "
+    "/usr/share/apparmor/extra-profiles/bwrap-userns-restrict /etc/apparmor.d/ && "
+    "sudo apparmor_parser -r /etc/apparmor.d/bwrap-userns-restrict`"
+)
+
+
+async def find_obstacle(scratch: Path) -> str:
+    """Why containers do not work here, with a remedy; empty if a trial below `scratch` passes."""
+    if sys.platform != "linux" or platform.machine() not in MACHINES:
+        found = f"{platform.system()} on {platform.machine()}"
+        remedy = "the machine's owner can run the node in a virtual machine"
+        return f"containers need Linux on x86_64 or aarch64, got {found}; {remedy}"
+    release = platform.release()
+    if tuple(map(int, re.findall(r"\d+", release)[:2])) < _OLDEST_LINUX:
+        return f"containers need Linux 5.14, got {release}; the machine's owner can upgrade it"
+    if find_bubblewrap() is None:
+        return NOT_INSTALLED
+    failure = await _try_command(scratch, ["true"])
+    if re.search("namespace|not permitted|denied", failure):
+        return f"{_explain_refusal()} ({failure})"
+    return failure
+
+
+def _read_setting(name: str) -> str:
+    """The value of a sysctl; empty if the kernel lacks or hides it."""
+    path = ROOT / "proc/sys" / name.replace(".", "/")
+    return path.read_text().strip() if os.access(path, os.R_OK) else ""
+
+
+def _explain_refusal() -> str:
+    for name, value in _SWITCHES.items():
+        if _read_setting(name) == "0":
+            remedy = f"the machine's owner can run `sudo sysctl {name}={value}`"
+            return f"user namespaces are turned off; {remedy}"
+    if any((ROOT / name).exists() for name in (".dockerenv", "run/.containerenv")):
+        return _IN_DOCKER
+    if _read_setting("kernel.apparmor_restrict_unprivileged_userns") == "1":
+        return _APPARMOR
+    remedy = "the machine's owner can permit them in the service or container that runs the node"
+    return f"the system refuses user namespaces or mounts in them; {remedy}"
+
+
+async def list_working_gpus(scratch: Path) -> list[str]:
+    """The CUDA names of the GPUs that run a kernel inside a container."""
+    return [name for name in list_gpus() if not await find_gpu_obstacle(scratch, name)]
+
+
+async def find_gpu_obstacle(scratch: Path, name: str) -> str:
+    """Why the GPU `name` fails its self-test inside a container; empty if it passes."""
+    command, mounts = _plan_gpu_trial()
+    return await _try_command(scratch, command, mounts, [name])
+
+
+def _plan_gpu_trial() -> tuple[list[str], list[Mount]]:
+    source = Path(__file__).with_name("gpu_trial.py").read_text()
+    prefix = Path(sys.base_prefix).resolve()
+    python = prefix / "bin" / f"python3.{sys.version_info.minor}"
+    return [str(python), "-IS", "-c", source], [Mount(prefix, str(prefix))]
+
+
+async def _try_command(
+    scratch: Path, argv: Sequence[str], mounts: Sequence[Mount] = (), gpus: Sequence[str] = ()
+) -> str:
+    """Run a command that prints little in a container. Returns why it failed; empty if not."""
+    top = scratch / f"trial-{token_hex(8)}"
+    spec = Spec(
+        argv=argv,
+        variables={},
+        folder=top / "folder",
+        path="/trial",
+        scratch=top / "scratch",
+        mounts=mounts,
+        cores=1,
+        memory_bytes=2 << 30,
+        disk_bytes=64 << 20,
+        limits=Limits(),
+        priority=NORMAL,
+        gpus=gpus,
+    )
+    reading, writing = os.pipe()
+    try:
+        spec.folder.mkdir(parents=True)
+        async with open_container(spec, reading, writing, writing) as container:
+            code = await container.wait(trio.current_time)
+        return f"a trial in a container ended with {code}: {_read_rest(reading)}" if code else ""
+    except RunFailed as failure:
+        return failure.detail
+    except OSError as error:
+        return f"cannot make a container's folder: {error.strerror}; check the node's home"
+    finally:
+        os.close(reading)
+        os.close(writing)
+        folders.remove(top)
+
+
+def _read_rest(pipe: int) -> str:
+    os.set_blocking(pipe, False)
+    try:
+        return os.read(pipe, 4_096).decode(errors="replace").strip().rpartition("\n")[2]
+    except BlockingIOError:
+        return "it printed nothing"

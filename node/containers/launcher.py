@@ -1,0 +1,90 @@
+"""A script that sets a container's resource limits, leaves root, and becomes bubblewrap.
+
+Its argument is a descriptor with the node's plan. It imports little, since each start waits for it.
+"""
+
+import _signal  # type: ignore[import-not-found]
+import fcntl
+import marshal
+import os
+import resource
+import sys
+
+STAGE = "/tmp"
+"""The folder in which bubblewrap finds a root node's private files, each under its index."""
+_NEW_MOUNTS, _BIND, _RECURSIVE, _SLAVE = 0x20000, 0x1000, 0x4000, 0x80000
+
+
+def _stage(sources: list[str]) -> None:
+    """Mount `sources` where any user reaches them, in a mount namespace of this process alone."""
+    import ctypes
+
+    libc = ctypes.CDLL(None, use_errno=True)
+
+    def mount(source: str, target: str, flags: int) -> None:
+        if libc.mount(source.encode(), target.encode(), b"tmpfs", ctypes.c_ulong(flags), None):
+            raise OSError(f"cannot mount {target}: {os.strerror(ctypes.get_errno())}")
+
+    if libc.unshare(_NEW_MOUNTS):
+        raise OSError(f"cannot create a mount namespace: {os.strerror(ctypes.get_errno())}")
+    mount("none", "/", _RECURSIVE | _SLAVE)
+    opened = [os.open(source, os.O_PATH) for source in sources]
+    mount("tmpfs", STAGE, 0)
+    for index, descriptor in enumerate(opened):
+        source, target = f"/proc/self/fd/{descriptor}", f"{STAGE}/{index}"
+        if os.path.isdir(source):
+            os.mkdir(target)
+        else:
+            os.mknod(target)
+        mount(source, target, _BIND | _RECURSIVE)
+        os.close(descriptor)
+
+
+def _renumber(descriptors: list[int]) -> None:
+    """Pass on only `descriptors`, with the numbers from 3. A shell can name none above 9."""
+    copies = [fcntl.fcntl(each, fcntl.F_DUPFD_CLOEXEC, 32) for each in descriptors]
+    for each in set(descriptors) - {0, 1, 2}:
+        os.close(each)
+    for number, each in enumerate(copies, 3):
+        os.dup2(each, number)
+
+
+def _limit(files_max: int) -> None:
+    wanted = {
+        resource.RLIMIT_CORE: 1,  # unlike 0, this also keeps dumps from crash reporters
+        resource.RLIMIT_NICE: 0,
+        resource.RLIMIT_RTPRIO: 0,
+        resource.RLIMIT_NOFILE: files_max,
+    }
+    for kind, value in wanted.items():
+        hard = resource.getrlimit(kind)[1]
+        lowest = value if hard == resource.RLIM_INFINITY else min(value, hard)
+        resource.setrlimit(kind, (lowest, lowest))
+
+
+def _launch() -> None:
+    with open(int(sys.argv[1]), "rb") as file:
+        plan = marshal.load(file)
+    with open("/proc/self/oom_score_adj", "wb") as score:
+        score.write(b"1000")
+    os.umask(0o022)
+    if plan["owner"]:
+        user, group = plan["owner"]
+        _stage(plan["sources"])
+        os.setgroups(plan["groups"])
+        os.setresgid(group, group, group)
+        os.setresuid(user, user, user)
+    _renumber(plan["descriptors"])
+    _limit(plan["files_max"])
+    # Signals that Python or the node's parent ignore would stay ignored in the command.
+    for number in _signal.valid_signals() - {_signal.SIGKILL, _signal.SIGSTOP}:
+        _signal.signal(number, _signal.SIG_DFL)
+    _signal.pthread_sigmask(_signal.SIG_SETMASK, ())
+    os.execve(plan["command"][0], plan["command"], {})
+
+
+if __name__ == "__main__":
+    try:
+        _launch()
+    except OSError as error:
+        sys.exit(str(error))

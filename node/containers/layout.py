@@ -1,0 +1,170 @@
+"""Lays out a container's file system, as options for bubblewrap."""
+
+import glob
+import os
+import shutil
+from collections.abc import Sequence
+from contextlib import ExitStack
+from pathlib import Path, PurePosixPath
+
+from econode.selling.calling import RunFailed
+from node.containers import gpus
+from node.containers.cores import describe_cpus
+from node.containers.launcher import STAGE
+from node.containers.mount_points import hand_over, prepare_point
+from node.containers.script import USER, write_script
+from node.containers.spec import (
+    HIDDEN_FOLDERS,
+    HOME,
+    START_SCRIPT,
+    SYSTEM_FOLDERS,
+    Mount,
+    Spec,
+    check_path,
+    find_owner,
+    is_system_path,
+    is_within,
+)
+
+MOUNTS_MAX = 512
+USER_ID = 1_000
+_PUBLIC_SETTINGS = """
+    alternatives ld.so.cache ld.so.conf ld.so.conf.d localtime timezone locale.alias os-release
+    debian_version redhat-release lsb-release mime.types magic protocols services fonts terminfo
+    papersize R java java-* maven/m2.conf maven/logging octave texmf ghostscript groff ImageMagick-*
+    matplotlibrc openmpi OpenCL python3 python3.* ssl/certs ssl/cert.pem ssl/openssl.cnf
+    ca-certificates/extracted pki/ca-trust pki/java pki/tls/cert.pem pki/tls/certs/ca-bundle.crt
+    crypto-policies
+"""
+"""Patterns for the entries of the host's /etc that a container sees."""
+_PUBLIC_STATE = ("/var/cache/fontconfig", "/var/lib/texmf", "/var/lib/ghostscript")
+_HARDWARE = ("/sys/devices/system/cpu", "/sys/devices/system/node")
+_MASKED = ("/proc/1/mem", "/proc/1/task/1/mem", "/proc/keys", "/proc/cmdline")
+_OWN_SETTINGS = {
+    "passwd": f"root:x:0:0::/root:/bin/sh\n{USER}:x:{USER_ID}:{USER_ID}::{HOME}:/bin/sh\n"
+    "nobody:x:65534:65534::/:/bin/false\n",
+    "group": f"root:x:0:\n{USER}:x:{USER_ID}:\nnogroup:x:65534:\n",
+    "hosts": f"127.0.0.1 localhost {USER}\n::1 ip6-localhost\n",
+    "hostname": f"{USER}\n",
+    "nsswitch.conf": "passwd: files\ngroup: files\nhosts: files\n",
+}
+_TEMPORARY = {"tmp": "/tmp", "var": "/var/tmp", "home": HOME}
+
+
+class Layout:
+    """Fills a container's scratch folder and lists its mounts. Raises RunFailed and OSError.
+
+    `cleanup` removes the mount points that were added to the buyer's folder.
+    """
+
+    def __init__(self, spec: Spec, cpus: Sequence[int], cleanup: ExitStack) -> None:
+        self._spec = spec
+        self.options: list[str] = []
+        self.sources: list[str] = []
+        """The host's paths that the launcher must stage, on a root node."""
+        self.temporary = [spec.scratch / name for name in _TEMPORARY]
+        self.devices = gpus.list_devices(spec.gpus)
+        _check(spec)
+        hidden = [x for x in HIDDEN_FOLDERS if os.path.isdir(x) and os.path.realpath(x) == x]
+        self._add_system(hidden)
+        self._add_settings()
+        texts = {START_SCRIPT: write_script(spec), **describe_cpus(spec.cores, cpus)}
+        for target, text in texts.items():
+            source = spec.scratch / os.path.basename(target)
+            _write(source, text)
+            self._bind("--ro-bind", Mount(source, target))
+        self._add_folders(hidden, cleanup)
+        # These are in memory, and nothing would count what is written there.
+        for folder in ("/", "/dev", *hidden):
+            if folder != spec.path:
+                self.options += ["--remount-ro", folder]
+
+    def _bind(self, option: str, mount: Mount) -> None:
+        source = str(mount.source.resolve(strict=True))
+        if find_owner():
+            self.sources.append(source)
+            source = f"{STAGE}/{len(self.sources) - 1}"
+        self.options += [option, source, mount.target]
+
+    def _add_system(self, hidden: list[str]) -> None:
+        for_gpus = gpus.SYSTEM_FILES if self.devices else ()
+        for path in (*SYSTEM_FOLDERS, *_PUBLIC_STATE, *_HARDWARE, *for_gpus):
+            if os.path.islink(path):
+                self.options += ["--symlink", os.readlink(path), path]
+            elif os.path.exists(path):
+                self.options += ["--ro-bind", path, path]
+        self.options += ["--proc", "/proc", "--dev", "/dev"]
+        for path in (*hidden, "/dev/shm"):
+            self.options += ["--tmpfs", path]
+        for path in _MASKED:
+            if is_within(path, "/proc/1") or os.path.exists(path):
+                self.options += ["--dev-bind", os.devnull, path]
+        for device in self.devices:
+            self._bind("--dev-bind", Mount(device, f"/dev/{device.name}"))
+
+    def _add_settings(self) -> None:
+        """Build /etc. Single files are copied, which is faster than mounting them."""
+        folder = self._spec.scratch / "etc"
+        folder.mkdir()
+        hand_over(folder)
+        for name, text in _OWN_SETTINGS.items():
+            _write(folder / name, text)
+        (folder / "mtab").symlink_to("/proc/self/mounts")
+        self._bind("--bind", Mount(folder, "/etc"))
+        for path in _list_public_settings():
+            if path.is_symlink() and is_system_path(str(path.resolve())):
+                self.options += ["--symlink", str(path.resolve()), str(path)]
+            elif path.is_file() and path.parent == Path("/etc"):
+                shutil.copy(path, folder)
+            else:
+                self.options += ["--ro-bind", str(path), str(path)]
+        self.options += ["--remount-ro", "/etc"]
+
+    def _add_folders(self, hidden: list[str], cleanup: ExitStack) -> None:
+        """Mount the temporary folders and the buyer's, each before those inside it."""
+        spec = self._spec
+        for folder in self.temporary:
+            folder.mkdir()
+        writable = [Mount(folder, _TEMPORARY[folder.name]) for folder in self.temporary]
+        writable.append(Mount(spec.folder, spec.path))
+        for mount in writable:
+            hand_over(mount.source)
+        wanted = {mount.target: mount for mount in (*writable, *_list_mounts(spec))}
+        for target, mount in sorted(wanted.items()):
+            if is_within(target, *_PUBLIC_STATE, *set(HIDDEN_FOLDERS).difference(hidden)):
+                detail = f"this seller cannot mount anything at {target!r}; move the folder"
+                raise RunFailed("crashed", detail)
+            parents = map(str, PurePosixPath(target).parents)
+            if outer := next(filter(None, map(wanted.get, parents)), None):
+                prepare_point(mount, outer, cleanup if outer in writable else None)
+            self._bind("--bind" if mount in writable else "--ro-bind", mount)
+
+
+def _write(path: Path, text: str) -> None:
+    path.write_bytes(text.encode(errors="surrogateescape"))
+    path.chmod(0o644)
+
+
+def _list_public_settings() -> list[Path]:
+    paths = [Path(x) for pattern in _PUBLIC_SETTINGS.split() for x in glob.glob(f"/etc/{pattern}")]
+    return [path for path in paths if os.path.exists(path) and path.stat().st_mode & 0o004]
+
+
+def _list_mounts(spec: Spec) -> list[Mount]:
+    """The mounts, without repetitions and without system files that are in place anyway."""
+    mounts = dict.fromkeys(spec.mounts)
+    return [x for x in mounts if not (str(x.source) == x.target and is_system_path(x.target))]
+
+
+def _check(spec: Spec) -> None:
+    if len(spec.mounts) > MOUNTS_MAX:
+        raise RunFailed("crashed", f"expected at most {MOUNTS_MAX} mounts, got {len(spec.mounts)}")
+    if is_system_path(str(spec.scratch.resolve())):
+        detail = "the seller's home is in a system folder, which containers can read"
+        raise RunFailed("crashed", f"{detail}; move it, for example to /var/lib/econode")
+    targets = [spec.path, *(mount.target for mount in _list_mounts(spec))]
+    for target in targets:
+        if flaw := check_path(target):
+            raise RunFailed("crashed", flaw)
+        if (count := targets.count(target)) > 1:
+            raise RunFailed("crashed", f"expected one mount at {target!r}, got {count}")

@@ -1,0 +1,72 @@
+"""Makes and removes mount points in untrusted folders.
+
+bubblewrap follows links while the host's files are still in its reach, so it must meet none.
+"""
+
+import os
+import stat
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path, PurePosixPath
+
+from econode.selling.calling import RunFailed
+from node.containers.spec import Mount, find_owner
+
+
+def hand_over(path: Path) -> None:
+    """Make the container's user the owner of `path`."""
+    if owner := find_owner():
+        os.chown(path, *owner, follow_symlinks=False)
+
+
+def prepare_point(mount: Mount, outer: Mount, cleanup: ExitStack | None) -> None:
+    """Check the place of `mount` inside `outer`. Raises RunFailed and OSError.
+
+    Missing parts are created, and removed by `cleanup`. Without it, `outer` is never changed.
+    """
+    names = PurePosixPath(mount.target).relative_to(outer.target).parts
+    for depth in range(1, len(names) + 1):
+        path = outer.source.joinpath(*names[:depth])
+        is_folder = depth < len(names) or mount.source.is_dir()
+        if cleanup is not None and not os.path.lexists(path):
+            if is_folder:
+                path.mkdir()
+            else:
+                path.touch(exist_ok=False)
+            cleanup.callback(_remove_if_empty, outer.source, names[:depth])
+            hand_over(path)
+        expected, found = "a folder" if is_folder else "a file", _name_kind(path)
+        if found != expected:
+            place = "/".join((outer.target, *names[:depth]))
+            detail = f"cannot mount {mount.target!r}: expected {expected} at {place!r}, got {found}"
+            raise RunFailed("crashed", f"{detail}; move one of the two")
+
+
+def _name_kind(path: Path) -> str:
+    if not os.path.lexists(path):
+        return "nothing"
+    kinds = {stat.S_IFDIR: "a folder", stat.S_IFREG: "a file", stat.S_IFLNK: "a link"}
+    return kinds.get(stat.S_IFMT(path.lstat().st_mode), "a special file")
+
+
+@contextmanager
+def _open_below(top: Path, names: Sequence[str]) -> Iterator[int]:
+    folder = os.open(top, os.O_PATH)
+    try:
+        for name in names:
+            above = folder
+            folder = os.open(name, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=above)
+            os.close(above)
+        yield folder
+    finally:
+        os.close(folder)
+
+
+def _remove_if_empty(top: Path, names: Sequence[str]) -> None:
+    """Remove a mount point or one of its parents, unless the program has filled or moved it."""
+    with suppress(OSError), _open_below(top, names[:-1]) as folder:
+        found = os.lstat(names[-1], dir_fd=folder)
+        if stat.S_ISDIR(found.st_mode):
+            os.rmdir(names[-1], dir_fd=folder)
+        elif found.st_size == 0:
+            os.unlink(names[-1], dir_fd=folder)

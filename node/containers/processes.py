@@ -1,0 +1,164 @@
+"""Lists, measures and signals a container's processes, through the container's own /proc."""
+
+import os
+import re
+import signal
+import stat
+from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+from typing import NamedTuple
+
+from node.native.confinement import call_libc
+
+GONE = (FileNotFoundError, ProcessLookupError)
+_PIDFD_SEND_SIGNAL = 424
+_SIZES = re.compile(rb"\n(\w+):\s+(\d+) kB")
+_SHARED_MEMORY = (b"/memfd:", b"/dev/zero ", b"[anon_shmem:")
+
+
+class Process(NamedTuple):
+    """A snapshot of one process. Its ids are those inside the container."""
+
+    pid: int
+    began: int
+    state: bytes
+    group: int
+    session: int
+    threads: int
+    own_ticks: int
+    reaped_ticks: int
+    folder: str
+    """The folder in /proc of a living thread: an ended one shows neither memory nor files."""
+
+
+class Unnamed(NamedTuple):
+    """The bytes, by inode, of files that processes hold but that are in no folder."""
+
+    in_memory: dict[int, int]
+    open_on_disk: dict[int, int]
+    mapped_on_disk: dict[int, int]
+
+
+def read_file(path: str) -> bytes:
+    with open(path, "rb", buffering=0) as file:
+        return file.read()
+
+
+def read_sizes(path: str) -> dict[bytes, int]:
+    """The sizes in a file such as /proc/PID/status, in bytes; empty if the process has ended."""
+    try:
+        return {key: int(value) << 10 for key, value in _SIZES.findall(read_file(path))}
+    except GONE:
+        return {}
+
+
+def _read_stat(folder: str) -> list[bytes]:
+    return read_file(f"{folder}/stat").rpartition(b")")[2].split()
+
+
+def _send(descriptor: int, number: int) -> None:
+    with suppress(ProcessLookupError):
+        call_libc("send a signal", "syscall", _PIDFD_SEND_SIGNAL, descriptor, number, 0, 0)
+
+
+class Processes:
+    """The processes of the container whose process 1 has the id `init` on the host.
+
+    Create this object before the buyer's command starts. Raises OSError.
+    """
+
+    def __init__(self, init: int, cleanup: ExitStack) -> None:
+        def hold(path: str) -> int:
+            descriptor = os.open(f"/proc/{init}/{path}", os.O_RDONLY | os.O_DIRECTORY)
+            cleanup.callback(os.close, descriptor)
+            return descriptor
+
+        self._init = hold("")
+        self._proc = f"/proc/self/fd/{hold('root/proc')}"
+        self._shared = hold("root/dev/shm")
+
+    def list_ids(self) -> set[int]:
+        return {int(name) for name in os.listdir(self._proc) if name.isdigit()}
+
+    def list_all(self) -> Iterator[Process]:
+        """Yield the processes by rising id, so mostly parents before their children."""
+        for pid in sorted(self.list_ids()):
+            with suppress(*GONE):
+                yield self.read(pid)
+
+    def read(self, pid: int) -> Process:
+        folder = f"{self._proc}/{pid}"
+        fields = _read_stat(folder)
+        state = fields[0]
+        if state == b"Z" and (threads := os.listdir(f"{folder}/task")[1:]):
+            folder = f"{folder}/task/{threads[0]}"
+            state = _read_stat(folder)[0]
+        return Process(
+            pid=pid,
+            began=int(fields[19]),
+            state=state,
+            group=int(fields[2]),
+            session=int(fields[3]),
+            threads=int(fields[17]),
+            own_ticks=int(fields[11]) + int(fields[12]),
+            reaped_ticks=int(fields[13]) + int(fields[14]),
+            folder=folder,
+        )
+
+    def send(self, pid: int, number: int) -> None:
+        with suppress(*GONE):
+            descriptor = os.open(f"{self._proc}/{pid}", os.O_RDONLY)
+            try:
+                _send(descriptor, number)
+            finally:
+                os.close(descriptor)
+
+    def kill(self) -> None:
+        """Kill process 1, upon which the kernel kills all others."""
+        _send(self._init, signal.SIGKILL)
+
+    def have_ended(self) -> bool:
+        """Whether process 1 has ended, which it does last."""
+        try:
+            return _read_stat(f"/proc/self/fd/{self._init}")[0] in b"ZX"
+        except GONE:
+            return True
+
+    def lower_session(self, pid: int) -> None:
+        """Give a process's session the lowest priority. Each new session begins at normal."""
+        path = f"{self._proc}/{pid}/autogroup"
+        # Linux permits ten such changes a second, and none for a process that is ending.
+        with suppress(*GONE, BlockingIOError, PermissionError):
+            if not read_file(path).endswith(b" 19\n"):
+                with open(path, "wb", buffering=0) as file:
+                    file.write(b"19")
+
+    def measure_shared_folder(self) -> int:
+        """The bytes in /dev/shm, with a kilobyte for each inode."""
+        found = os.statvfs(self._shared)
+        inodes = found.f_files - found.f_ffree
+        return (found.f_blocks - found.f_bfree) * found.f_frsize + (inodes << 10)
+
+    def add_unnamed(self, process: Process, unnamed: Unnamed) -> None:
+        """Add the deleted files and the anonymous shared memory of a process. Raises OSError."""
+        shared_device = os.fstat(self._shared).st_dev
+        for line in read_file(f"{process.folder}/maps").split(b"\n"):
+            if not (line.endswith(b" (deleted)") or b"[anon_shmem:" in line):
+                continue
+            span, _, offset, device, inode, name = line.split(maxsplit=5)
+            is_in_folder = os.makedev(*(int(x, 16) for x in device.split(b":"))) == shared_device
+            if is_in_folder or name.startswith(b"/[aio]"):
+                continue
+            low, high = (int(each, 16) for each in span.split(b"-"))
+            sizes = unnamed.in_memory if name.startswith(_SHARED_MEMORY) else unnamed.mapped_on_disk
+            sizes[int(inode)] = max(sizes.get(int(inode), 0), int(offset, 16) + high - low)
+        for number in os.listdir(f"{process.folder}/fd"):
+            path = f"{process.folder}/fd/{number}"
+            with suppress(*GONE):
+                found = os.stat(path)
+                if found.st_nlink or not stat.S_ISREG(found.st_mode):
+                    continue
+                if os.readlink(path).startswith("/memfd:"):
+                    unnamed.in_memory[found.st_ino] = found.st_blocks * 512
+                elif found.st_dev != shared_device:
+                    unnamed.open_on_disk[found.st_ino] = found.st_blocks * 512

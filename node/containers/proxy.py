@@ -1,0 +1,1 @@
+"""The proxy of containers that may use the network."""

@@ -1,0 +1,62 @@
+"""Writes the shell script that starts a buyer's command inside its container.
+
+The buyer's arguments and variables are only in this script, so they cannot affect bubblewrap.
+"""
+
+import re
+import shlex
+
+from econode.selling.calling import RunFailed
+from node.containers.spec import HOME, SYSTEM_PATH, Spec
+from node.machine.gpus import VISIBLE
+
+USER = "econode"
+PROXY_PORT = 3128
+_THREAD_COUNTS = ("OMP_NUM_THREADS", "PYTHON_CPU_COUNT")
+"""OpenBLAS, MKL and `nproc` follow the first, so a program that lowers it still controls them."""
+_PROXIES = ("http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY")
+_EXPORTABLE = re.compile(r"(?!(E?UID|PPID|OPTIND|SHELLOPTS|BASH\w*)$)[A-Za-z_]\w*", re.ASCII)
+_SPARE_PROCESSES = 16
+"""The kernel permits so many processes beyond the limit, so that the node sees it exceeded."""
+
+
+def _list_variables(spec: Spec) -> dict[str, str]:
+    found = {"PATH": SYSTEM_PATH, "HOME": HOME, "LANG": "C.UTF-8", "SHELL": "/bin/sh"}
+    found |= {"USER": USER, "LOGNAME": USER}
+    found |= dict.fromkeys(_THREAD_COUNTS, str(spec.cores))
+    if spec.has_network:
+        found |= dict.fromkeys(_PROXIES, f"http://127.0.0.1:{PROXY_PORT}")
+        found |= dict.fromkeys(("no_proxy", "NO_PROXY"), f"localhost,127.0.0.1,::1,{USER}")
+    if spec.gpus:  # CUDA numbers only the devices that it can open
+        found[VISIBLE] = ",".join(map(str, range(len(spec.gpus))))
+    return found | dict(spec.variables)
+
+
+def write_script(spec: Spec) -> str:
+    """The script. It prints a line, awaits one, and takes descriptors 3 to 5 as its streams."""
+    if not spec.argv or spec.argv[0].startswith("-"):
+        raise RunFailed("crashed", f"expected a program's name, got {list(spec.argv[:1])}")
+    processes = spec.limits.processes_max + _SPARE_PROCESSES
+    lines = [
+        "if ulimit -u >/dev/null 2>&1; then set -- -u; else set -- -p; fi",  # dash has -p
+        f'[ "$(ulimit -H $1)" -lt {processes} ] 2>/dev/null || ulimit $1 {processes} || exit',
+        "echo",
+        "read -r _ || exit",
+        "exec <&3 >&4 2>&5 3<&- 4>&- 5>&-",
+    ]
+    unusual = []
+    for name, value in _list_variables(spec).items():
+        if not name or "=" in name:
+            raise RunFailed("crashed", f"expected a variable's name without =, got {name[:80]!r}")
+        if _EXPORTABLE.fullmatch(name):
+            lines.append(f"export {name}={shlex.quote(value)}")
+        else:  # only these go through `env`, whose arguments all of the host's users can read
+            unusual.append(f"{name}={value}")
+    prefix = ["/usr/bin/env", "--", *unusual] if unusual else []
+    if unusual and "=" in spec.argv[0]:  # `env` would take the program for a variable
+        prefix += ["/usr/bin/nice", "-n", "0"]
+    lines.append(f"exec {shlex.join([*prefix, *spec.argv])}\n")
+    script = "\n".join(lines)
+    if re.search("[\0\ud800-\udc7f\udd00-\udfff]", script):
+        raise RunFailed("crashed", "expected text in arguments and variables, got other bytes")
+    return script

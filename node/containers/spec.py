@@ -1,0 +1,96 @@
+"""Describes a container, and checks the paths and programs that a buyer may name."""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+from node.machine.priority import Priority
+from node.native.confinement import NOBODY
+from node.work.limits import Limits
+
+SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+SYSTEM_FOLDERS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32")
+HIDDEN_FOLDERS = ("/usr/src", "/usr/local/src", "/usr/local/etc", "/usr/local/var")
+"""The parts of SYSTEM_FOLDERS that hold the owner's own files. A container sees them empty."""
+HOME, START_SCRIPT = "/run/container/home", "/run/container/start"
+_RESERVED = (*SYSTEM_FOLDERS, "/etc", "/proc", "/sys", "/dev", "/run/container")
+_LONGEST_PATH, _LONGEST_NAME = 2_048, 255
+
+
+class Mount(NamedTuple):
+    """A file or folder of the host, which the container can read at `target`."""
+
+    source: Path
+    target: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Spec:
+    """One container. `argv`, `variables`, `path` and the targets of `mounts` may be hostile."""
+
+    argv: Sequence[str]
+    variables: Mapping[str, str]
+    folder: Path
+    """The writable copy of the buyer's folder. No other container may use it meanwhile."""
+    path: str
+    """The absolute path of `folder` inside the container, and the working folder."""
+    scratch: Path
+    """A folder for /tmp and HOME, which is created at the start and removed at the end."""
+    mounts: Sequence[Mount] = ()
+    cores: int
+    memory_bytes: int
+    disk_bytes: int
+    """The permitted growth of `folder` and `scratch` together."""
+    limits: Limits
+    priority: Priority
+    has_network: bool = False
+    gpus: Sequence[str] = ()
+
+
+def is_within(path: str, *folders: str) -> bool:
+    """Whether the normalised `path` is one of `folders`, or below one."""
+    return any(f"{path}/".startswith(f"{folder}/") for folder in folders)
+
+
+def is_system_path(path: str) -> bool:
+    """Whether every container sees the host's file at this normalised path."""
+    return is_within(path, *SYSTEM_FOLDERS) and not is_within(path, *HIDDEN_FOLDERS)
+
+
+def check_path(path: str) -> str:
+    """Why nothing can be mounted at `path`, with a remedy; empty if something can."""
+    remedy = "move the folder to a path such as /home/you/project"
+    shown = repr(path[:200])
+    names = path.split("/")[1:]
+    if not path.startswith("/") or {"", ".", ".."}.intersection(names):
+        return f"expected an absolute path below /, without . or .., got {shown}; {remedy}"
+    if any(each < " " or "\ud800" <= each <= "\udfff" for each in path):
+        return f"expected a path in UTF-8 without control characters, got {shown}; {remedy}"
+    if len(path.encode()) > _LONGEST_PATH or any(len(x.encode()) > _LONGEST_NAME for x in names):
+        expected = f"at most {_LONGEST_PATH} bytes in a path and {_LONGEST_NAME} in a name"
+        return f"expected {expected}, got {shown}; {remedy}"
+    if is_within(path, *HIDDEN_FOLDERS):
+        return ""
+    for folder in _RESERVED:
+        if is_within(path, folder) or is_within(folder, path):
+            return f"expected a path apart from the system's {folder}, got {shown}; {remedy}"
+    return ""
+
+
+def find_owner() -> tuple[int, int] | None:
+    """The user and group that must own a container's files; None if they are the node's own."""
+    return (NOBODY, NOBODY) if os.geteuid() == 0 else None
+
+
+def has_program(name: str) -> bool:
+    """Whether a container finds this system program, given by its name or absolute path."""
+    if "\0" in name or ".." in PurePosixPath(name).parts:
+        return False
+    if "/" not in name:
+        return any(has_program(f"{folder}/{name}") for folder in SYSTEM_PATH.split(":"))
+    if not (is_system_path(os.path.normpath(name)) and os.path.isfile(name)):
+        return False
+    is_runnable = os.stat(name).st_mode & 0o001 if find_owner() else os.access(name, os.X_OK)
+    return bool(is_runnable) and is_system_path(os.path.realpath(name))

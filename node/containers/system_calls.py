@@ -1,0 +1,65 @@
+"""Builds a container's seccomp filter: no namespaces, and none of the calls that engines deny.
+
+The tables write a call as NAME:NUMBER ON X86_64:NUMBER ON AARCH64.
+"""
+
+import errno
+from functools import cache
+
+from node.native.system_calls import MACHINES, answer, choose, number_calls, pack_steps
+
+_REFUSED = """
+    unshare:272:97 setns:308:268 mount:165:40 umount2:166:39 pivot_root:155:41 chroot:161:51
+    open_tree:428:428 move_mount:429:429 fsopen:430:430 fsconfig:431:431 fsmount:432:432
+    fspick:433:433 mount_setattr:442:442 add_key:248:217 request_key:249:218 keyctl:250:219
+    bpf:321:280 perf_event_open:298:241 userfaultfd:323:282 syslog:103:116 acct:163:89
+    init_module:175:105 finit_module:313:273 delete_module:176:106 kexec_load:246:104
+    kexec_file_load:320:294 reboot:169:142 swapon:167:224 swapoff:168:225 quotactl:179:60
+    quotactl_fd:443:443 open_by_handle_at:304:265 fanotify_init:300:262 settimeofday:164:170
+    clock_settime:227:112 iopl:172: ioperm:173: modify_ldt:154: uselib:134: ustat:136: sysfs:139:
+    _sysctl:156: lookup_dcookie:212:18 vhangup:153:58 kcmp:312:272 pidfd_getfd:438:438
+    process_madvise:440:440 move_pages:279:239 migrate_pages:256:238
+"""
+_ABSENT = """
+    clone3:435:435 io_uring_setup:425:425 io_uring_enter:426:426 io_uring_register:427:427
+    shmget:29:194 msgget:68:186 semget:64:190 memfd_secret:447:447 vmsplice:278:75
+"""
+"""Calls whose arguments a filter cannot read, or which hold memory that the node cannot count."""
+_IGNORED = "sched_setaffinity:203:122 ioprio_set:251:30"
+"""Calls that do nothing and report success, since OpenMP and MPI end if they cannot pin threads."""
+_NEWEST_CALL = 456
+_LOAD, _IF_EQUAL, _IF_ABOVE = 0x20, 0x15, 0x25
+_ALLOW, _ERROR, _END, _ALL = 0x7FFF0000, 0x00050000, 0x80000000, 0xFFFFFFFF
+_NEW_NAMESPACES = 0x7E020000
+_FAMILIES = (1, 2, 10, 16)  # Unix, IPv4, IPv6 and netlink; vsock would reach the hypervisor
+_TYPING = (0x5412, 0x541C, 0x5423)  # TIOCSTI, TIOCLINUX, TIOCSETD
+_RESERVING = (0x40305828, 0x4030582A, 0x40305839)  # the ioctls that act as fallocate
+_SET_DUMPABLE = 4
+
+
+@cache
+def build_filter(machine: str) -> bytes:
+    """Build the BPF program for the architecture `machine`."""
+    refusal, absence = _ERROR | errno.EPERM, _ERROR | errno.ENOSYS
+    sockets = choose([(0, _ALL, _FAMILIES)], _ALLOW, _ERROR | errno.EAFNOSUPPORT)
+    bodies = {
+        _REFUSED: [answer(refusal)],
+        _ABSENT: [answer(absence)],
+        _IGNORED: [answer(_ERROR)],
+        # One call could fill the disk between two polls. The C library writes zeros instead.
+        "fallocate:285:47": [answer(_ERROR | errno.EOPNOTSUPP)],
+        "clone:56:220": choose([(0, _NEW_NAMESPACES, (0,))], _ALLOW, refusal),
+        "socket:41:198 socketpair:53:199": sockets,
+        "ioctl:16:29": choose([(2, _ALL, _TYPING + _RESERVING)], refusal, _ALLOW),
+        # A process that is not dumpable hides its open files from the node.
+        "prctl:157:167": choose([(0, _ALL, (_SET_DUMPABLE,))], _ERROR, _ALLOW),
+        # Process 1 ties the container's life to the node's, so nothing may control it.
+        "ptrace:101:117": choose([(2, _ALL, (1,))], refusal, _ALLOW),
+        "process_vm_writev:311:271": choose([(0, _ALL, (1,))], refusal, _ALLOW),
+    }
+    steps = [(_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, MACHINES[machine][1]), answer(_END)]
+    steps += [(_LOAD, 0, 0, 0), (_IF_ABOVE, 0, 1, _NEWEST_CALL), answer(absence)]
+    for calls, body in bodies.items():
+        for number in number_calls(calls.split(), machine):
+            steps += [(_IF_EQUAL, 0, len(body), number), *body]
+    return pack_steps([*steps, answer(_ALLOW)])

@@ -1,0 +1,101 @@
+"""Measures a container's memory, CPU time and processes, and enforces their limits."""
+
+import os
+import time
+from collections import Counter
+from contextlib import suppress
+
+from econode.selling.calling import RunFailed, fail_at_limit
+from node.containers.processes import GONE, Process, Processes, Unnamed, read_sizes
+from node.containers.spec import Spec
+
+_SURVEY_SHARE, _SURVEY_PAUSE_S = 0.005, 10.0
+"""Surveys take this share of a core, unless they would then be further apart than this."""
+_DENIED_SURVEYS = 10
+_BORROWING_POLLS = 5
+
+
+class Usage:
+    """A container's totals. A poll reads counters; a rarer survey walks page tables and files."""
+
+    def __init__(self, spec: Spec, processes: Processes) -> None:
+        self._spec, self._processes = spec, processes
+        self.memory_bytes = 0
+        self.cpu_s = 0.0
+        self.unnamed = Unnamed({}, {}, {})
+        self._members: dict[tuple[int, int], Process] = {}
+        self._denials = Counter[int]()
+        self._ended_ticks = self._overlap_bytes = self._unnamed_bytes = self._excesses = 0
+        self._survey_at_s = 0.0
+
+    def poll(self) -> None:
+        """Update the totals. Blocks. Raises RunFailed at a limit, and OSError."""
+        limits = self._spec.limits
+        members = list(self._processes.list_all())
+        self._count_time(members)
+        if sum(each.threads for each in members if each.pid != 1) > limits.processes_max:
+            what = "the command started too many processes and threads"
+            raise fail_at_limit("crashed", what, "processes_max", limits)
+        if self.cpu_s > limits.cpu_s:
+            raise fail_at_limit("timeout", "the command used too much CPU time", "cpu_s", limits)
+        self._check_memory(members)
+        if self._spec.priority.is_idle:
+            for pid in {x.session: x.pid for x in members if x.state != b"Z"}.values():
+                self._processes.lower_session(pid)
+
+    def _count_time(self, members: list[Process]) -> None:
+        """A parent inherits its children's time, unless it ignores SIGCHLD. Then each child counts
+        with its time at the last poll."""
+        earlier = self._members
+        self._members = {(each.pid, each.began): each for each in members}
+        self._ended_ticks += sum(earlier[key].own_ticks for key in earlier.keys() - self._members)
+        reaped = sum(each.reaped_ticks for each in members)
+        ticks = sum(each.own_ticks for each in members) + max(reaped, self._ended_ticks)
+        self.cpu_s = max(self.cpu_s, ticks / os.sysconf("SC_CLK_TCK"))
+
+    def _check_memory(self, members: list[Process]) -> None:
+        pages, other = {}, self._processes.measure_shared_folder()
+        for each in members:
+            sizes = read_sizes(f"{each.folder}/status")
+            pages[each] = sizes.get(b"RssAnon", 0) + sizes.get(b"VmSwap", 0)
+            other += sizes.get(b"VmPTE", 0) + sizes.get(b"HugetlbPages", 0)
+
+        def add_up() -> int:
+            counted_once = max([sum(pages.values()) - self._overlap_bytes, 0, *pages.values()])
+            return counted_once + other + self._unnamed_bytes
+
+        if add_up() > self._spec.memory_bytes or time.monotonic() >= self._survey_at_s:
+            self._survey(pages)
+        self.memory_bytes = add_up()
+        self._excesses = self._excesses + 1 if self.memory_bytes > self._spec.memory_bytes else 0
+        # A child of vfork shows its parent's memory as its own, and shares shift while forks end.
+        is_certain = max(pages.values(), default=0) + other > self._spec.memory_bytes
+        if is_certain or self._excesses >= _BORROWING_POLLS:
+            what = f"the command used too much memory: {self.memory_bytes} bytes"
+            raise fail_at_limit("memory", what, "memory_bytes", self._spec)
+
+    def _survey(self, pages: dict[Process, int]) -> None:
+        began_s = time.thread_time()
+        unnamed, denials = Unnamed({}, {}, {}), Counter[int]()
+        self._overlap_bytes = 0
+        for each, size in pages.items():
+            if not size:
+                continue
+            try:
+                shares = read_sizes(f"{each.folder}/smaps_rollup")
+                self._overlap_bytes += size - shares.get(b"Pss_Anon", 0) - shares.get(b"SwapPss", 0)
+                with suppress(*GONE):
+                    self._processes.add_unnamed(each, unnamed)
+            except PermissionError:  # it is ending, or its program's file is unreadable
+                denials[each.pid] = self._denials[each.pid] + 1
+        if max(denials.values(), default=0) >= _DENIED_SURVEYS:
+            raise RunFailed("crashed", "a process cannot be measured; make its program readable")
+        for inode, size in unnamed.in_memory.items():  # pages outlive a mapping that shrinks
+            unnamed.in_memory[inode] = max(size, self.unnamed.in_memory.get(inode, 0))
+        self.unnamed, self._denials = unnamed, denials
+        # A mapping may be mostly untouched, but it holds no more than all shared memory.
+        machine = read_sizes("/proc/meminfo")
+        possible = machine[b"Shmem"] + machine[b"SwapTotal"] - machine[b"SwapFree"]
+        self._unnamed_bytes = min(sum(unnamed.in_memory.values()), possible)
+        cost_s = time.thread_time() - began_s
+        self._survey_at_s = time.monotonic() + min(cost_s / _SURVEY_SHARE, _SURVEY_PAUSE_S)
