@@ -22,9 +22,12 @@ def list_call_rows(
         name = tell_name(seller.peer, names.get(seller.peer))
         rows.append(("calls", _describe_outlook(seller, name)))
     if prepaid.outlook == ():
-        rows.append(("calls", "no seller is known yet"))
+        rows.append(("calls", "no other node is known to sell"))
     for runs in prepaid.runs:
         rows.append(("runs", _describe_runs(runs, tell_name(runs.peer, names.get(runs.peer)))))
+    if prepaid.selling:
+        calls = tell_count(prepaid.selling, "direct call")
+        rows.append(("runs here", f"{calls}, whose work is lost if this node stops"))
     if prepaid.owes:
         owed = tell_count(prepaid.owes, "credit")
         rows.append(("owes", f"{owed} for work on account; it pays as soon as the committee can"))
@@ -61,7 +64,8 @@ def _describe_outlook(seller: SellerOutlook, name: str) -> str:
 
 
 def _describe_runs(runs: RunsAt, name: str) -> str:
-    text = f"{runs.runs} at {name}"
+    finished = f" and {runs.finished} finished" if runs.finished else ""
+    text = f"{runs.runs} under way{finished} at {name}"
     if not runs.connected:
         return f"{text}, which is not connected; they go on if its machine runs"
-    return f"{text}, {runs.frozen} of them frozen" if runs.frozen else text
+    return f"{text}, {runs.frozen} frozen" if runs.frozen else text

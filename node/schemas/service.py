@@ -97,11 +97,13 @@ class SellerOutlook(Answer, frozen=True):
 
 
 class RunsAt(Answer, frozen=True):
-    """This node's runs at one seller: those under way or unfetched, and how many are `frozen`."""
+    """This node's runs at one seller: those under way, how many of them are `frozen`, and
+    the `finished` ones whose results wait there."""
 
     peer: str
     runs: int
     frozen: int
+    finished: int
     connected: bool
 
 
@@ -119,6 +121,8 @@ class Prepaid(Answer, frozen=True):
     outlook: tuple[SellerOutlook, ...] | None = None
     """The sellers, while the committee is unreachable."""
     runs: tuple[RunsAt, ...] = ()
+    selling: int = 0
+    """The direct calls that run or are frozen here, and that a stop would end."""
     owes: int = 0
     """The credits that this node has yet to pay for work on account."""
     is_owed: int = 0

@@ -36,7 +36,9 @@ OUTSIDE_THE_SCHEMA = {
         "protocols.memory.documents",
     ),
     "JSON of models' servers": ("protocols.calls.metering.",),
+    "MessagePack, which is never signed": ("protocols.programs.",),
     "kept by one node, never sent": (
+        "protocols.calls.accounts.Account",
         "crdt.auctions.AuctionRow",
         "crdt.heads.Voters",
         "crdt.tasks.TaskRow",

@@ -30,7 +30,7 @@ _BACKUP_ENDING = re.compile(
 )
 _COPY_MARK = re.compile(r"^#|( \(\d+\)|( -)? copy( \d+)?)(?=\.)", re.IGNORECASE)
 _NO_DATA = ("__pycache__", "node_modules", "econode-results")
-_MARKS = ("pyvenv.cfg", "conda-meta", "node.key")
+ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta", "node.key")
 """A folder that has one of these entries is a Python environment or a node's data directory."""
 
 
@@ -79,21 +79,23 @@ class OfferRules(NamedTuple):
         Private files and environments are not. A symbolic link must lead to an offered file.
         """
         name = os.path.basename(path)
-        if _is_private(name) or name in _NO_DATA:
+        if is_private(name) or name in _NO_DATA:
             return False
         if os.path.islink(path):
             real = self._replace(roots=tuple(map(os.path.realpath, self.roots)))
             target = os.path.realpath(path)
             return os.path.isfile(target) and real.covers(target)
-        return not (os.path.isdir(path) and any(os.path.exists(f"{path}/{x}") for x in _MARKS))
+        return not (
+            os.path.isdir(path) and any(os.path.exists(f"{path}/{x}") for x in ENVIRONMENT_MARKS)
+        )
 
 
 @lru_cache(256)
 def _list_private(folder: str, changed_ns: int) -> list[str]:
-    return [name for name in os.listdir(folder) if not name.startswith(".") and _is_private(name)]
+    return [name for name in os.listdir(folder) if not name.startswith(".") and is_private(name)]
 
 
-def _is_private(name: str) -> bool:
+def is_private(name: str) -> bool:
     """Whether a name is that of a private file, or of a backup or copy of one."""
     name = _COPY_MARK.sub("", name)
     while not _PRIVATE.search(name):

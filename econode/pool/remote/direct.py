@@ -51,7 +51,8 @@ _CALL_BYTES_MAX = DIRECT_BYTES_MAX - 2 * PACK_BYTES
 _WATCH_SECONDS = 5.0
 """A job that has lasted this long follows the sellers even if it sends them nothing, so that it can
 say why they were idle."""
-_FAULTS = {"seller-failed": Fault.LEFT, "cancelled": Fault.CANCELLED, "run-taken": Fault.CANCELLED}
+_FAULTS = {"seller-failed": Fault.LEFT, "cancelled": Fault.CANCELLED}
+_WORTH_TELLING_SECONDS = 5.0
 _RUN_PREFIX = "run-"
 """In the cache, a run is noted like a task with the id `run-SELLER-ID`."""
 
@@ -264,8 +265,13 @@ class Direct:
             return
         peer = pack.account.seller.peer
         answers = _read_answers(ending.output, len(pack.items), peer)
-        if ending.price and not pack.is_cancelled and (why := _explain_loss(answers)):
-            told = f"a call begins again, although worker {peer} was paid for a part of it: {why}"
+        is_wanted = not pack.is_cancelled and getattr(ending.output, "type", "") != "job-cancelled"
+        if (
+            is_wanted
+            and ending.billed_s >= _WORTH_TELLING_SECONDS
+            and (why := _explain_loss(answers))
+        ):
+            told = f"worker {peer} was paid for a part of a call, whose work is lost: {why}"
             self._dispatcher.warn(told, f"{peer} lost")
         bill = ending.price / MICRO, ending.billed_s, ending.allowance_s
         self._dispatcher.tell(PackEnded(pack, answers, *bill))
@@ -273,7 +279,7 @@ class Direct:
 
 def _explain_loss(answers: list[Given] | Failed) -> str:
     if isinstance(answers, Failed):
-        return answers.detail if answers.fault is Fault.LEFT else ""
+        return answers.detail if answers.fault in (Fault.LEFT, Fault.REFUSED) else ""
     return "" if any(answers) else "its owner needed the machine"
 
 

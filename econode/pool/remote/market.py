@@ -83,6 +83,8 @@ class Market:
         """By architecture, the sellers that were asked to download the buyer's version of
         Python."""
         self._opened_s = time.monotonic()
+        self.is_trading = True
+        """False once the node has said that it cannot trade, so that its offers may be stale."""
 
     @property
     def terms(self) -> Terms:
@@ -204,6 +206,8 @@ class Market:
 
         `shunned` sellers are used only as a last resort, and then every result is checked.
         """
+        if not self.is_trading and (stop := await self._find_stop()):
+            raise stop
         try:
             return await self._choose_without(shunned)
         except (NoAnswer, NotRunning):

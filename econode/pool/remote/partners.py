@@ -86,8 +86,13 @@ class Partners:
             if each["peer"] not in avoided
         ]
         self._all.update(quote.peer for quote in quotes if quote.slots)
-        self.missing = {x.peer: x.note for x in quotes if x.peer in self._all and not x.slots}
+        self.missing = {
+            x.peer: x.note
+            for x in quotes
+            if not x.slots and (x.peer in self._all or not found["trading"])
+        }
         self.has_able = any(quote.slots for quote in quotes)
         self.needs = found["cores"], found["memory_bytes"]
         self.is_listed = True
+        self._market.is_trading = found["trading"]
         self._dispatcher.tell(SellersListed(quotes, found["trading"]))

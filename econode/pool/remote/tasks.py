@@ -162,6 +162,9 @@ class Network:
     def leave_tasks(self) -> None:
         """Make `run` end without cancelling the open tasks, so that the next run of the user's
         program can collect them. Called from another thread."""
+        if (self._tasks or self._direct.is_busy) and self._record.shown and not self._leaves_tasks:
+            remedy = f"to stop paying: econode job cancel {self._record.shown['id'][:8]}"
+            show_line(f"econode: partners' calls go on for the cache; {remedy}")
         self._leaves_tasks = True
         self._direct.hang_up()
 

@@ -94,11 +94,13 @@ class BoughtRuns:
         exchanges = self._deals.get(run.seller).exchanges.values()
         return next((each for each in exchanges if each.run is run), None)
 
-    def attend(self, run: BoughtRun, on_notice: Callable[[str], None]) -> Exchange:
-        """Ask for a run's output, in the place of any program that waited for it."""
+    def is_attended(self, run: BoughtRun) -> bool:
         exchange = self._find_exchange(run)
-        if exchange is None or exchange.wants_output:
-            exchange = self._restore(run)
+        return exchange is not None and exchange.wants_output
+
+    def attend(self, run: BoughtRun, on_notice: Callable[[str], None]) -> Exchange:
+        """Ask for the output of a run that is not attended."""
+        exchange = self._find_exchange(run) or self._restore(run)
         exchange.wants_output = True
         exchange.on_notice = on_notice
         self._deals.follow(self._deals.get(run.seller), exchange)
@@ -144,7 +146,6 @@ class BoughtRuns:
         self._deals.interrupt(deal, "a program has left", "well")
         deal.delivered.pop(run.id, None)
         if (former := self._find_exchange(run)) is not None:
-            former.problem = Problem("run-taken", "another program follows this run", status=409)
             self._deals.remove(deal, former, Unpaid("its program has left", may_repeat=True))
             if former.payer is not None:
                 former.payer.release()

@@ -8,6 +8,7 @@ from identity.keys import compute_peer_id
 from node.features.calls.buyer import Buyer
 from node.features.calls.debts import Debts
 from node.features.calls.reserves import Reserves
+from node.features.calls.seller import Seller
 from node.features.calls.totals import Totals
 from node.features.calls.wire import Wire
 from node.features.listings.service import Listings
@@ -51,6 +52,7 @@ class Outlook:
         prepaid = replace(
             self._node.services[Reserves].describe(),
             runs=tuple(self._list_runs()),
+            selling=sum(run.work is not None for run in self._node.services[Seller].list_runs()),
             owes=sum(round_up(each.owed) for each in unsettled if each.buyer == me),
             is_owed=sum(round_up(each.owed) for each in unsettled if each.seller == me),
         )
@@ -65,7 +67,10 @@ class Outlook:
             runs = [x for x in deal.exchanges.values() if x.run and x.cancelled_at is None]
             if runs:
                 frozen = sum(each.frozen is not None for each in runs)
-                yield RunsAt(compute_peer_id(seller), len(runs), frozen, deal.is_ready)
+                finished = sum(each.run.has_ended for each in runs if each.run)
+                yield RunsAt(
+                    compute_peer_id(seller), len(runs) - finished, frozen, finished, deal.is_ready
+                )
 
     def _describe_seller(self, record: Record) -> SellerOutlook:
         tab = self._buyer.deals.get(record.seller).tab

@@ -141,11 +141,8 @@ class Purchases:
         if run is None:
             return None
         asker = ASKER.get()
-        if (
-            run.is_cancelled
-            or run.seller != purchase.seller
-            or (asker and asker.grant.id != run.grant)
-        ):
+        is_own = run.seller == purchase.seller and (asker is None or asker.grant.id == run.grant)
+        if run.is_cancelled or not is_own or self._buyer.runs.is_attended(run):
             raise Problem("cancelled", "the run was cancelled, or is another's", status=409)
         purchase.bought = run
         run.is_kept = purchase.is_kept

@@ -428,3 +428,10 @@ def test_partners_finish_a_job_that_they_begin_with_the_founder_off(lab, node, t
     with open_pool() as pool:
         assert pool.submit(count, pool.share("words.txt")).result(60).read_text() == "7"
     assert [each["seller"] for each in read_job(node)["machines"]] == [third]
+    with open_pool(checks="none") as pool, pytest.warns(UserWarning, match="paused") as told:  # noqa: PT031
+        pool.submit(abs, 0).result(60)
+        lab.type("third", "share", "pause")
+        future = pool.submit(abs, -1)
+        wait_until(lambda: len(told) or future.done(), "the warning", 60)
+        lab.type("third", "share", "resume")
+        assert future.result(60) == 1

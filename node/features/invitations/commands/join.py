@@ -260,7 +260,7 @@ def _hint_next(home: "Home", is_selling: bool, as_json: bool) -> None:
     if len(home.load_genesis().members) == 1:
         hint(
             "one founder began this network: while it is the only member, you trust it with"
-            " your credits, and nothing is traded while it is off (docs/credits.md)",
+            " your credits, and only direct calls work while it is off (docs/credits.md)",
             as_json,
         )
     if not is_selling:
