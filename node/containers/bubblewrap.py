@@ -83,6 +83,7 @@ class Bubblewrap:
                 "groups": list({device.stat().st_gid for device in layout.devices} - {0}),
                 "sources": layout.sources,
                 "files_max": spec.limits.files_max,
+                "file_bytes_max": spec.limits.file_bytes_max,
             }
             planned = _hold_bytes(marshal.dumps(plan), passed)
             self.process = subprocess.Popen(

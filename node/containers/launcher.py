@@ -49,12 +49,13 @@ def _renumber(descriptors: list[int]) -> None:
         os.dup2(each, number)
 
 
-def _limit(files_max: int) -> None:
+def _limit(files_max: int, file_bytes_max: int) -> None:
     wanted = {
         resource.RLIMIT_CORE: 1,  # unlike 0, this also keeps dumps from crash reporters
         resource.RLIMIT_NICE: 0,
         resource.RLIMIT_RTPRIO: 0,
         resource.RLIMIT_NOFILE: files_max,
+        resource.RLIMIT_FSIZE: file_bytes_max,
     }
     for kind, value in wanted.items():
         hard = resource.getrlimit(kind)[1]
@@ -75,7 +76,7 @@ def _launch() -> None:
         os.setresgid(group, group, group)
         os.setresuid(user, user, user)
     _renumber(plan["descriptors"])
-    _limit(plan["files_max"])
+    _limit(plan["files_max"], plan["file_bytes_max"])
     # Signals that Python or the node's parent ignore would stay ignored in the command.
     for number in _signal.valid_signals() - {_signal.SIGKILL, _signal.SIGSTOP}:
         _signal.signal(number, _signal.SIG_DFL)

@@ -1,1 +1,169 @@
-"""The proxy of containers that may use the network."""
+"""An HTTP proxy on a container's loopback, which connects only to the public internet.
+
+Each connection reaches one server, at the very address that was checked.
+"""
+
+import os
+import re
+import socket
+import sys
+from contextlib import suppress
+from http import HTTPStatus
+from pathlib import Path
+from typing import NamedTuple
+
+import trio
+
+from econode.selling.calling import RunFailed
+from node.containers.addresses import is_public
+from node.containers.script import PROXY_PORT
+from node.machine import open_files
+
+CONNECTIONS_MAX = 128
+HEAD_BYTES_MAX = 65_536
+OPENING_SECONDS_MAX = 60.0
+_ATTEMPT_S = 10.0
+_RESERVES_KEPT = 2.0
+_LOOKUPS = 8
+"""Concurrent lookups of names for one container. Each holds a thread."""
+_HOST = rb"(?P<host>[\w.-]{1,253}|\[[0-9a-fA-F:.]{2,45}\])"
+_TUNNEL = re.compile(rb"CONNECT %b:(?P<port>\d{1,5}) HTTP/1\.[01]" % _HOST)
+_PLAIN = re.compile(
+    rb"(?P<method>[A-Z]+) http://%b(?::(?P<port>\d{1,5}))?(?P<rest>(?:[/?]\S*)? HTTP/1\.[01])"
+    % _HOST
+)
+_FOR_PROXY = (b"connection:", b"keep-alive:", b"proxy-")
+_BLANK_LINE = b"\r\n\r\n"
+
+
+class Refused(Exception):
+    """Raised with the HTTP status and the explanation for a request that is not served."""
+
+
+class Request(NamedTuple):
+    """A request's server, and the head to send there, which is empty for a tunnel."""
+
+    host: bytes
+    port: int
+    head: bytes
+
+
+def parse_request(head: bytes) -> Request:
+    """Parse a request's head, without its blank line. Raises Refused."""
+    line, *headers = head.split(b"\r\n")
+    found = _TUNNEL.fullmatch(line) or _PLAIN.fullmatch(line)
+    if found is None or not 0 < (port := int(found["port"] or 80)) < 1 << 16:
+        raise Refused(400, f"expected CONNECT HOST:PORT or an http:// URL, got {line[:80]!r}")
+    host = found["host"].strip(b"[]")
+    if found.re is _TUNNEL:
+        return Request(host, port, b"")
+    line = found["method"] + b" /" + found["rest"].removeprefix(b"/")
+    kept = [each for each in headers if not each.lower().startswith(_FOR_PROXY)]
+    return Request(host, port, b"\r\n".join([line, *kept, b"Connection: close"]) + _BLANK_LINE)
+
+
+async def listen_inside(pid: int) -> trio.SocketListener:
+    """Listen on the loopback of the container that holds the process `pid`. Raises RunFailed."""
+    script = Path(__file__).with_name("listener.py")
+    command = [sys.executable, "-IS", str(script), str(pid), str(PROXY_PORT)]
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        done = await trio.run_process(command, stdin=theirs, capture_stderr=True, check=False)
+        if done.returncode:
+            cause = done.stderr.decode(errors="replace").strip()
+            raise RunFailed("crashed", f"the container cannot get the network: {cause}")
+        descriptors = socket.recv_fds(ours, 1, 1)[1]
+    if not descriptors:
+        raise RunFailed("crashed", "the seller has too many open files", is_passing=True)
+    os.set_inheritable(descriptors[0], False)
+    return trio.SocketListener(trio.socket.socket(fileno=descriptors[0]))
+
+
+async def serve(listener: trio.SocketListener) -> None:
+    """Answer a container's connections until cancelled. Raises RunFailed."""
+    slots, lookups = trio.Semaphore(CONNECTIONS_MAX), trio.CapacityLimiter(_LOOKUPS)
+
+    async def answer(client: trio.SocketStream) -> None:
+        with suppress(OSError, trio.BrokenResourceError), client.socket:
+            await _answer(client, lookups)
+        slots.release()
+
+    async with trio.open_nursery() as nursery:
+        try:
+            while True:
+                await slots.acquire()
+                await open_files.wait_for_room(_RESERVES_KEPT)
+                nursery.start_soon(answer, await listener.accept())
+        except OSError as error:
+            cause = error.strerror
+            nursery.cancel_scope.cancel()
+    raise RunFailed("crashed", f"the container's proxy has failed: {cause}")
+
+
+async def _answer(client: trio.SocketStream, lookups: trio.CapacityLimiter) -> None:
+    try:
+        with trio.move_on_after(OPENING_SECONDS_MAX) as opening:
+            head, body = await _read_head(client)
+            request = parse_request(head)
+            server = await _connect(await _resolve(request.host, lookups), request.port)
+        if opening.cancelled_caught:
+            raise Refused(504, f"no connection within {OPENING_SECONDS_MAX:.0f} s")
+    except Refused as refusal:
+        await client.send_all(_write_refusal(*refusal.args))
+        return
+    async with server:
+        if not request.head:
+            await client.send_all(b"HTTP/1.1 200 Connection established" + _BLANK_LINE)
+        await server.send_all(request.head + body)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_copy, client, server)
+            nursery.start_soon(_copy, server, client)
+
+
+def _write_refusal(status: int, text: str) -> bytes:
+    body = f"econode: {text}\n".encode()
+    lines = [f"HTTP/1.1 {status} {HTTPStatus(status).phrase}", "Connection: close"]
+    return "\r\n".join([*lines, f"Content-Length: {len(body)}"]).encode() + _BLANK_LINE + body
+
+
+async def _read_head(client: trio.SocketStream) -> tuple[bytes, bytes]:
+    """Read a request's head. Returns it, and the bytes that came after it."""
+    received = b""
+    while _BLANK_LINE not in received:
+        if len(received) >= HEAD_BYTES_MAX:
+            raise Refused(431, f"expected a head of at most {HEAD_BYTES_MAX} bytes, got more")
+        if not (more := await client.receive_some(HEAD_BYTES_MAX - len(received))):
+            raise Refused(400, "expected a blank line after the headers, got the end")
+        received += more
+    head, _, body = received.partition(_BLANK_LINE)
+    return head, body
+
+
+async def _resolve(host: bytes, lookups: trio.CapacityLimiter) -> list[str]:
+    """The public addresses of `host`. The refusal does not reveal whether a local name exists."""
+
+    def look_up() -> list[str]:
+        try:
+            found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        except socket.gaierror:
+            return []
+        return list(filter(is_public, (str(each[4][0]) for each in found)))
+
+    if addresses := await trio.to_thread.run_sync(look_up, abandon_on_cancel=True, limiter=lookups):
+        return addresses
+    raise Refused(403, f"expected a host on the public internet, got {host.decode()}")
+
+
+async def _connect(addresses: list[str], port: int) -> trio.SocketStream:
+    for address in addresses:
+        with suppress(OSError), trio.move_on_after(_ATTEMPT_S):
+            return await trio.open_tcp_stream(address, port)
+    raise Refused(502, f"cannot connect to port {port} of {', '.join(addresses)}")
+
+
+async def _copy(source: trio.SocketStream, target: trio.SocketStream) -> None:
+    with suppress(trio.BrokenResourceError):
+        async for data in source:
+            await target.send_all(data)
+    with suppress(trio.BrokenResourceError):
+        await target.send_eof()

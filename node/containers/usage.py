@@ -11,6 +11,8 @@ from node.containers.spec import Spec
 
 _SURVEY_SHARE, _SURVEY_PAUSE_S = 0.005, 10.0
 """Surveys take this share of a core, unless they would then be further apart than this."""
+_FORKED_SHARE = 0.03
+"""The share while forks could exceed the limit by writing to their pages, which no poll shows."""
 _DENIED_SURVEYS = 10
 _BORROWING_POLLS = 5
 
@@ -98,4 +100,6 @@ class Usage:
         possible = machine[b"Shmem"] + machine[b"SwapTotal"] - machine[b"SwapFree"]
         self._unnamed_bytes = min(sum(unnamed.in_memory.values()), possible)
         cost_s = time.thread_time() - began_s
-        self._survey_at_s = time.monotonic() + min(cost_s / _SURVEY_SHARE, _SURVEY_PAUSE_S)
+        may_exceed = sum(pages.values()) > self._spec.memory_bytes
+        share = _FORKED_SHARE if may_exceed else _SURVEY_SHARE
+        self._survey_at_s = time.monotonic() + min(cost_s / share, _SURVEY_PAUSE_S)

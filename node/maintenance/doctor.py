@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing
 from importlib import metadata
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Literal
 
 import msgspec
@@ -28,6 +29,7 @@ from node.home.folder import Home
 from node.ledger import migrations
 from node.ledger.migrations import Schema, connect_readonly, read_version
 from node.machine.disk_words import explain, is_read_only
+from node.machine.gpus import list_gpus
 from node.machine.installation import describe_install, find_shared, list_unfit_extras
 from node.native import promise as native
 from node.problem import Problem
@@ -133,6 +135,34 @@ def check_config(home: Home) -> Iterator[Finding]:
             yield Finding("config", "ok", message)
             if item.programs is None:
                 yield Finding("config", "warn", native.PROGRAMS_UNDECIDED, native.PROGRAMS_REMEDY)
+
+
+def check_containers(home: Home) -> Iterator[Finding]:
+    """On a machine that runs buyers' code, try a container, and each GPU inside one."""
+    try:
+        capabilities = read_config(home).capability
+    except Problem:
+        return  # `check_config` reports it
+    if not any(item.target == native.TARGET for item in capabilities):
+        return
+
+    import trio
+
+    from node.containers.fitness import find_gpu_obstacle, find_obstacle
+
+    with TemporaryDirectory() as scratch:
+        if obstacle := trio.run(find_obstacle, Path(scratch)):
+            cause, _, remedy = obstacle.partition("; ")
+            message = f"partners cannot run commands here: {cause}"
+            yield Finding("containers", "warn", message, remedy or _SEE)
+            return
+        yield Finding("containers", "ok", "a container for partners' commands passed its test")
+        for name in list_gpus():
+            if obstacle := trio.run(find_gpu_obstacle, Path(scratch), name):
+                remedy = "check NVIDIA's driver, and run `nvidia-modprobe -u -c 0`"
+                yield Finding("containers", "warn", f"GPU {name} is unusable: {obstacle}", remedy)
+            else:
+                yield Finding("containers", "ok", f"GPU {name} passed its test in a container")
 
 
 def read_config(home: Home) -> Config:

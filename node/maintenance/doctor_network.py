@@ -15,6 +15,7 @@ from node.maintenance.doctor import (
     Finding,
     Level,
     check_config,
+    check_containers,
     check_databases,
     check_disk,
     check_genesis,
@@ -202,6 +203,7 @@ def check_market(home: Home) -> Iterator[Finding]:
 CHECKS: tuple[tuple[str, Check], ...] = (
     ("permissions", check_home),
     ("config", check_config),
+    ("containers", check_containers),
     ("genesis", check_genesis),
     ("versions", check_versions),
     ("disk", check_disk),

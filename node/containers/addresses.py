@@ -1,0 +1,49 @@
+"""Tells addresses of the public internet from those of the seller's machine and networks."""
+
+import socket
+import struct
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+
+_GLOBAL_V6 = ip_network("2000::/3")
+_SPECIAL = ("192.0.0.0/24", "192.88.99.0/24", "168.63.129.16/32", "2001::/23", "2002::/16")
+"""Ranges that some Pythons call global: protocols' own, Azure's host, and tunnels to IPv4."""
+_SITE_BITS = 48
+_WIDE_ROUTE_BITS = 7
+"""A route with a longer prefix leads to one of the owner's networks. VPNs split the default."""
+_REQUEST = struct.Struct("=IHH8xBB6xIHH")  # nlmsghdr, rtmsg and one rtattr
+_RESPONSE = struct.Struct("=4xH11xB5xB")  # the message's type, the prefix length, the route's type
+_ROUTE, _GET_ROUTE, _IS_REQUEST, _MATCHING_ENTRY, _DESTINATION, _UNICAST = 24, 26, 1, 0x2000, 1, 1
+
+
+def is_public(text: str) -> bool:
+    """Whether a container may connect to this numeric address. Sends no packet. Raises OSError."""
+    address = ip_address(text)
+    if not address.is_global or address.is_multicast:
+        return False
+    if any(address in ip_network(each) for each in _SPECIAL):
+        return False
+    if isinstance(address, IPv4Address):
+        return _takes_default_route(address)
+    if address.scope_id or address not in _GLOBAL_V6:
+        return False
+    return _takes_default_route(address) and not _is_on_site(address)
+
+
+def _takes_default_route(address: IPv4Address | IPv6Address) -> bool:
+    """Ask the kernel for the route. The machine and its LAN may have global addresses, too."""
+    family = socket.AF_INET if address.version == 4 else socket.AF_INET6
+    size = len(address.packed)
+    header = (_REQUEST.size + size, _GET_ROUTE, _IS_REQUEST)
+    request = _REQUEST.pack(*header, family, 8 * size, _MATCHING_ENTRY, 4 + size, _DESTINATION)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) as kernel:
+        kernel.send(request + address.packed)
+        message, bits, kind = _RESPONSE.unpack_from(kernel.recv(4_096))
+    return message == _ROUTE and kind == _UNICAST and bits <= _WIDE_ROUTE_BITS
+
+
+def _is_on_site(address: IPv6Address) -> bool:
+    """Whether the address shares this machine's prefix, as the owner's other subnets do."""
+    with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as unused:
+        unused.connect((str(address), 1))
+        own = unused.getsockname()[0]
+    return address in ip_network((own, _SITE_BITS), strict=False)

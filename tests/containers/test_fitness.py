@@ -1,0 +1,95 @@
+"""Owners learn why containers do not work, and only GPUs that pass their self-test are listed."""
+
+import os
+import shutil
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from node.containers import bubblewrap, fitness, gpus
+from node.containers.spec import Mount
+from node.maintenance import doctor
+from node.native.promise import TARGET
+from tests.containers.running import run, shell
+
+DRIVER = """
+#include <fcntl.h>
+static int cell;
+int cuInit() { return open("/dev/nvidiactl", O_RDWR) < 0; }
+int cuDeviceGet() { return 0; }
+int cuCtxCreate_v2() { return 0; }
+int cuModuleLoadData() { return 0; }
+int cuModuleGetFunction() { return 0; }
+int cuMemAlloc_v2(int **memory) { *memory = &cell; return 0; }
+int cuLaunchKernel(void *f, int a, int b, int c, int d, int e, int g, int h, void *s, int ***p) {
+    ***p = open("/dev/nvidia1", O_RDWR) < 0 ? 0 : 42;
+    return 0;
+}
+int cuMemcpyDtoH_v2(int *target, int *memory) { *target = *memory; return 0; }
+"""
+"""A stand-in for NVIDIA's library, on which only the second GPU computes correctly."""
+
+
+async def test_a_trial_leaves_nothing(tmp_path):
+    assert await fitness.find_obstacle(tmp_path) == ""
+    assert os.listdir(tmp_path) == []
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "remedy"),
+    [
+        ("proc/sys/user/max_user_namespaces", "0", "sudo sysctl"),
+        ("proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", "bwrap-userns-restrict"),
+        (".dockerenv", "", "--security-opt"),
+    ],
+)
+async def test_a_refusal_comes_with_its_remedy(tmp_path, monkeypatch, file, text, remedy):
+    (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / file).write_text(text)
+    monkeypatch.setattr(fitness, "ROOT", tmp_path)
+    monkeypatch.setattr(bubblewrap, "find_bubblewrap", lambda: os.devnull)  # permission denied
+    assert remedy in await fitness.find_obstacle(tmp_path)
+
+
+def test_the_doctor_tries_a_container(monkeypatch):
+    config = SimpleNamespace(capability=[SimpleNamespace(target=TARGET)])
+    monkeypatch.setattr(doctor, "read_config", lambda _: config)
+    monkeypatch.setattr(doctor, "list_gpus", list)
+    assert [each.level for each in doctor.check_containers(None)] == ["ok"]
+    monkeypatch.setattr(fitness, "find_bubblewrap", lambda: None)
+    (finding,) = doctor.check_containers(None)
+    assert "apt install bubblewrap" in finding.remedy
+
+
+@pytest.fixture
+def driver(tmp_path, monkeypatch):
+    """Makes two stand-in GPUs, and returns the mount of their library."""
+    if not shutil.which("gcc"):
+        pytest.skip("this system lacks the program gcc")
+    for name in ("nvidia0", "nvidia1", "nvidiactl"):
+        (tmp_path / name).symlink_to(os.devnull)
+    for number in "01":
+        (tmp_path / number).mkdir()
+        facts = f"GPU UUID: \t GPU-{number}abc\nDevice Minor: \t {number}\n"
+        (tmp_path / number / "information").write_text(facts)
+    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
+    monkeypatch.setattr("node.machine.gpus.DEVICES", tmp_path)
+    monkeypatch.setattr(gpus, "DRIVER", tmp_path)
+    command = ["gcc", "-shared", "-fPIC", "-xc", "-", "-o", tmp_path / "library"]
+    subprocess.run(command, input=DRIVER, text=True, check=True)
+    return Mount(tmp_path / "library", "/driver/libcuda.so.1")
+
+
+async def test_only_granted_gpus_are_visible(tmp_path, driver):
+    command = shell("cd /dev; echo nvidia* $CUDA_VISIBLE_DEVICES")
+    assert await run(tmp_path, command) == "nvidia*"
+    assert await run(tmp_path, command, gpus=["GPU-1a"]) == "nvidia1 nvidiactl 0"
+
+
+async def test_only_gpus_that_compute_are_listed(tmp_path, monkeypatch, driver):
+    assert await fitness.list_working_gpus(tmp_path) == []
+    command, mounts = fitness._plan_gpu_trial()
+    plan = ["env", "LD_LIBRARY_PATH=/driver", *command], [*mounts, driver]
+    monkeypatch.setattr(fitness, "_plan_gpu_trial", lambda: plan)
+    assert await fitness.list_working_gpus(tmp_path) == ["1"]

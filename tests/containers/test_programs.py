@@ -1,0 +1,116 @@
+"""Unmodified programs find an ordinary Linux in a container."""
+
+import os
+import signal
+
+import pytest
+import trio
+
+from node.containers.container import open_container
+from node.containers.cores import take_cpus
+from node.containers.spec import Mount, has_program
+from tests.containers.running import PATH, PYTHON, make_spec, python, run, shell, start
+
+POOL = """
+import multiprocessing, sys
+if __name__ == "__main__":
+    context = multiprocessing.get_context(sys.argv[1])
+    with context.Pool(2) as pool, context.Manager() as manager:
+        print(manager.list(pool.map(abs, [-1, -2])))
+"""
+JAVA = "class A { public static void main(String[] a) { System.out.println(7); } }"
+PROGRAMS = {
+    "cat": ("cat /dev/stdin >/dev/stdout", "given"),
+    "whoami": ("whoami; touch ~/a /tmp/a /var/tmp/a /dev/shm/a", "econode"),
+    "awk": ("awk 'BEGIN { print 7 }'", "7"),
+    "yes": ("yes | head -1", "y"),
+    "timeout": ("timeout 0.01 sleep infinity || echo $?", "124"),
+    "gcc": ("echo 'int main() { return 7; }' >a.c; make -s a; ./a || echo $?", "7"),
+    "javac": (f"echo '{JAVA}' >A.java; java A.java", "7"),
+    "Rscript": ("Rscript -e 'cat(unlist(parallel::mclapply(1:2, abs)))'", "1 2"),
+    "fc-match": ("fc-match sans >/dev/null", ""),
+    "zdump": ("TZ=Asia/Tokyo date -d @0 +%H", "09"),
+}
+
+
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_system_programs_work(tmp_path, name):
+    if not has_program(name):
+        pytest.skip(f"this system lacks the program {name}")
+    source, expected = PROGRAMS[name]
+    assert trio.run(lambda: run(tmp_path, shell(source), given=b"given")) == expected
+
+
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
+async def test_multiprocessing_works(tmp_path, method):
+    (tmp_path / "pool.py").write_text(POOL)
+    mounts = [Mount(tmp_path / "pool.py", f"{PATH}/code/pool.py")]
+    assert await run(tmp_path, [PYTHON, "code/pool.py", method], mounts=mounts) == "[1, 2]"
+    assert os.listdir(tmp_path / "folder") == []
+
+
+async def test_the_container_reaches_itself_by_name(tmp_path):
+    source = """
+        server = socket.create_server(("localhost", 0))
+        socket.create_connection((socket.gethostname(), server.getsockname()[1]))
+    """
+    await run(tmp_path, python(source))
+
+
+@pytest.mark.parametrize("path", ["/tmp", "/tmp/a/b", "/Users/é x", "/root", "/usr/src/app"])
+async def test_the_folder_is_at_the_buyers_path(tmp_path, path):
+    await run(tmp_path, shell("pwd >made"), path=path)
+    assert (tmp_path / "folder/made").read_text() == f"{path}\n"
+    assert os.listdir(tmp_path) == ["folder"]
+
+
+async def test_exit_codes_are_a_shells(tmp_path):
+    assert await run(tmp_path, shell("exit 3"), 3) == ""
+    assert await run(tmp_path, shell("kill -9 $$"), 137) == ""
+    assert "absent: not found" in await run(tmp_path, ["absent"], 127)
+    assert "Permission denied" in await run(tmp_path, ["/etc/hosts"], 126)
+
+
+async def test_arguments_and_variables_arrive_unchanged(tmp_path):
+    text = "a 'b' \"$HOME\" `c`\n\\ é"
+    variables = dict.fromkeys(("HOME", "a.b", "OPTIND", "IFS"), text)
+    found = await run(tmp_path, ["printenv", *variables], variables=variables)
+    assert found == "\n".join(variables.values())
+    assert await run(tmp_path, ["printf", "%s|", "", text]) == f"|{text}|"
+
+
+@pytest.mark.parametrize("cores", [1, 200])
+async def test_a_program_counts_the_cores_that_it_pays_for(tmp_path, cores):
+    source = "print(os.cpu_count()); os.system('nproc; grep -c ^processor /proc/cpuinfo')"
+    assert (await run(tmp_path, python(source), cores=cores)).split() == [str(cores)] * 3
+
+
+def test_concurrent_containers_get_different_cpus():
+    with take_cpus(2, range(4)) as first:
+        for _ in range(3):
+            with take_cpus(2, range(4)) as second:
+                assert sorted(first + second) == [0, 1, 2, 3]
+
+
+async def test_a_signal_reaches_the_commands_group(tmp_path):
+    source = "trap : INT; tail -f /etc/hostname || exit $(($? + 1))"
+    async with start(tmp_path, shell(source)) as (container, output):
+        await output.receive_some()
+        container.send_signal(signal.SIGINT)
+        assert await container.wait(trio.current_time) == 131
+
+
+async def test_a_terminal_stays_one(tmp_path):
+    master, slave = os.openpty()
+    spec = make_spec(tmp_path, shell("test -t 1; printf x >/dev/stdout"))
+    with os.fdopen(master), os.fdopen(slave):
+        async with open_container(spec, slave, slave, slave) as container:
+            assert await container.wait(trio.current_time) == 0
+        assert os.read(master, 1) == b"x"
+
+
+def test_only_system_programs_are_found(tmp_path):
+    (tmp_path / "own").touch(0o755)
+    assert all(map(has_program, ["sh", "/bin/sh"]))
+    others = ["", "\0", "bin/sh", f"{tmp_path}/own", f"/usr/..{tmp_path}/own", "x" * 5_000]
+    assert not any(map(has_program, others))

@@ -1,0 +1,255 @@
+"""A container reaches nothing of the seller's, keeps to its limits, and ends with the node."""
+
+import os
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import trio
+
+from econode.selling.calling import RunFailed
+from node.containers.spec import Mount, check_path
+from node.machine import priority
+from node.machine.descendants import list_descendants
+from node.native import folders
+from node.work.limits import Limits
+from tests.containers.running import MIB, PATH, ROOT, python, run, shell, start
+from tests.waiting import until, wait_until
+
+DETACHING = shell("setsid sh -c 'echo; exec sleep infinity' & exec sleep infinity")
+NODE = f"""
+import pathlib, sys, trio
+from tests.containers.running import start
+async def main():
+    async with start(pathlib.Path(sys.argv[1]), {DETACHING}) as (container, output):
+        await output.receive_some()
+        container.set_frozen(sys.argv[2] == "True")
+        print(flush=True)
+        await trio.sleep_forever()
+trio.run(main)
+"""
+FILL = "\nfor _ in range(60): f.write(b'x' * 2**20)"
+MEMORY, DISK = {"memory_bytes": 48 * MIB}, {"disk_bytes": 8 * MIB}
+EXCESSES = {
+    "heap": ("a = b'x' * 10**8", MEMORY),
+    "children": ("os.fork(); os.fork(); a = b'x' * (20 << 20)", MEMORY),
+    "private mappings": (
+        "f = mmap.mmap(-1, 30 << 20, 2); os.fork(); f.write(bytes(30 << 20))",
+        MEMORY,
+    ),
+    "shm": ("f = open('/dev/shm/a', 'wb')" + FILL, MEMORY),
+    "memfd": ("f = open(os.memfd_create('a'), 'wb')" + FILL, MEMORY),
+    "mapping": ("f = mmap.mmap(-1, 60 << 20)" + FILL, MEMORY),
+    "last thread": (
+        (
+            "threading.Thread(target=lambda: (b'x' * 10**8, signal.pause())).start()\n"
+            "ctypes.CDLL(None).pthread_exit(0)"
+        ),
+        MEMORY,
+    ),
+    "folder": ("f = open('a', 'wb')" + FILL, DISK),
+    "tmp": ("f = open('/tmp/a', 'wb')" + FILL, DISK),
+    "deleted": ("f = open('a', 'wb'); os.unlink('a')" + FILL, DISK),
+    "sparse, then exit": ("open('a', 'wb').truncate(60 << 20); os._exit(0)", DISK),
+    "processes": ("for _ in range(4): os.fork()", {"processes_max": 8}),
+    "cpu": ("while True: pass", {"cpu_s": 1}),
+    "wall": ("", {"wall_s": 0.2}),
+}
+
+
+def read_state(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0]
+    except (FileNotFoundError, ProcessLookupError):
+        return "Z"
+
+
+def count_in_state(pids, state):
+    return [read_state(pid) for pid in pids].count(state)
+
+
+async def test_files_outside_are_out_of_reach(tmp_path):
+    (tmp_path / "secret").touch()
+    (tmp_path / "shared").touch()
+    (tmp_path / "shared").chmod(0o666)
+    source = f"""
+        for path in ("{tmp_path}/secret", "/proc/1/root{tmp_path}/secret", "/etc/shadow"):
+            assert not os.path.exists(path), path
+        for path in ("/", "/usr", "/etc", "/dev", "..", "/usr/src", "shared"):
+            assert os.statvfs(path).f_flag & os.ST_RDONLY, path
+        assert sorted(os.listdir("/proc/self/fd")) == list("0123")
+        assert not any(os.path.isdir(each.path) for each in os.scandir("/proc/1/fd"))
+        open("made", "w")
+    """
+    await run(tmp_path, python(source), mounts=[Mount(tmp_path / "shared", f"{PATH}/shared")])
+    assert (tmp_path / "folder/made").stat().st_uid != 0
+
+
+@pytest.mark.parametrize("kind", ["tcp", "abstract"])
+async def test_no_socket_is_reached(tmp_path, kind):
+    family = socket.AF_INET if kind == "tcp" else socket.AF_UNIX
+    with socket.socket(family) as server:
+        server.bind(("127.0.0.1", 0) if kind == "tcp" else "")
+        server.listen()
+        source = f"socket.socket({int(family)}).connect({server.getsockname()!r})"
+        assert "ConnectionRefusedError" in await run(tmp_path, python(source), 1)
+
+
+async def test_other_processes_and_privileges_are_out_of_reach(tmp_path, monkeypatch):
+    monkeypatch.setenv("SECRET", "1")
+    source = """
+        assert sorted(filter(str.isdigit, os.listdir("/proc"))) == ["1", "2"]
+        assert "SECRET" not in os.environ
+        assert open("/proc/1/environ").read() == ""
+        assert "CapPrm:\\t0000000000000000" in open("/proc/self/status").read()
+        assert os.path.samefile("/proc/1/mem", "/dev/null")
+        assert os.path.samefile("/proc/1/task/1/mem", "/dev/null")
+        libc = ctypes.CDLL(None)
+        assert libc.ptrace(0x4206, 1, 0, 0) == -1
+        assert libc.unshare(0x10000000) == -1
+        assert libc.shmget(0, 4096, 0o1600) == -1
+    """
+    await run(tmp_path, python(source), variables={"LD_LIBRARY_PATH": PATH})
+
+
+async def test_cores_and_priority_cannot_be_raised(tmp_path, monkeypatch):
+    monkeypatch.setattr(priority, "find_parent_group", lambda: None)
+    source = """
+        os.sched_setaffinity(0, range(64))
+        libc = ctypes.CDLL(None)
+        libc.setpriority(0, 0, 0)
+        libc.sched_setscheduler(0, 0, bytes(4))
+        os.setsid()
+        path = "/proc/self/autogroup"
+        while os.path.exists(path) and "nice 19" not in open(path).read(): pass
+        print(len(os.sched_getaffinity(0)), os.nice(0), os.sched_getscheduler(0))
+    """
+    found = await run(tmp_path, python(source), priority=priority.Priority(is_idle=True))
+    assert found == f"1 19 {os.SCHED_IDLE}"
+
+
+@pytest.mark.parametrize(
+    "path", ["", "/", "a", "/a/../usr", "//a", "/usr/lib/a", "/proc/1", "/run", "/a\0", "/\ud800"]
+)
+async def test_a_path_cannot_cover_the_system(tmp_path, path):
+    assert "move the folder" in check_path(path)
+    for change in ({"path": path}, {"mounts": [Mount(tmp_path, path)]}):
+        with pytest.raises(RunFailed, match="move the folder"):
+            await run(tmp_path, ["true"], **change)
+
+
+@pytest.mark.parametrize("variables", [{"": "a"}, {"a=b": "c"}, {"A": "\0"}, {"A": "\ud800"}])
+async def test_impossible_variables_are_refused(tmp_path, variables):
+    with pytest.raises(RunFailed, match="expected"):
+        await run(tmp_path, ["true"], variables=variables)
+
+
+@pytest.mark.parametrize("target", [f"{PATH}/link", f"{PATH}/link/a", "/data/link/a"])
+async def test_a_link_does_not_redirect_a_mount(tmp_path, target):
+    for name in ("folder", "outside"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "folder/link").symlink_to(tmp_path / "outside")
+    mounts = [Mount(tmp_path / "outside", target), Mount(tmp_path / "folder", "/data")]
+    with pytest.raises(RunFailed, match="got a link"):
+        await run(tmp_path, ["true"], mounts=mounts)
+    assert os.listdir(tmp_path / "outside") == []
+
+
+async def test_cleaning_up_follows_no_link(tmp_path):
+    (tmp_path / "kept").touch()
+    source = f"mv a b; ln -s {tmp_path} a; ln -s {tmp_path} /tmp/a"
+    await run(tmp_path, shell(source), mounts=[Mount(tmp_path / "kept", f"{PATH}/a/kept")])
+    assert sorted(os.listdir(tmp_path)) == ["folder", "kept"]
+
+
+@pytest.mark.parametrize("name", EXCESSES)
+async def test_a_command_cannot_outgrow_its_limits(tmp_path, name):
+    source, limit = EXCESSES[name]
+    changes = limit if limit in (MEMORY, DISK) else {"limits": Limits(**limit)}
+    with pytest.raises(RunFailed, match=f"limit {min(limit)} = "):
+        await run(tmp_path, python(f"{source}\nsignal.pause()"), **changes)
+
+
+async def test_the_kernel_bounds_processes_between_polls(tmp_path):
+    source = "for i in $(seq 60); do sleep infinity & done; echo all"
+    async with start(tmp_path, shell(source), limits=Limits(processes_max=8)) as (_, output):
+        assert b"all" not in await output.receive_some()
+
+
+async def test_forked_pages_count_once(tmp_path):
+    source = """
+        a = b"x" * (60 << 20)
+        for _ in range(5): os.fork() or signal.pause()
+        print()
+        signal.pause()
+    """
+    async with start(tmp_path, python(source), memory_bytes=120 * MIB) as (container, output):
+        await output.receive_some()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(container.wait, trio.current_time)
+            await until(lambda: 60 * MIB < container.memory_bytes < 120 * MIB)
+            nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("files", [10, 1_500])
+async def test_only_the_folders_growth_counts(tmp_path, files):
+    (tmp_path / "folder").mkdir()
+    for number in range(files):
+        (tmp_path / f"folder/{number}").write_bytes(bytes(16 * MIB // files))
+    await run(tmp_path, shell("head -c 1M /dev/zero >a"), **DISK)
+    with pytest.raises(RunFailed, match="disk_bytes"):
+        await run(tmp_path, shell("while :; do head -c 64K /dev/zero >>b; done"), **DISK)
+
+
+async def test_a_run_that_eats_the_disks_reserve_is_ended(tmp_path, monkeypatch):
+    monkeypatch.setattr(folders.Reserve, "is_touched", lambda _: True)
+    with pytest.raises(RunFailed, match="nearly full"):
+        await run(tmp_path, DETACHING)
+
+
+async def test_a_pause_and_a_cancellation_reach_all_processes(tmp_path):
+    others = list_descendants()
+    with trio.CancelScope() as scope:
+        async with start(tmp_path, DETACHING) as (container, output):
+            await output.receive_some()
+            pids = list_descendants(others)
+            container.set_frozen(True)
+            await until(lambda: count_in_state(pids, "T") == 2)
+            container.set_frozen(False)
+            assert count_in_state(pids, "T") == 0
+            scope.cancel()
+            await container.wait(trio.current_time)
+    assert count_in_state(pids, "Z") == len(pids)
+    assert os.listdir(tmp_path) == ["folder"]
+
+
+async def test_a_program_that_keeps_waking_itself_is_ended(tmp_path):
+    source = """
+        library, timer = ctypes.CDLL("librt.so.1"), ctypes.c_void_p()
+        for step in range(1, 600):
+            library.timer_create(1, (ctypes.c_int * 16)(0, 0, signal.SIGCONT), ctypes.byref(timer))
+            delay = divmod(step * 50_000_000, 10**9)
+            library.timer_settime(timer, 0, (ctypes.c_long * 4)(0, 0, *delay), None)
+        signal.signal(signal.SIGCONT, lambda *_: None)
+        print()
+        while True: pass
+    """
+    async with start(tmp_path, python(source)) as (container, output):
+        await output.receive_some()
+        container.set_frozen(True)
+        with pytest.raises(RunFailed, match="kept running"):
+            await container.wait(trio.current_time)
+
+
+@pytest.mark.parametrize("is_frozen", [False, True])
+def test_a_container_ends_with_a_killed_node(tmp_path, is_frozen):
+    others = list_descendants()
+    command = [sys.executable, "-c", NODE, tmp_path, str(is_frozen)]
+    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE) as node:
+        assert node.stdout.readline()
+        pids = list_descendants(others)
+        node.kill()
+    assert len(pids) == 5
+    wait_until(lambda: count_in_state(pids, "Z") == len(pids), "the container's end", 30)
