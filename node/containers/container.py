@@ -22,8 +22,9 @@ from node.machine.priority import Priority, apply_priority
 from node.native import folders
 
 START_SECONDS_MAX = 60.0
-_POLL_S, _DISK_POLL_S, _BRIEF_S = 0.1, 0.25, 0.001
-_POLL_SHARE, _SLOWEST_POLL_S = 0.02, 0.5
+_POLL_S, _DISK_POLL_S, _BRIEF_S = 0.1, 1.0, 0.001
+_POLL_SHARE, _SLOWEST_POLL_S = 0.003, 0.5
+"""Polls take this share of a core, but are never further apart than this."""
 _FROZEN_CPU_S = 1.0
 """The CPU time for each core after which a container that runs during a pause is ended."""
 _STOP_ROUNDS = 8
@@ -87,7 +88,8 @@ class Container:
         """
         watch = partial(self._watch, read_clock_s, read_clock_s())
         async with trio.open_nursery() as nursery:
-            for service in (watch, *self.services):
+            nursery.start_soon(self._kill_on_failure, watch)
+            for service in self.services:
                 nursery.start_soon(self._kill_on_failure, service)
             code = await self._outer.wait()
             nursery.cancel_scope.cancel()
@@ -128,6 +130,8 @@ class Container:
             await trio.sleep(pause_s)
             cost_s = await trio.to_thread.run_sync(self._poll, limiter=self._threads)
             pause_s = min(max(_POLL_S, cost_s / _POLL_SHARE), _SLOWEST_POLL_S)
+            if self.memory_bytes > self._spec.memory_bytes:  # the excess awaits confirmation
+                pause_s = _POLL_S
             if read_clock_s() - began_s > self._spec.limits.wall_s:
                 raise fail_in_time(self._spec.limits.wall_s)
             if self._is_frozen:
@@ -141,10 +145,11 @@ class Container:
             raise RunFailed("crashed", "the command kept running while the seller had paused it")
 
     async def _watch_disk(self) -> None:
+        await trio.sleep(_POLL_S)
         while True:
-            await trio.sleep(_DISK_POLL_S)
             unnamed = self._usage.unnamed
             await trio.to_thread.run_sync(self._disk.check, unnamed, limiter=self._threads)
+            await trio.sleep(_DISK_POLL_S)
 
 
 async def _poll_until(is_done: Callable[[], bool]) -> None:
