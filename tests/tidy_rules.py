@@ -46,6 +46,7 @@ NODE_ORDER = (
     "light",
     "work",
     "containers",
+    "environments",
     "service_set",
     "place",
     "feature",

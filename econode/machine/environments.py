@@ -13,6 +13,7 @@ import json
 import os
 import re
 import subprocess
+import sys
 import tempfile
 import time
 import tomllib
@@ -49,6 +50,7 @@ _INCLUDE = re.compile(r"(?:-r\s*|--requirement[=\s]\s*)(.+)")
 _ARCHIVES = (".whl", ".zip", ".tar", ".gz", ".tgz", ".bz2", ".xz", ".egg", ".txt", ".toml")
 _HEADER = re.compile(r"(?m)^# /// script$\s(?P<content>(^#(| .*)$\s)+?)^# ///$")
 _BY_NAME = "name a package of the index that has wheels, such as pandas or pandas>=3"
+_TORCH_BUILD = re.compile(r"torch(?:vision|audio)? [^+]+\+(cpu|xpu|cu[0-9]+|rocm[0-9.]+)")
 _NO_WHEEL = re.compile(
     r"Wheels are required for `([\w.-]+)`|([\w.-]+) was not found in the (?:package|provided)"
     r"|there is no version of ([\w.-]+)=="
@@ -146,7 +148,7 @@ def make_lock(
         detail = f"expected a list of requirements, got the text {requirements!r}"
         raise Error("invalid-requirement", detail, remedy=f"write [{requirements!r}]")
     wanted = sorted({_parse(each, "packages") for each in (*requirements, "cloudpickle")})
-    pairs = ((_normalize(name), version) for name, version in prefer.items())
+    pairs = ((normalize(name), version) for name, version in prefer.items())
     pins = sorted(f"{n}=={v}" for n, v in pairs if _NAME.fullmatch(n) and _VERSION.fullmatch(v))
     command, environment = package_index.make_command("compile", machine=machine)
     index = sorted(each for each in environment.items() if each[0].startswith("UV_"))
@@ -208,22 +210,7 @@ def _resolve(
     """
 
     def run(given: str, *options: str) -> str:
-        try:
-            done = subprocess.run(
-                [*command, "-", "--no-header", "--no-annotate", *options],
-                input=given.encode(),
-                capture_output=True,
-                cwd=package_index.FOLDER,
-                env=environment,
-                timeout=_LOCKING_SECONDS_MAX,
-            )
-        except (OSError, subprocess.TimeoutExpired) as error:
-            raise Error("cannot-lock", f"uv did not finish: {error}", remedy="try again") from None
-        if done.returncode:
-            said = " ".join(done.stderr.decode(errors="replace").split()).removeprefix("error: ")
-            said = said.removesuffix(".")
-            raise _explain_failure(said, machine)
-        return Path(options[-1]).read_text()
+        return _compile([*command, *options], environment, given, machine)
 
     with tempfile.TemporaryDirectory(prefix="econode-lock-") as folder:
         Path(folder, "pins.txt").write_text("\n".join(pins))
@@ -231,10 +218,77 @@ def _resolve(
         left_out = [f"--excludes={folder}/without.txt"] if without else []
         resolved = run("\n".join(lines), *left_out, "-o", f"{folder}/pins.txt")
         text = run(resolved, "--no-deps", "--generate-hashes", "-o", f"{folder}/pylock.toml")
-        entries: list[dict[str, Any]] = tomllib.loads(text).get("packages", [])
-        for entry in entries:
-            entry["wheels"] = [_read_hash(each, folder) for each in entry.get("wheels", ())]
+        return _read_entries(text, folder)
+
+
+def _compile(command: list[str], environment: dict[str, str], given: str, machine: str) -> str:
+    """Run `uv pip compile` on the requirements `given`. Its last word is the file to return."""
+    try:
+        done = subprocess.run(
+            [*command, "-", "--no-header", "--no-annotate"],
+            input=given.encode(),
+            capture_output=True,
+            cwd=package_index.FOLDER,
+            env=environment,
+            timeout=_LOCKING_SECONDS_MAX,
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise Error("cannot-lock", f"uv did not finish: {error}", remedy="try again") from None
+    if done.returncode:
+        said = " ".join(done.stderr.decode(errors="replace").split()).removeprefix("error: ")
+        raise _explain_failure(said.removesuffix("."), machine)
+    return Path(command[-1]).read_text()
+
+
+def _read_entries(text: str, folder: str) -> list[dict[str, Any]]:
+    entries: list[dict[str, Any]] = tomllib.loads(text).get("packages", [])
+    for entry in entries:
+        entry["wheels"] = [_read_hash(each, folder) for each in entry.get("wheels", ())]
     return entries
+
+
+def list_torch_options(name: str, version: str) -> list[str]:
+    """uv's option for PyTorch's own index, if the package is a build such as torch 2.0+cpu."""
+    found = _TORCH_BUILD.fullmatch(f"{name} {version}")
+    return [f"--torch-backend={found[1]}"] if found else []
+
+
+def lock_installed(versions: Mapping[str, str], python: str) -> bytes:
+    """Lock just these versions, without their dependencies, for a full version of Python.
+
+    A package without a wheel is left out; no other build replaces it. Raises Error.
+    """
+    pins = {n: v for n, v in versions.items() if _NAME.fullmatch(n) and _VERSION.fullmatch(v)}
+    for name, version in pins.items():
+        if sys.platform != "linux" and list_torch_options(name, f"{version}+cpu"):
+            pins[name] = f"{version}+cpu"  # on Linux the plain version is a CUDA build
+    packages = _lock_available(dict(pins), python, [])
+    for name in pins.keys() - {each.name for each in packages}:
+        if options := list_torch_options(name, pins[name]):
+            with suppress(Error):  # the caller reports the package as left out
+                packages += _lock_available({name: pins[name]}, python, options)
+    return Lock(python.rpartition(".")[0], package_index.MACHINE, tuple(packages)).encode()
+
+
+def _lock_available(pins: dict[str, str], python: str, options: list[str]) -> list[Package]:
+    """Lock `pins`, after removing from it each package for which uv finds no wheel."""
+    command, environment = package_index.make_command("compile", python)
+    with tempfile.TemporaryDirectory(prefix="econode-lock-") as folder:
+        command += [*options, "--no-deps", "--generate-hashes", "-o", f"{folder}/pylock.toml"]
+        while pins:
+            given = "\n".join(f"{name}==={version}" for name, version in pins.items())
+            try:
+                text = _compile(command, environment, given, package_index.MACHINE)
+            except Error as error:
+                missing = pins.keys() & re.findall(r"([a-z0-9-]+)==", error.detail)
+                if not missing or "No solution found" not in error.detail:
+                    raise
+                for name in missing:
+                    del pins[name]
+            else:
+                entries = _read_entries(text, folder)
+                return [_make_package(each, []) for each in entries if any(each["wheels"])]
+    return []
 
 
 def _explain_failure(said: str, machine: str) -> Error:
@@ -248,7 +302,7 @@ def _explain_failure(said: str, machine: str) -> Error:
     if not (found := _NO_WHEEL.search(said)):
         return Error("cannot-lock", detail, remedy=remedy)
     error = NoWheel("cannot-lock", detail, remedy=remedy)
-    error.package = _normalize(next(filter(None, found.groups())))
+    error.package = normalize(next(filter(None, found.groups())))
     return error
 
 
@@ -274,7 +328,7 @@ def _make_package(entry: dict[str, Any], wanted: list[tuple[str, str, tuple[str,
     return Package(name, entry["version"], tuple(hashes))
 
 
-def _normalize(name: str) -> str:
+def normalize(name: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
@@ -299,7 +353,7 @@ def _parse(line: object, where: str) -> tuple[str, str, tuple[str, ...]]:
         raise refuse("") from None
     if requirement.name.lower().endswith(_ARCHIVES) and not requirement.specifier:
         raise refuse("the file ")
-    requirement.name = _normalize(requirement.name)
+    requirement.name = normalize(requirement.name)
     return requirement.name, str(requirement), tuple(sorted(_HASH_OPTION.findall(text)))
 
 

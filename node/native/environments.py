@@ -77,6 +77,7 @@ class Environments:
         self._builds: dict[str, _Build] = {}
         self._queue, self._waiting = trio.open_memory_channel[str](WAITING_MAX)
         self._loaded = trio.Event()
+        self._running = trio.Lock()
         self.priority = NORMAL
         """The scheduling priority of the builds that begin from now on."""
 
@@ -86,10 +87,11 @@ class Environments:
         A build continues after the task that asked for it has timed out, so that the task's next
         attempt finds it done.
         """
-        self._entries = await trio.to_thread.run_sync(self._load)
-        await self._evict(0)
-        self._loaded.set()
-        async with trio.open_nursery() as nursery:
+        async with self._running, trio.open_nursery() as nursery:
+            if not self._loaded.is_set():
+                self._entries = await trio.to_thread.run_sync(self._load)
+                await self._evict(0)
+                self._loaded.set()
             for _ in range(BUILDS_MAX):
                 nursery.start_soon(self._keep_building)
 

@@ -221,6 +221,9 @@ class Executor:
         for runner in self._shop.runners:
             await runner.end_idle()
 
+    def list_runners(self) -> list[Runner]:
+        return list(self._shop.runners)
+
     def list_specs(self) -> list[CapabilitySpec]:
         """The node's own capabilities, and those that are lent."""
         return list(self._specs.values())

@@ -187,7 +187,7 @@ class Native(Runner):
         super().__init__(shop)
         folder = shop.folder / NATIVE_NAME
         self._runs, self._idle_max = folder / "runs", shop.workers + SPARE_IDLE_MAX
-        self._environments = Environments(folder, shop.environment_bytes_max, self.end_idle)
+        self.environments = Environments(folder, shop.environment_bytes_max, self.end_idle)
         self._idle: list[_Warm] = []
         """The idle sandboxes, the oldest first."""
 
@@ -203,7 +203,7 @@ class Native(Runner):
     async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
         if specs:
             await trio.to_thread.run_sync(folders.remove, self._runs)
-            nursery.start_soon(self._environments.run)
+            nursery.start_soon(self.environments.run)
             nursery.start_soon(self._end_old)
 
     async def _end_old(self) -> None:
@@ -267,8 +267,8 @@ class Native(Runner):
     async def _start(self, key: _Key, context: RunContext) -> _Warm:
         lock = await _fetch_lock(key.lock, key.interpreter.python, context)
         function = await context.fetch(key.function)
-        executable, self._environments.priority = key.interpreter.executable, key.bounds.priority
-        held, sandbox = await self._environments.hold(lock, executable, key.buyer), None
+        executable, self.environments.priority = key.interpreter.executable, key.bounds.priority
+        held, sandbox = await self.environments.hold(lock, executable, key.buyer), None
         try:
             if context.turn is not None:  # stopped at its very start, it could outlive the node
                 await context.turn.wait_until_thawed()
@@ -279,7 +279,7 @@ class Native(Runner):
         except BaseException:  # whatever ends the start, nothing of it stays behind
             if sandbox is not None:
                 await sandbox.close()
-            await self._environments.release(held)
+            await self.environments.release(held)
             raise
         return _Warm(key, sandbox, held)
 
@@ -294,7 +294,7 @@ class Native(Runner):
 
     async def _end(self, warm: _Warm) -> None:
         await warm.sandbox.close()
-        await self._environments.release(warm.held)
+        await self.environments.release(warm.held)
 
 
 async def _wrap(reply: Reply | RunFailed, warm: _Warm, context: RunContext) -> Ran:

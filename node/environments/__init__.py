@@ -1,0 +1,1 @@
+"""Rebuilds a buyer's environment for a command. See docs/reference/environments.md."""

@@ -1,0 +1,40 @@
+"""Captures the buyer's environment. Each `econode exec` loads this, so it imports little."""
+
+from collections.abc import Callable, Mapping
+
+from econode.errors import Error
+from node.environments.choosing import choose
+from node.environments.memo import Watch, remember
+from node.problem import Problem
+
+_RELEVANT = ("PATH", "HOME", "PYTHON", "PYENV_", "ASDF_", "UV_", "PIP_")
+"""The beginnings of the names of the variables that can change a description."""
+
+
+def capture(
+    folder: str, variables: Mapping[str, str], program: str, warn: Callable[[str], None]
+) -> bytes:
+    """Describe the environment that `program` has in `folder`; empty if there is nothing to bring.
+
+    `program` is the command's first word as typed. Raises Problem.
+    """
+    choice = choose(folder, variables, program)
+    if choice is None:
+        return b""
+
+    def compute(watch: Watch) -> list[str]:
+        from node.environments.describing import describe
+
+        return describe(choice, folder, variables, watch)
+
+    relevant = sorted(each for each in variables.items() if each[0].startswith(_RELEVANT))
+    try:
+        description, *warnings = remember((choice, folder, relevant), compute)
+    except Error as error:
+        if not choice.is_optional:
+            raise Problem(error.type, error.detail, remedy=error.remedy) from None
+        warn(f"your Python stays behind: {error.detail}")
+        return b""
+    for each in warnings:
+        warn(each)
+    return description.encode()

@@ -1,0 +1,88 @@
+"""Chooses the environment that a buyer's command would use at home, without starting a process."""
+
+import os
+import re
+import shutil
+from collections.abc import Mapping
+from typing import NamedTuple
+
+_PYTHON = re.compile(r"python(3(\.\d+)?)?")
+_SHEBANG = re.compile(r"#! *(?:/usr/bin/env +(?:-S +)?)?([^\s\0]+)")
+_LAUNCHERS = re.compile(
+    r"(ba|da|z|k|fi|tc)?sh|[gc]?make|ctest|ninja|just|env|time(out)?|nice|nohup|stdbuf|taskset"
+    r"|flock|setsid|xargs|find|mpirun|mpiexec|hyperfine|uv"
+)
+"""Compiled programs whose purpose is to start others."""
+_SELF_CONTAINED = re.compile(
+    r"true|false|echo|cat|ls|cp|mv|wc|sort|grep|head|tail|sleep|nproc|uname|hostname|pwd|tar"
+    r"|(md5|sha\d+)sum|g?(un)?zip|pigz|bzip2|xz|zstd|ffmpeg|ffprobe"
+)
+"""Programs that need no environment, unless they are part of it."""
+
+
+class Choice(NamedTuple):
+    """The path of a command's Python, and the prefix of its conda environment, or empty texts."""
+
+    python: str
+    conda: str
+    is_optional: bool = False
+
+
+def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | None:
+    """Choose the environment for `program`, or None if it needs none."""
+    path = _find(program, folder, variables)
+    interpreter = _find(_read_interpreter(path), folder, variables)
+    for each in (path, interpreter):
+        prefix = os.path.dirname(os.path.dirname(each))
+        if each and (choice := _choose_prefix(prefix)):
+            return choice
+        if _PYTHON.fullmatch(os.path.basename(each)):
+            return Choice(each, "")
+    name = os.path.basename(program)
+    if _SELF_CONTAINED.fullmatch(name) and not path.startswith(f"{folder}/"):
+        return None
+    for prefix in _list_active(folder, variables):
+        if choice := _choose_prefix(prefix):
+            return choice
+    if not (interpreter or _LAUNCHERS.fullmatch(name) or path.startswith(f"{folder}/")):
+        return None
+    if choice := _choose_prefix(f"{folder}/.venv"):  # a Makefile may name it
+        return choice._replace(is_optional=True)
+    python = _find("python", folder, variables) or _find("python3", folder, variables)
+    if not python:
+        return None
+    choice = _choose_prefix(os.path.dirname(os.path.dirname(python))) or Choice(python, "")
+    return choice._replace(is_optional=not path.endswith(f"/shims/{name}"))
+
+
+def _list_active(folder: str, variables: Mapping[str, str]) -> list[str]:
+    named = filter(None, map(variables.get, ("VIRTUAL_ENV", "CONDA_PREFIX")))
+    return [os.path.normpath(os.path.join(folder, each)) for each in named]
+
+
+def _choose_prefix(prefix: str) -> Choice | None:
+    python = f"{prefix}/bin/python"
+    if os.path.isfile(f"{prefix}/pyvenv.cfg"):
+        return Choice(python, "")
+    if os.path.isdir(f"{prefix}/conda-meta"):
+        return Choice(python if os.path.exists(python) else "", prefix)
+    return None
+
+
+def _find(program: str, folder: str, variables: Mapping[str, str]) -> str:
+    """The absolute path of a program, with links unresolved; empty if there is none."""
+    if "/" in program:
+        path = os.path.normpath(os.path.join(folder, program))
+        return path if os.path.lexists(path) else ""
+    places = [f"{prefix}/bin" for prefix in _list_active(folder, variables)]
+    places += [os.path.join(folder, x) for x in variables.get("PATH", os.defpath).split(":")]
+    found = shutil.which(program, path=":".join(places))
+    return os.path.normpath(found) if found else ""
+
+
+def _read_interpreter(path: str) -> str:
+    if not (os.path.isfile(path) and os.access(path, os.R_OK)):
+        return ""
+    with open(path, "rb") as file:
+        found = _SHEBANG.match(os.fsdecode(file.readline(1_024)))
+    return found[1] if found else ""

@@ -1,0 +1,129 @@
+"""Inspects the buyer's environment and locks its packages: the slow part of a capture."""
+
+import json
+import os
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from econode.errors import Error
+from econode.machine import package_index
+from econode.machine.environments import decode_lock, lock_installed
+from node.environments.choosing import Choice
+from node.environments.description import NEUTRAL_PREFIX, Description, decode_description
+from node.environments.installed import Installed
+from node.environments.memo import Watch, remember
+
+_PROBE_SECONDS = 60
+_NAMES_SHOWN = 4
+_PROBE = """
+import sys
+sys.path[:] = [each for each in sys.path if each]
+import json, site, sysconfig
+sites, scripts = site.getsitepackages(), [sysconfig.get_path("scripts")]
+if site.ENABLE_USER_SITE:
+    sites.insert(int(sys.prefix != sys.base_prefix), site.getusersitepackages())
+    scripts.append(site.getuserbase() + "/bin")
+kind = sys.implementation.name + sys.abiflags
+prefix = sys.prefix if sys.prefix != sys.base_prefix else ""
+print("\\n" + json.dumps([kind, sys.version_info[:3], prefix, sites, scripts]))
+"""
+
+
+class _Python(NamedTuple):
+    kind: str
+    version: list[int]
+    virtual_prefix: str
+    sites: list[str]
+    script_folders: list[str]
+
+
+def describe(choice: Choice, folder: str, variables: Mapping[str, str], watch: Watch) -> list[str]:
+    """Return the encoded description, followed by any warning. Raises Error."""
+    description = Description(package_index.MACHINE, NEUTRAL_PREFIX, is_optional=choice.is_optional)
+    try:
+        installed = Installed(folder, set(), watch)
+        if choice.python:
+            _watch_selection(choice.python, folder, watch)
+            python = _probe(choice.python, folder, variables)
+            _add_python(description, python, installed)
+            _add_paths(description, python, choice)
+        if paths := variables.get("PYTHONPATH"):
+            description.variables["PYTHONPATH"] = ":".join(installed.keep_inside(paths.split(":")))
+        data = description.encode()
+    except (OSError, ValueError, KeyError, subprocess.TimeoutExpired) as error:
+        raise _refuse(f"{choice.conda or choice.python} cannot be inspected: {error}") from None
+    decode_description(data)
+    return [data.decode(), *_list_warnings(installed.left_out)]
+
+
+def _refuse(detail: str) -> Error:
+    return Error("invalid-environment", detail, remedy="repair it, or activate another environment")
+
+
+def _watch_selection(python: str, folder: str, watch: Watch) -> None:
+    """Watch the files that decide which Python starts, also through a version manager's shim."""
+    top = Path(python).parent.parent
+    for path in (python, top / "pyvenv.cfg", top / "version"):
+        watch(str(path))
+    for parent in (folder, *Path(folder).parents):
+        watch(f"{parent}/.python-version")
+        watch(f"{parent}/.tool-versions")
+
+
+def _probe(program: str, folder: str, variables: Mapping[str, str]) -> _Python:
+    done = subprocess.run(
+        [program, "-c", _PROBE],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        cwd=folder,
+        env={**variables, "PYTHONPATH": ""},
+        timeout=_PROBE_SECONDS,
+    )
+    if done.returncode:
+        raise _refuse(f"{program} does not start: {done.stderr.strip()[-200:]}")
+    python = _Python(*json.loads(done.stdout.strip().rpartition("\n")[2]))
+    if python.kind != "cpython" or python.version < [3, 8]:
+        found = "{} {}.{}".format(python.kind, *python.version)
+        raise _refuse(f"expected a standard CPython from 3.8 as {program}, got {found}")
+    return python
+
+
+def _add_python(description: Description, python: _Python, installed: Installed) -> None:
+    for site in python.sites:
+        installed.add_site(Path(site))
+    version = "{}.{}.{}".format(*python.version)
+    command, settings = package_index.make_command("compile", version)
+    index = sorted(each for each in settings.items() if each[0].startswith("UV_"))
+    key = (installed.versions, command, index)
+    [text] = remember(key, lambda _: [lock_installed(installed.versions, version).decode()])
+    lock = decode_lock(text.encode())
+    locked = {each.name for each in lock.packages}
+    for name in installed.versions.keys() - locked:
+        installed.left_out[f"{name} {installed.versions[name]}"] = "no wheel in the index"
+    description.lock = text
+    description.patch = python.version[2]
+    description.files = installed.files
+    description.scripts = installed.scripts
+    description.programs += ["python", "python3", f"python{lock.python}", *installed.scripts]
+    description.programs += [x for name in sorted(locked) for x in installed.programs[name]]
+
+
+def _add_paths(description: Description, python: _Python, choice: Choice) -> None:
+    if python.virtual_prefix:
+        description.prefix = os.path.normpath(python.virtual_prefix)
+    folders = [os.path.dirname(choice.python), *python.script_folders]
+    aliases = {os.path.normpath(each) for each in folders if os.path.isdir(each)}
+    description.aliases = sorted(aliases - {f"{description.prefix}/bin"})
+
+
+def _list_warnings(left_out: Mapping[str, str]) -> list[str]:
+    parts = []
+    for reason in sorted(set(left_out.values())):
+        names = sorted(name for name in left_out if left_out[name] == reason)
+        names.sort(key=lambda name: "+" not in name)  # special builds, such as torch's, come first
+        more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
+        parts.append(f"{', '.join(names[:_NAMES_SHOWN])}{more} ({reason})")
+    return [f"left out of the environment: {'; '.join(parts)}"] if parts else []

@@ -1,0 +1,77 @@
+"""The format in which a buyer describes its environment to a seller."""
+
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta, Struct
+
+from econode.errors import Error
+from econode.machine.environments import PACKAGES_MAX, Lock, decode_lock
+
+DESCRIPTION_BYTES_MAX = 1 << 20
+NEUTRAL_PREFIX = "/run/environment"
+"""The path in the container of an environment that cannot be at the buyer's path."""
+_NAME = r"(?!\.\.?(/|\Z))[^/\x00-\x1f\x7f-\x9f]{1,200}"
+_Path = Annotated[str, Meta(pattern=rf"\A(/{_NAME}){{1,64}}\Z", max_length=1_024)]
+_Name = Annotated[str, Meta(pattern=rf"\A{_NAME}\Z")]
+_SiteFile = Annotated[str, Meta(pattern=rf"\A{_NAME}(/{_NAME})?\Z")]
+_Variable = Annotated[str, Meta(pattern=r"\A[A-Za-z_][A-Za-z0-9_]{0,99}\Z")]
+_Value = Annotated[str, Meta(pattern=r"\A[^\x00]*\Z", max_length=32_768)]
+_ARCHIVE = r"\A(noarch|linux-[a-z0-9]{1,9})/[a-z0-9_][A-Za-z0-9_.+!-]{1,200}\.(conda|tar\.bz2)\Z"
+
+
+class CondaPackage(Struct, frozen=True, array_like=True):
+    """A package of conda-forge. `path` is that of its archive in the channel."""
+
+    path: Annotated[str, Meta(pattern=_ARCHIVE)]
+    sha256: Annotated[str, Meta(pattern=r"\A[0-9a-f]{64}\Z")]
+
+
+class Description(Struct, omit_defaults=True):
+    """An environment, as plain data. It cannot name an index, a URL or an installer's option."""
+
+    machine: Annotated[str, Meta(pattern=r"\A[a-z0-9_]{1,16}\Z")]
+    prefix: _Path
+    lock: str = ""
+    """The encoded lock of the wheels; empty if the environment has no Python."""
+    patch: int = 0
+    """The last number of the version of the buyer's Python."""
+    conda: Annotated[list[CondaPackage], Meta(max_length=PACKAGES_MAX)] = []
+    files: Annotated[dict[_SiteFile, str], Meta(max_length=1_024)] = {}
+    """The path files and metadata of editable packages, by their paths in site-packages."""
+    scripts: Annotated[dict[_Name, str], Meta(max_length=1_024)] = {}
+    """The scripts of editable packages."""
+    programs: list[str] = []
+    """The names of the programs that the environment will have."""
+    aliases: Annotated[list[_Path], Meta(max_length=8)] = []
+    """Further folders in which the buyer has those programs, such as ~/.local/bin."""
+    variables: Annotated[dict[_Variable, _Value], Meta(max_length=256)] = {}
+    is_optional: bool = False
+    """Whether the command may run without it: nobody activated it, and it may well be unused."""
+
+    def read_lock(self) -> Lock | None:
+        return decode_lock(self.lock.encode()) if self.lock else None
+
+    def encode(self) -> bytes:
+        return msgspec.json.encode(self, order="deterministic")
+
+
+def decode_description(data: bytes) -> Description:
+    """Decode an untrusted description. Raises Error."""
+    if len(data) > DESCRIPTION_BYTES_MAX:
+        raise _refuse(f"expected at most {DESCRIPTION_BYTES_MAX} bytes, got {len(data)}")
+    try:
+        description = msgspec.json.decode(data, type=Description)
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        raise _refuse(f"{error!s:.300}") from None
+    lock = description.read_lock()
+    if lock is None and not description.conda:
+        raise _refuse("expected wheels or conda packages, got neither")
+    if lock is not None and lock.machine != description.machine:
+        raise _refuse(f"expected wheels for {description.machine}, got ones for {lock.machine}")
+    return description
+
+
+def _refuse(detail: str) -> Error:
+    detail = f"the environment's description is invalid: {detail}"
+    return Error("invalid-environment", detail, remedy="use a smaller or a new environment")

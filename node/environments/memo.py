@@ -1,0 +1,56 @@
+"""Caches results on the buyer's disk, until a file that they depend on changes or a day passes."""
+
+import hashlib
+import json
+import os
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from econode.machine.cache_folder import find_cache
+
+_FORMAT = 1
+_FRESH_SECONDS = 86_400
+Watch = Callable[[str], None]
+"""Names a path that a result depends on. Call it before reading the path."""
+
+
+def _stamp(path: str) -> list[int]:
+    try:
+        found = os.stat(path)
+    except OSError:
+        return []
+    return [found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns]
+
+
+def _is_fresh(path: Path) -> bool:
+    return abs(time.time() - path.stat().st_mtime) < _FRESH_SECONDS
+
+
+def remember(key: object, compute: Callable[[Watch], list[str]]) -> list[str]:
+    """Return the cached result for `key`, or compute it."""
+    name = hashlib.sha256(ascii((_FORMAT, key)).encode()).hexdigest()
+    path = find_cache() / "environments" / name
+    if not path.is_absolute():
+        return compute(lambda _: None)
+    with suppress(OSError, ValueError, TypeError):  # absent or damaged
+        kept, result = json.loads(path.read_bytes())
+        if _is_fresh(path) and all(_stamp(each) == stamp for each, stamp in kept):
+            return list(result)
+    stamps: list[tuple[str, list[int]]] = []
+    computed = compute(lambda each: stamps.append((each, _stamp(each))))
+    with suppress(OSError):  # without a cache the next command computes it again
+        _keep(path, json.dumps([stamps, computed]))
+    return computed
+
+
+def _keep(path: Path, text: str) -> None:
+    find_cache().mkdir(mode=0o700, parents=True, exist_ok=True)
+    path.parent.mkdir(mode=0o700, exist_ok=True)
+    unfinished = path.with_name(os.urandom(8).hex())
+    unfinished.write_text(text)
+    unfinished.replace(path)
+    for other in path.parent.iterdir():
+        if not _is_fresh(other):
+            other.unlink()

@@ -1,0 +1,78 @@
+"""Writes the small folder that turns installed wheels into a buyer's virtual environment."""
+
+import os
+import re
+import shlex
+import shutil
+from pathlib import Path
+
+from node.environments.description import Description
+from node.environments.pythons import locate_inside
+from node.native import folders
+from node.native.interpreters import Interpreter
+
+EDITABLE = "/run/editable"
+"""The site folder of editable packages, in the container."""
+_SHEBANG = re.compile(rb"#!/bin/sh\n'''exec' .*\n' '''\n|#!.*python[0-9.]*\n")
+_PLAIN_PATH = re.compile(r"[!-~]{1,120}")
+
+
+def write_scripts(target: Path, packages: Path, description: Description) -> None:
+    """Fill the folder `target` with the programs of wheels and of editable packages."""
+    target.mkdir(parents=True)
+    python = f"{description.prefix}/bin/python"
+    start = f"#!{python}\n"
+    if not _PLAIN_PATH.fullmatch(python):
+        start = f"#!/bin/sh\n'''exec' {shlex.quote(python)} \"$0\" \"$@\"\n' '''\n"
+    for name, text in description.scripts.items():
+        data = text.encode()
+        if found := _SHEBANG.match(data):
+            data = start.encode() + data[found.end() :]
+        (target / name).write_bytes(data)
+        (target / name).chmod(0o755)
+    for source in packages.glob("bin/*"):
+        if source.is_file() and not (target / source.name).exists():
+            _copy_program(source, target / source.name, start)
+
+
+def _copy_program(source: Path, target: Path, start: str) -> None:
+    with source.open("rb") as file:
+        found = _SHEBANG.match(file.read(4_096))
+        if found is None:
+            folders.link(source, target)
+        else:
+            file.seek(found.end())
+            with target.open("xb") as copy:
+                copy.write(start.encode())
+                shutil.copyfileobj(file, copy)
+    target.chmod(0o755)
+
+
+def write_editable(target: Path, description: Description) -> None:
+    """Fill a new site folder with the files of editable packages."""
+    target.mkdir()
+    for name, text in description.files.items():
+        (target / name).parent.mkdir(exist_ok=True)
+        (target / name).write_bytes(text.encode())
+
+
+def write_virtual(top: Path, packages: Path, description: Description, python: Interpreter) -> None:
+    """Write a virtual environment at `top`, with an empty folder on which to mount `packages`."""
+    write_scripts(top / "bin", packages, description)
+    executable = locate_inside(python)
+    site = f"lib/python{python.python}/site-packages"
+    (top / site).mkdir(parents=True)
+    (top / "pyvenv.cfg").write_text(
+        f"home = {executable.parent}\ninclude-system-site-packages = false\n"
+        f"version = {python.python}.{python.patch}\n"
+    )
+    (top / "bin/activate").unlink(missing_ok=True)
+    (top / "bin/activate").write_text("deactivate() { :; }\n")  # it is active from the start
+    for name in ("python", "python3", f"python{python.python}"):
+        (top / "bin" / name).unlink(missing_ok=True)
+        (top / "bin" / name).symlink_to(executable)
+    (top / "lib64").symlink_to("lib")
+    # Wheels' data files, such as Jupyter's kernels, are looked up below the prefix.
+    for name in ("share", "etc", "include", *(f"lib/{x.name}" for x in packages.glob("lib/*"))):
+        if (packages / name).exists() and not os.path.lexists(top / name):
+            (top / name).symlink_to(f"{description.prefix}/{site}/{name}")

@@ -1,0 +1,83 @@
+"""Finds the seller's Python for a buyer's environment, and makes it visible in a container."""
+
+import os
+from math import inf
+from pathlib import Path
+
+import trio
+
+from econode.errors import Error
+from econode.machine.package_index import PYTHONS
+from econode.selling.calling import RunFailed
+from node.containers.spec import Mount, is_system_path
+from node.native import interpreters, python_downloads
+from node.native.folders import Unmeasurable
+from node.native.interpreters import OWN, Interpreter
+
+_RETRY_SECONDS = 60.0
+
+
+class Pythons:
+    """The seller's interpreters. Missing ones are downloaded into `folder`, within `quota`."""
+
+    def __init__(self, folder: Path, quota: int) -> None:
+        self._folder = folder
+        self._quota = quota
+        self._found: dict[str, list[Interpreter]] = {}
+        self._retry_s: dict[str, float] = {}
+        self._searching = trio.Lock()
+
+    async def find(self, python: str, patch: int) -> Interpreter:
+        """An interpreter of this minor version, with that patch if possible. Raises RunFailed."""
+        if not self._list(python):
+            async with self._searching:
+                await self._search(python)
+        if found := self._list(python):
+            return max(found, key=lambda each: (each.patch == patch, each.patch))
+        raise RunFailed(
+            "unreachable",
+            f"the seller has no Python {python} and cannot download it; use Python {OWN.python},"
+            f" or ask its owner to run `uv python install {python}`",
+        )
+
+    def _list(self, python: str) -> list[Interpreter]:
+        return [each for each in self._found.get(python, ()) if os.path.exists(each.executable)]
+
+    async def _search(self, python: str) -> None:
+        if self._list(python) or trio.current_time() < self._retry_s.get(python, -inf):
+            return
+        found = await trio.to_thread.run_sync(_find_installed, python)
+        if not found and python in PYTHONS:
+            found = await self._download(python)
+        self._found[python] = found
+        self._retry_s[python] = trio.current_time() + _RETRY_SECONDS
+
+    async def _download(self, python: str) -> list[Interpreter]:
+        try:
+            await python_downloads.download(self._folder, python, self._quota)
+        except (RunFailed, Error, OSError, Unmeasurable):
+            return []  # `find` reports it
+        return await trio.to_thread.run_sync(python_downloads.find_downloaded, self._folder, python)
+
+
+def _find_installed(python: str) -> list[Interpreter]:
+    return [*interpreters.inspect([OWN.executable], python), *interpreters.find_installed(python)]
+
+
+def locate_inside(interpreter: Interpreter) -> Path:
+    """The interpreter's path in a container. It leaves `bin` free, which may be the buyer's too."""
+    path = Path(interpreter.executable)
+    return path if is_system_path(str(path)) else path.parent.parent / "libexec" / path.name
+
+
+def list_mounts(interpreter: Interpreter, empty: Path) -> list[Mount]:
+    """Mount an interpreter and its libraries. The folder `empty` covers the owner's packages."""
+    if is_system_path(interpreter.executable):
+        return []
+    path = Path(interpreter.executable)
+    top = path.parent.parent
+    parts = [top / name for name in ("lib", "lib64", "include")]
+    mounts = [Mount(path, str(locate_inside(interpreter)))]
+    mounts += [Mount(each, str(each)) for each in parts if each.is_dir()]
+    sites = [site for each in parts for site in each.glob("python*/site-packages")]
+    return mounts + [Mount(empty, str(each)) for each in sites if each.resolve() == each]
