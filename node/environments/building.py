@@ -4,7 +4,7 @@ import hashlib
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,11 +16,14 @@ from econode.machine.environments import Lock
 from econode.machine.package_index import MACHINE
 from econode.selling.calling import RunFailed
 from node.containers.spec import SYSTEM_PATH, Mount, check_path, has_program, is_within
-from node.environments import prefixes, pythons
+from node.environments import conda, prefixes, pythons
+from node.environments.bytecode import Compiler, name_parts
 from node.environments.description import NEUTRAL_PREFIX, Description, decode_description
 from node.home.config import Config
 from node.home.folder import NATIVE_NAME
-from node.native import python_downloads
+from node.native import python_downloads, wheels
+from node.native.environments import Fill, Plan
+from node.native.interpreters import OWN, Interpreter
 from node.work.executor import Executor
 from node.work.runners.native import Native
 
@@ -41,9 +44,10 @@ class _Request(NamedTuple):
     report: _Report
     stack: AsyncExitStack
 
-    def name_folder(self, *more: object) -> str:
+    def name_folder(self, python: Interpreter) -> str:
         """The name in the cache of a folder for this buyer and description alone."""
-        return hashlib.sha256(ascii((self.buyer, more)).encode() + self.wanted.encode()).hexdigest()
+        content = replace(self.wanted, variables={}, aliases=[], is_optional=False).encode()
+        return hashlib.sha256(ascii((self.buyer, python)).encode() + content).hexdigest()
 
 
 @lru_cache(8)
@@ -73,6 +77,13 @@ def _is_free(target: str, taken: list[str]) -> bool:
     return not check_path(target) and not any(is_within(each, target) for each in taken)
 
 
+def _add_aliases(mounts: list[Mount], scripts: Path, wanted: Description, path: str) -> None:
+    for alias in wanted.aliases:
+        taken = [path, *(each.target for each in mounts)]
+        if _is_free(alias, taken) and not is_within(alias, *taken):
+            mounts.append(Mount(scripts, alias))
+
+
 class Builder:
     """Builds environments in the cache that functions use too, so that both share one quota."""
 
@@ -80,12 +91,15 @@ class Builder:
         self._executor = executor
         native = next(each for each in executor.list_runners() if isinstance(each, Native))
         self._cache = native.environments
+        self._compiler = Compiler(self._cache)
         downloads = home.absolute() / NATIVE_NAME / python_downloads.FOLDER
         self._pythons = pythons.Pythons(downloads, config.storage.environment_bytes_max)
 
     async def run(self) -> None:
-        """Build and evict environments until cancelled."""
-        await self._cache.run()
+        """Build, compile and evict environments until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._cache.run)
+            nursery.start_soon(self._compiler.run)
 
     async def find_obstacle(self, description: bytes, program: str) -> str:
         """Why the command cannot run here, with a remedy; empty if no reason is known.
@@ -96,9 +110,7 @@ class Builder:
             try:
                 wanted, lock = _decode(description)
                 if not wanted.is_optional:
-                    _check_machine(wanted)
-                if lock and not wanted.is_optional and not wanted.conda:
-                    await self._pythons.find(lock.python, wanted.patch)
+                    await self._check_support(wanted, lock)
             except RunFailed as failure:
                 return str(failure)
             if _provides(wanted, program):
@@ -109,6 +121,13 @@ class Builder:
             f"the seller has no program {program[:200]!r}; ask its owner to install it, or bring it"
             " in your folder or in a virtual or conda environment"
         )
+
+    async def _check_support(self, wanted: Description, lock: Lock | None) -> None:
+        _check_machine(wanted)
+        if wanted.conda:
+            conda.find_installer()
+        elif lock:
+            await self._pythons.find(lock.python, wanted.patch)
 
     @asynccontextmanager
     async def hold(
@@ -122,7 +141,7 @@ class Builder:
             prepared = Prepared([], {})
             if description:
                 wanted, lock = _decode(description)
-                if not wanted.conda and not _is_free(wanted.prefix, [path]):
+                if not _is_free(wanted.prefix, [path]):
                     wanted = replace(wanted, prefix=NEUTRAL_PREFIX)
                 request = _Request(wanted, lock, buyer, report, stack)
                 try:
@@ -136,28 +155,68 @@ class Builder:
     async def _prepare(self, request: _Request, path: str) -> Prepared:
         _check_machine(request.wanted)
         self._cache.priority = self._executor.guests.priority
+        if request.wanted.conda:
+            return await self._prepare_conda(request, path)
         return await self._prepare_virtual(request, path)
+
+    async def _hold(self, request: _Request, python: Interpreter, fill: Fill) -> Path:
+        wanted, lock = request.wanted, request.lock
+
+        def plan() -> Plan:
+            parts = conda.plan_downloads(self._cache, wanted)
+            if lock:
+                parts |= self._cache.plan_wheels(lock, python.executable)
+            if missing := sum(not self._cache.locate_part(name).exists() for name in parts):
+                request.report(f"installing {missing} package{'s' * (missing > 1)}")
+            return Plan(parts, fill, list(name_parts(lock).values()) if lock else [])
+
+        holding = self._cache.hold_folder(request.name_folder(python), plan)
+        return await request.stack.enter_async_context(holding)
+
+    def _write_site(self, request: _Request, site: Path, scripts: Path) -> None:
+        prefixes.write_editable(site, request.wanted)  # first, so that it writes no shared file
+        if request.lock:
+            self._cache.link_wheels(request.lock, site)
+        prefixes.write_scripts(scripts, site, request.wanted)
 
     async def _prepare_virtual(self, request: _Request, path: str) -> Prepared:
         wanted, lock = request.wanted, request.lock
         assert lock is not None
         python = await self._pythons.find(lock.python, wanted.patch)
-        held = await self._cache.hold(lock, python.executable, request.buyer)
-        request.stack.push_async_callback(self._cache.release, held)
-        packages = held.packages
-        top = packages.parent / request.name_folder(python)
-        if not top.exists():
-            (top / "empty").mkdir(parents=True)
-            prefixes.write_virtual(top / "prefix", packages, wanted, python)
-        mounts = [
-            Mount(top / "prefix", wanted.prefix),
-            Mount(packages, f"{wanted.prefix}/lib/python{lock.python}/site-packages"),
-            *pythons.list_mounts(python, top / "empty"),
-        ]
-        taken = [path, *(each.target for each in mounts)]
-        aliases = [x for x in wanted.aliases if _is_free(x, taken) and not is_within(x, *taken)]
-        mounts += [Mount(top / "prefix/bin", each) for each in aliases]
+        site = f"prefix/lib/python{lock.python}/site-packages"
+
+        def write(top: Path) -> None:
+            (top / "empty").mkdir()
+            self._write_site(request, top / site, top / "prefix/bin")
+            prefixes.write_virtual(top / "prefix", wanted, python)
+            prefixes.make_readable(top)
+
+        top = await self._hold(request, python, partial(trio.to_thread.run_sync, write))
+        await self._compiler.request(top, top / site, lock, python.executable)
+        mounts = [Mount(top / "prefix", wanted.prefix), *pythons.list_mounts(python, top / "empty")]
+        _add_aliases(mounts, top / "prefix/bin", wanted, path)
         variables = {"PATH": f"{wanted.prefix}/bin:{SYSTEM_PATH}", "VIRTUAL_ENV": wanted.prefix}
         if wanted.aliases:  # a Python that starts by such a path finds the packages as the user's
             variables["PYTHONUSERBASE"] = wanted.prefix
         return Prepared(mounts, wanted.variables | variables)
+
+    async def _prepare_conda(self, request: _Request, path: str) -> Prepared:
+        wanted = request.wanted
+        conda.find_installer()
+        python = await self._pythons.find(OWN.python, OWN.patch)
+
+        def write(top: Path) -> None:
+            (top / "empty").mkdir()
+            self._write_site(request, top / "inputs/site", top / "inputs/bin")
+            for name in map(conda.name_archive, wanted.conda):
+                wheels.link_tree(self._cache.locate_part(name), top / "inputs/archives")
+            prefixes.make_readable(top)
+
+        async def fill(top: Path) -> None:
+            await trio.to_thread.run_sync(write, top)
+            await conda.install(self._cache, top, wanted.prefix, python)
+
+        top = await self._hold(request, python, fill)
+        mounts = [Mount(top / "prefix", wanted.prefix)]
+        _add_aliases(mounts, top / "inputs/bin", wanted, path)
+        return Prepared(mounts, conda.read_variables(top) | wanted.variables)

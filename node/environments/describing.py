@@ -11,6 +11,7 @@ from econode.errors import Error
 from econode.machine import package_index
 from econode.machine.environments import decode_lock, lock_installed
 from node.environments.choosing import Choice
+from node.environments.conda_records import add_conda
 from node.environments.description import NEUTRAL_PREFIX, Description, decode_description
 from node.environments.installed import Installed
 from node.environments.memo import Watch, remember
@@ -43,7 +44,9 @@ def describe(choice: Choice, folder: str, variables: Mapping[str, str], watch: W
     """Return the encoded description, followed by any warning. Raises Error."""
     description = Description(package_index.MACHINE, NEUTRAL_PREFIX, is_optional=choice.is_optional)
     try:
-        installed = Installed(folder, set(), watch)
+        owned, foreign = add_conda(description, choice.conda, watch) if choice.conda else ((), ())
+        installed = Installed(folder, set(owned), watch)
+        installed.left_out |= dict.fromkeys(foreign, "not from conda-forge")
         if choice.python:
             _watch_selection(choice.python, folder, watch)
             python = _probe(choice.python, folder, variables)

@@ -72,6 +72,14 @@ def decode_description(data: bytes) -> Description:
     return description
 
 
+def decode_variables(data: bytes) -> dict[str, str]:
+    """Decode the variables that an untrusted activation script has set. Raises Error."""
+    try:
+        return msgspec.json.decode(data, type=dict[_Variable, _Value])
+    except (msgspec.DecodeError, UnicodeError) as error:
+        raise _refuse(f"{error!s:.300}") from None
+
+
 def _refuse(detail: str) -> Error:
     detail = f"the environment's description is invalid: {detail}"
     return Error("invalid-environment", detail, remedy="use a smaller or a new environment")

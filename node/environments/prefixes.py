@@ -1,4 +1,4 @@
-"""Writes the small folder that turns installed wheels into a buyer's virtual environment."""
+"""Writes the files that turn installed wheels into a buyer's virtual environment."""
 
 import os
 import re
@@ -11,8 +11,6 @@ from node.environments.pythons import locate_inside
 from node.native import folders
 from node.native.interpreters import Interpreter
 
-EDITABLE = "/run/editable"
-"""The site folder of editable packages, in the container."""
 _SHEBANG = re.compile(rb"#!/bin/sh\n'''exec' .*\n' '''\n|#!.*python[0-9.]*\n")
 _PLAIN_PATH = re.compile(r"[!-~]{1,120}")
 
@@ -48,20 +46,31 @@ def _copy_program(source: Path, target: Path, start: str) -> None:
     target.chmod(0o755)
 
 
+def make_readable(top: Path) -> None:
+    """Let the container's user read all below `top`, whatever the node's umask is."""
+    waiting = [str(top)]
+    while waiting:
+        for entry in list(os.scandir(waiting.pop())):
+            mode = entry.stat(follow_symlinks=False).st_mode
+            if entry.is_dir(follow_symlinks=False):
+                waiting.append(entry.path)
+            if not mode & 0o004 and not entry.is_symlink():
+                os.chmod(entry.path, 0o755 if mode & 0o100 else 0o644)
+
+
 def write_editable(target: Path, description: Description) -> None:
     """Fill a new site folder with the files of editable packages."""
-    target.mkdir()
+    target.mkdir(parents=True)
     for name, text in description.files.items():
         (target / name).parent.mkdir(exist_ok=True)
         (target / name).write_bytes(text.encode())
 
 
-def write_virtual(top: Path, packages: Path, description: Description, python: Interpreter) -> None:
-    """Write a virtual environment at `top`, with an empty folder on which to mount `packages`."""
-    write_scripts(top / "bin", packages, description)
+def write_virtual(top: Path, description: Description, python: Interpreter) -> None:
+    """Complete the virtual environment at `top`, which has its packages and scripts."""
     executable = locate_inside(python)
     site = f"lib/python{python.python}/site-packages"
-    (top / site).mkdir(parents=True)
+    packages = top / site
     (top / "pyvenv.cfg").write_text(
         f"home = {executable.parent}\ninclude-system-site-packages = false\n"
         f"version = {python.python}.{python.patch}\n"

@@ -3,14 +3,19 @@
 A buyer sends a lock: a list of packages with their versions and hashes. The packages come from this
 machine's package index, and go into a folder named by the lock's digest. Next to it is a folder of
 bytecode for each buyer that used it, which only that buyer's sandboxes write and read.
+
+Environments consist of hard links to parts, such as unpacked wheels. A part is downloaded and
+counted once, and stays at least as long as an environment has it.
 """
 
 import hashlib
 import os
 import re
+import stat
 import time
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -19,22 +24,18 @@ from secrets import token_hex
 import trio
 
 from econode.errors import Error
-from econode.machine import package_index
 from econode.machine.environments import Lock
 from econode.selling.calling import RunFailed, name_limit
 from node.machine.priority import NORMAL
-from node.native import folders, python_downloads
-from node.native.uv_process import run_uv
+from node.native import folders, python_downloads, wheels
+from node.native.uv_process import BUILD_SECONDS_MAX, run_uv
 
 BUILDS_MAX, WAITING_MAX = 2, 16
 ENTRIES_MAX = 500_000
 BYTECODE_BYTES_MAX = 256 << 20
-_ANY_PATCH = 99
-"""The patch version of Python that uv is told to assume.
-
-A lock was resolved for the buyer's patch version, which may be later than this machine's. Wheels
-fit all patch versions, so this one is chosen to meet every lower bound.
-"""
+DOWNLOADS_MAX = 6
+Fill = Callable[[Path], Awaitable[None]]
+"""Fills the given empty folder. The folder two levels above it is for temporary files."""
 _KEPT_NAME = re.compile(r"[0-9a-f]{64}(-[0-9a-f]*)?")
 _PLACE = re.compile(r"[a-z+]+://[^\s`)]+|(?<![\w.])/[^\s`)]+")
 """Matches URLs and paths in uv's messages, to hide them from buyers: they may hold passwords."""
@@ -45,12 +46,23 @@ class _Entry:
     size: int = 0
     used_s: float = 0.0
     users: int = 0
+    parts: Sequence[Path] = ()
+    making: trio.Lock = field(default_factory=trio.Lock)
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """How to build an environment: first its missing `parts`, by name, and then `fill`."""
+
+    parts: Mapping[str, Fill]
+    fill: Fill
+    later_parts: Sequence[str] = ()
+    """The names of parts that are made and linked after the build."""
 
 
 @dataclass(slots=True)
 class _Build:
-    lock: Lock
-    executable: str
+    plan: Plan
     ended: trio.Event = field(default_factory=trio.Event)
     failure: str = "the node is stopping"
 
@@ -72,10 +84,12 @@ class Environments:
 
     def __init__(self, folder: Path, bytes_max: int, free_idle: Callable[[], Awaitable[None]]):
         self._folder, self._pythons = folder / "environments", folder / python_downloads.FOLDER
-        self._bytes_max, self._free_idle = bytes_max, free_idle
-        self._entries: dict[str, _Entry] = {}
-        self._builds: dict[str, _Build] = {}
-        self._queue, self._waiting = trio.open_memory_channel[str](WAITING_MAX)
+        self.bytes_max, self._free_idle = bytes_max, free_idle
+        self._entries: dict[Path, _Entry] = {}
+        self._parts = folder / "parts"
+        self._unfinished_bytes: dict[Path, int] = {}
+        self._builds: dict[Path, _Build] = {}
+        self._queue, self._waiting = trio.open_memory_channel[Path](WAITING_MAX)
         self._loaded = trio.Event()
         self._running = trio.Lock()
         self.priority = NORMAL
@@ -85,7 +99,7 @@ class Environments:
         """Build requested environments until cancelled.
 
         A build continues after the task that asked for it has timed out, so that the task's next
-        attempt finds it done.
+        attempt finds it done. Of several callers, one does the work at a time.
         """
         async with self._running, trio.open_nursery() as nursery:
             if not self._loaded.is_set():
@@ -95,70 +109,112 @@ class Environments:
             for _ in range(BUILDS_MAX):
                 nursery.start_soon(self._keep_building)
 
-    def _load(self) -> dict[str, _Entry]:
-        """List the environments on disk.
-
-        Removes unfinished ones, and those whose size differs from the recorded one, as after a
-        power cut.
-        """
+    def _load(self) -> dict[Path, _Entry]:
+        """List the parts and environments on disk. Removes unfinished and damaged ones."""
         entries = {}
-        for path in self._folder.glob("*"):
-            with suppress(OSError, ValueError, folders.Unmeasurable):
-                if named := _KEPT_NAME.fullmatch(path.name):
-                    size = folders.measure([path if named[1] else path / "packages"], ENTRIES_MAX)
-                    if named[1] or size == int((path / "size").read_text()):
-                        entries[path.name] = _Entry(size, path.stat().st_mtime)
-                        continue
-            folders.remove(path)
+        removed: set[Path] = set()
+        for path in (*self._parts.glob("*"), *self._folder.glob("*")):
+            entry = self._load_entry(path)
+            if entry is not None and removed.isdisjoint(entry.parts):
+                entries[path] = entry
+            else:
+                folders.remove(path)
+                removed.add(path)
         return entries
+
+    def _load_entry(self, path: Path) -> _Entry | None:
+        """None for a folder that is smaller than recorded, as after a power cut."""
+        if not (named := _KEPT_NAME.fullmatch(path.name)):
+            return None
+        with suppress(OSError, ValueError, folders.Unmeasurable):
+            if named[1]:
+                return _Entry(folders.measure([path], ENTRIES_MAX), path.stat().st_mtime)
+            recorded, *names = (path / "size").read_text().split()
+            size = _measure_own(path / "packages", bool(names))
+            if size >= int(recorded):
+                return _Entry(size, path.stat().st_mtime, parts=[self._parts / x for x in names])
+        return None
 
     async def hold(self, lock: Lock, executable: str, buyer: bytes) -> Held:
         """Return the environment of `lock`, built if necessary, and protect it until `release`.
 
         The environment's scripts start the Python `executable`. Raises RunFailed.
         """
-        await self._loaded.wait()
+
+        def plan() -> Plan:
+            fill = partial(trio.to_thread.run_sync, self.link_wheels, lock)
+            return Plan(self.plan_wheels(lock, executable), fill)
+
         name = hashlib.sha256(lock.encode()).hexdigest()
-        if name in self._entries and not (self._folder / name / "size").exists():
-            self._entries[name].size = 0  # the owner deleted its folder: build it again
-        entry = self._entries.setdefault(name, _Entry())
-        entry.users += 1
-        try:
-            if not entry.size:
-                await self._await_build(name, _Build(lock, executable))
-        except BaseException:  # a failure or a cancellation: nobody will release it
-            self._let_go(name)
-            raise
-        held = Held(self._folder / name / "packages", self._folder / f"{name}-{buyer.hex()}")
-        self._entries.setdefault(held.bytecode.name, _Entry()).users += 1
+        async with self.hold_folder(name, plan) as packages:
+            held = Held(packages, self._folder / f"{name}-{buyer.hex()}")
+            for path in (held.bytecode, packages.parent):
+                self._entries.setdefault(path, _Entry()).users += 1
         return held
+
+    @asynccontextmanager
+    async def hold_folder(self, name: str, plan: Callable[[], Plan]) -> AsyncIterator[Path]:
+        """Protect the environment with this hex digest, built if necessary. Raises RunFailed."""
+        await self._loaded.wait()
+        path = self._folder / name
+        with self.protect(path):
+            if not self._has(path):
+                await self._await_build(path, _Build(plan()))
+            yield path / "packages"
+
+    def _has(self, path: Path) -> bool:
+        if not (path / "size").exists():
+            self._entries[path].size = 0  # the owner may have deleted the folder
+        return bool(self._entries[path].size)
+
+    @contextmanager
+    def protect(self, path: Path) -> Iterator[None]:
+        """Keep a folder of the cache, with its parts, from being evicted."""
+        self._entries.setdefault(path, _Entry()).users += 1
+        try:
+            yield
+        finally:
+            self._let_go(path)
+
+    def plan_wheels(self, lock: Lock, executable: str) -> dict[str, Fill]:
+        """The parts for a lock's wheels."""
+        unpack = partial(wheels.unpack, self.run_tool, lock.python, executable)
+        return {wheels.name_wheel(x, lock.python): partial(unpack, x) for x in lock.packages}
+
+    def link_wheels(self, lock: Lock, target: Path) -> None:
+        """Link the parts of `plan_wheels` into the site folder `target`. Blocks."""
+        for each in lock.packages:
+            wheels.link_tree(self.locate_part(wheels.name_wheel(each, lock.python)), target)
+
+    def locate_part(self, name: str) -> Path:
+        return self._parts / name / "packages"
 
     async def release(self, held: Held) -> None:
         """Release an environment once its sandbox has ended. This cannot be cancelled."""
         with trio.CancelScope(shield=True):
             size = await trio.to_thread.run_sync(_trim_bytecode, held.bytecode)
-            self._entries[held.bytecode.name].size = size
-            for name in (held.bytecode.name, held.packages.parent.name):
-                self._let_go(name)
+            self._entries[held.bytecode].size = size
+            for path in (held.bytecode, held.packages.parent):
+                self._let_go(path)
             await self._evict(0)
 
-    def _let_go(self, name: str) -> None:
-        entry = self._entries[name]
+    def _let_go(self, path: Path) -> None:
+        entry = self._entries[path]
         entry.users, entry.used_s = entry.users - 1, time.time()
         with suppress(OSError):  # the mtime only orders evictions after a restart
-            os.utime(self._folder / name)
+            os.utime(path)
         if not entry.users and not entry.size:
-            del self._entries[name]
+            del self._entries[path]
 
-    async def _await_build(self, name: str, wanted: _Build) -> None:
-        if name not in self._builds:
+    async def _await_build(self, path: Path, wanted: _Build) -> None:
+        if path not in self._builds:
             try:
-                self._queue.send_nowait(name)
+                self._queue.send_nowait(path)
             except trio.WouldBlock:
                 detail = f"{WAITING_MAX} other environments wait to be built on this worker"
                 raise RunFailed("unreachable", detail, is_passing=True) from None
-            self._builds[name] = wanted
-        build = self._builds[name]
+            self._builds[path] = wanted
+        build = self._builds[path]
         await build.ended.wait()
         if build.failure:
             detail = f"this worker cannot build the environment: {build.failure}"
@@ -166,61 +222,100 @@ class Environments:
 
     async def _keep_building(self) -> None:
         while True:
-            name = await self._waiting.receive()
-            build, place = self._builds[name], self._folder / f"building-{token_hex(8)}"
+            path = await self._waiting.receive()
+            build = self._builds[path]
             try:
-                await self._commit(name, place, await self._install(build, place))
+                with trio.fail_after(BUILD_SECONDS_MAX):
+                    await self._build(path, build.plan)
                 build.failure = ""
+            except trio.TooSlowError:
+                build.failure = f"it took more than {BUILD_SECONDS_MAX:.0f} s; try again to go on"
             except (RunFailed, Error, folders.Unmeasurable) as error:
                 build.failure = _PLACE.sub("…", str(error))
             except OSError as error:
                 build.failure = error.strerror or type(error).__name__
             finally:
-                del self._builds[name]
+                del self._builds[path]
                 build.ended.set()
-                with trio.CancelScope(shield=True):
-                    await trio.to_thread.run_sync(folders.remove, place)
 
-    async def _install(self, build: _Build, place: Path) -> int:
-        """Unpack the lock's wheels, which runs none of their code, and return their size.
+    async def _build(self, path: Path, plan: Plan) -> None:
+        names = [*plan.parts, *plan.later_parts]
+        with ExitStack() as stack:
+            for each in (path, *(self._parts / name for name in names)):
+                stack.enter_context(self.protect(each))
+            await self._make(path, partial(self._install, plan), names)
 
-        Each build has its own download cache, since a lasting cache would grow outside the quota.
-        """
-        (place / "whole" / "packages").mkdir(parents=True)
-        lines = (
-            f"{name}=={version}" + "".join(f" --hash=sha256:{each}" for each in hashes)
-            for name, version, hashes in build.lock.packages
-        )
-        (place / "lock.txt").write_text("\n".join(lines))
-        command, environment = package_index.make_command(
-            "install", f"{build.lock.python}.{_ANY_PATCH}", executable=build.executable
-        )
-        command += ["--require-hashes", "--no-deps", "--no-compile-bytecode"]
-        command += ["--link-mode=hardlink", f"--cache-dir={place}/cache"]
-        command += [f"--target={place}/whole/packages", "-r", f"{place}/lock.txt"]
-        measure = partial(self._measure, place / "cache")
-        await run_uv(command, environment, place, measure, self.priority)
-        return await self._measure(place / "whole" / "packages")
+    async def _install(self, plan: Plan, target: Path) -> None:
+        waiting = list(plan.parts.items())
+        failures: list[Exception] = []
 
-    async def _measure(self, path: Path) -> int:
-        size = await trio.to_thread.run_sync(folders.measure, [path], ENTRIES_MAX)
-        if size > self._bytes_max:
+        async def make_parts() -> None:
+            try:
+                while waiting and not failures:
+                    await self.make_part(*waiting.pop())
+            except (RunFailed, Error, OSError, folders.Unmeasurable) as error:
+                failures.append(error)
+
+        async with trio.open_nursery() as nursery:
+            for _ in range(DOWNLOADS_MAX):
+                nursery.start_soon(make_parts)
+        if failures:
+            raise failures[0]
+        await plan.fill(target)
+
+    async def make_part(self, name: str, fill: Fill) -> Path:
+        """Return the folder of a part of a protected environment, after filling it if it is new."""
+        path = self._parts / name
+        with self.protect(path):
+            async with self._entries[path].making:
+                if not self._has(path):
+                    await self._make(path, fill, [])
+        return self.locate_part(name)
+
+    async def _make(self, path: Path, fill: Fill, parts: list[str]) -> None:
+        place = path.with_name(f"building-{token_hex(8)}")
+        target = place / "whole" / "packages"
+        try:
+            target.mkdir(parents=True)
+            await fill(target)
+            size = await trio.to_thread.run_sync(_measure_own, target, bool(parts))
+            self._check_size(size)
+            (target.parent / "size").write_text(" ".join([str(size), *parts]))
+            await self._commit(path, place, size)
+            self._entries[path].parts = [self._parts / name for name in parts]
+        finally:
+            self._unfinished_bytes.pop(target, None)
+            with trio.CancelScope(shield=True):
+                await trio.to_thread.run_sync(folders.remove, place)
+
+    async def run_tool(self, command: list[str], variables: dict[str, str], target: Path) -> None:
+        """Run a command of a `Fill` for `target`, within the quota and at the builds' priority."""
+        place = target.parent.parent
+
+        async def check() -> None:
+            size = await trio.to_thread.run_sync(_measure_own, place, True)
+            self._unfinished_bytes[target] = size
+            self._check_size(sum(self._unfinished_bytes.values()))
+
+        await run_uv(command, variables, place, check, self.priority)
+
+    def _check_size(self, size: int) -> None:
+        if size > self.bytes_max:
             raise self._fail_in_quota(f"it takes {size} bytes or more")
-        return size
 
     def _fail_in_quota(self, what: str) -> RunFailed:
-        return RunFailed("unreachable", name_limit(what, "environment_bytes_max", self._bytes_max))
+        return RunFailed("unreachable", name_limit(what, "environment_bytes_max", self.bytes_max))
 
-    async def _commit(self, name: str, place: Path, size: int) -> None:
-        (place / "whole" / "size").write_text(str(size))
-        await trio.to_thread.run_sync(folders.remove, self._folder / name)
+    async def _commit(self, path: Path, place: Path, size: int) -> None:
+        await trio.to_thread.run_sync(folders.remove, path)
         if not await self._evict(size):
             await self._free_idle()
             if not await self._evict(size):
-                raise self._fail_in_quota(f"running tasks leave no room for its {size} bytes")
-        (place / "whole").rename(self._folder / name)
-        entry = self._entries.setdefault(name, _Entry())
-        entry.size, entry.used_s = max(size, 1), time.time()
+                what = f"its other packages and running tasks leave no room for {size} bytes"
+                raise self._fail_in_quota(what)
+        (place / "whole").rename(path)
+        entry = self._entries[path]
+        entry.size, entry.used_s = size, time.time()
 
     async def _evict(self, more_bytes: int) -> bool:
         """Remove the least recently used folders until `more_bytes` fit in the quota.
@@ -229,18 +324,37 @@ class Environments:
         `more_bytes`.
         """
         entries = self._entries
-        bytes_max = self._bytes_max - python_downloads.count_bytes(self._pythons)
+        bytes_max = self.bytes_max - python_downloads.count_bytes(self._pythons)
         while sum(each.size for each in entries.values()) + more_bytes > bytes_max:
-            unused = [name for name, each in entries.items() if not each.users]
-            held = sum(each.size for each in entries.values() if each.users)
+            linked = {part for each in entries.values() for part in each.parts}
+            used = {x for path, each in entries.items() if each.users for x in (path, *each.parts)}
+            unused = entries.keys() - used - linked
+            held = sum(entries[path].size for path in used & entries.keys())
             if not unused or (more_bytes and held + more_bytes > bytes_max):
                 return False
-            name = min(unused, key=lambda name: entries[name].used_s)
-            del entries[name]
+            path = min(unused, key=lambda path: entries[path].used_s)
+            del entries[path]
             with suppress(OSError):
-                gone = (self._folder / name).rename(self._folder / f"removed-{token_hex(8)}")
+                gone = path.rename(path.with_name(f"removed-{token_hex(8)}"))
                 await trio.to_thread.run_sync(folders.remove, gone)
         return True
+
+
+def _is_linked(status: os.stat_result) -> bool:
+    return stat.S_ISREG(status.st_mode) and status.st_nlink > 1
+
+
+def _measure_own(folder: Path, has_parts: bool) -> int:
+    """The size of a folder, without the files that also have a link outside it if `has_parts`."""
+    links: Counter[int] = Counter()
+
+    def is_shared(status: os.stat_result) -> bool:
+        if not (has_parts and _is_linked(status)):
+            return False
+        links[status.st_ino] += 1
+        return links[status.st_ino] < status.st_nlink
+
+    return max(1, folders.measure([folder], ENTRIES_MAX, is_shared))
 
 
 def _trim_bytecode(folder: Path) -> int:

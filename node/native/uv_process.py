@@ -25,7 +25,7 @@ async def run_uv(
     check: _Check,
     priority: Priority = NORMAL,
 ) -> None:
-    """Run a uv command that writes below the folder `place`.
+    """Run uv, or a similar tool, that writes below the folder `place`.
 
     `check` is called each second, and can end the command by raising an exception. Raises RunFailed
     or OSError.
@@ -40,6 +40,7 @@ async def run_uv(
                 cwd=package_index.FOLDER,
                 env=environment,
                 start_new_session=True,
+                umask=0o022,  # a container's user must be able to read the files
             )
         try:
             await trio.to_thread.run_sync(apply_priority, priority, process.pid)

@@ -69,8 +69,26 @@ class Locker:
             return _ONLY_HERE
         if told:
             self._warn(f"workers get other versions than this program has: {', '.join(told)}")
+        self._warn_of_builds(locked)
         is_installed = not differing & (self._named | packages)
         return Locked(lock, frozenset(locked), is_installed, frozenset(carried))
+
+    def _warn_of_builds(self, locked: dict[str, str]) -> None:
+        """Warn if workers get another build of an installed release, as for torch 2.0+cpu."""
+        installed = modules.list_versions()
+        has_cuda = any(name.startswith("nvidia-") for name in locked.keys() - installed.keys())
+        changed = [
+            f"{name} {version} (here {installed[name]})"
+            for name, version in locked.items()
+            if installed.get(name, "").partition("+")[0] == version.partition("+")[0]
+            and (installed[name] != version or (name == "torch" and has_cuda))
+        ]
+        if changed:
+            cost = ", with NVIDIA's large libraries" if has_cuda else ""
+            self._warn(
+                f"workers get another build{cost}: {', '.join(changed)}; to keep yours, add its"
+                " index to the settings of uv or pip"
+            )
 
     def extend(self, first: Locked, packages: set[str]) -> Locked | None:
         """Lock more `packages` than `first` has. Returns None unless sellers can download them all
@@ -81,6 +99,9 @@ class Locker:
             return None
         if carried - first.carried or _compare(lock) & packages:
             return None
+        self._warn_of_builds(
+            {x: v for x, v in _list_locked(lock).items() if x not in first.packages}
+        )
         return first._replace(lock=lock, packages=frozenset(_list_locked(lock)))
 
     def _resolve(self, packages: set[str]) -> tuple[bytes, set[str]]:

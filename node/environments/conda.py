@@ -1,0 +1,113 @@
+"""Rebuilds a conda environment. Archives are downloaded here, and opened only in a container."""
+
+import hashlib
+import os
+import sys
+from functools import partial
+from importlib.util import find_spec
+from pathlib import Path
+
+import trio
+
+from econode.errors import Error
+from econode.machine import package_index
+from econode.selling.calling import RunFailed
+from node.containers.container import open_container
+from node.containers.spec import Mount, Spec
+from node.environments import conda_tool, download_tool, pythons
+from node.environments.description import (
+    DESCRIPTION_BYTES_MAX,
+    CondaPackage,
+    Description,
+    decode_variables,
+)
+from node.native import folders
+from node.native.environments import Environments, Fill
+from node.native.interpreters import Interpreter
+from node.native.uv_process import BUILD_SECONDS_MAX
+from node.work.limits import Limits
+
+_INPUTS = "/run/packages"
+"""The container's path of the archives, and of the packages that came from pip."""
+_MEMORY_BYTES = 2 << 30
+_TAIL_BYTES = 400
+
+
+def find_installer() -> Path:
+    """The folder of py-rattler. Raises RunFailed without it."""
+    found = find_spec("rattler")
+    if found is None or found.origin is None:
+        detail = (
+            "the seller cannot build conda environments; its owner can `pip install py-rattler`"
+        )
+        raise RunFailed("unreachable", detail)
+    return Path(found.origin).parent
+
+
+def name_archive(package: CondaPackage) -> str:
+    """The name in the cache of a package's archive."""
+    return hashlib.sha256(f"conda {package.path} {package.sha256}".encode()).hexdigest()
+
+
+def plan_downloads(cache: Environments, wanted: Description) -> dict[str, Fill]:
+    return {name_archive(each): partial(_download, cache, each) for each in wanted.conda}
+
+
+def _find_channel() -> str:
+    """conda-forge's URL, at the mirror that the owner names by conda's own variable, if any."""
+    if mirror := os.environ.get("CONDA_CHANNEL_ALIAS"):
+        return f"{mirror.rstrip('/')}/conda-forge"
+    from rattler import Channel
+
+    return Channel("conda-forge").base_url.rstrip("/")
+
+
+async def _download(cache: Environments, package: CondaPackage, target: Path) -> None:
+    channel = await trio.to_thread.run_sync(_find_channel)
+    path = target / os.path.basename(package.path)
+    command = [sys.executable, "-IS", download_tool.__file__]
+    command += [f"{channel}/{package.path}", str(path), package.sha256]
+    await cache.run_tool(command, package_index.make_environment(), target)
+
+
+async def install(cache: Environments, top: Path, prefix: str, python: Interpreter) -> None:
+    """Install `top`/inputs into `top`/prefix, for use at the path `prefix`. Raises RunFailed."""
+    tool = f"{conda_tool.LIBRARY}/tool.py"
+    seconds = int(BUILD_SECONDS_MAX)
+    spec = Spec(
+        argv=[str(pythons.locate_inside(python)), "-IS", tool, _INPUTS],
+        variables={},
+        folder=top / "prefix",
+        path=prefix,
+        scratch=top / "scratch",
+        mounts=[
+            Mount(top / "inputs", _INPUTS),
+            Mount(Path(conda_tool.__file__), tool),
+            Mount(find_installer(), f"{conda_tool.LIBRARY}/rattler"),
+            *pythons.list_mounts(python, top / "empty"),
+        ],
+        cores=1,
+        memory_bytes=_MEMORY_BYTES,
+        disk_bytes=2 * cache.bytes_max,  # packages are unpacked first, and then copied
+        limits=Limits(seconds, seconds, files_max=4_096, file_bytes_max=cache.bytes_max),
+        priority=cache.priority,
+    )
+    spec.folder.mkdir()
+    with Path(os.devnull).open("rb") as nothing, (top / "log").open("w+b") as log:
+        async with open_container(spec, nothing.fileno(), log.fileno(), log.fileno()) as container:
+            code = await container.wait(trio.current_time)
+        if code:
+            log.seek(max(0, log.seek(0, os.SEEK_END) - _TAIL_BYTES))
+            tail = " ".join(log.read().decode(errors="replace").split())
+            raise RunFailed("unreachable", f"conda's packages were not installed: {tail}")
+    read_variables(top)
+
+
+def read_variables(top: Path) -> dict[str, str]:
+    """The variables that activating the installed environment sets. Raises RunFailed."""
+    try:
+        with open(folders.open_regular(top / "prefix", [conda_tool.VARIABLES_NAME]), "rb") as file:
+            return decode_variables(file.read(DESCRIPTION_BYTES_MAX))
+    except (OSError, Error) as error:
+        detail = f"the conda environment cannot be activated: {error}"
+        raise RunFailed("unreachable", detail) from None

@@ -1,0 +1,48 @@
+"""Reads the packages and variables of the buyer's conda environment."""
+
+import json
+import re
+from pathlib import Path
+from urllib.parse import unquote
+
+from econode.errors import Error
+from node.environments.description import CondaPackage, Description
+from node.environments.memo import Watch
+
+_IN_CHANNEL = re.compile(r".*/conda-forge/((?:noarch|linux-\w+)/[^/]+)")
+_IN_SITE = re.compile(r"site-packages/([^/]+)")
+
+
+def add_conda(description: Description, prefix: str, watch: Watch) -> tuple[set[str], list[str]]:
+    """Add the packages that came from conda-forge for Linux to `description`. Raises Error.
+
+    Returns the names that conda owns in site-packages, and the packages from other channels.
+    """
+    state = Path(prefix, "conda-meta", "state")
+    watch(str(state.parent))
+    watch(str(state))
+    owned: set[str] = set()
+    needed = {"python", "r-base"}
+    foreign = []
+    for path in sorted(state.parent.glob("*.json")):
+        record = json.loads(path.read_bytes())
+        files = record.get("files", ())
+        owned.update(found[1] for found in map(_IN_SITE.search, files) if found)
+        found = _IN_CHANNEL.fullmatch(unquote(record.get("url") or ""))
+        if found and record.get("sha256"):
+            description.conda.append(CondaPackage(found[1], record["sha256"]))
+            description.programs += [x.removeprefix("bin/") for x in files if x.startswith("bin/")]
+            needed.update(re.split(r"[ <>=!\[]", each)[0] for each in record.get("depends", ()))
+        else:
+            foreign.append(record["name"])
+    if missing := sorted(needed.intersection(foreign) if description.conda else foreign):
+        raise Error(
+            "invalid-environment",
+            f"expected conda-forge's packages for Linux in {prefix}, got other builds of"
+            f" {', '.join(missing[:4])}",
+            remedy="create it with `--override-channels -c conda-forge`, or use a venv",
+        )
+    description.prefix = prefix
+    if state.exists():
+        description.variables |= json.loads(state.read_bytes()).get("env_vars", {})
+    return owned, foreign

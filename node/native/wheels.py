@@ -1,0 +1,73 @@
+"""Unpacks single wheels, which runs none of their code, and links them into environments."""
+
+import hashlib
+import os
+import shutil
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+from econode.machine import package_index
+from econode.machine.environments import Package, list_torch_options
+from econode.selling.calling import RunFailed
+
+_ANY_PATCH = 99
+"""The patch version of Python that uv is told to assume.
+
+A lock was resolved for the buyer's patch version, which may be later than this machine's. Wheels
+fit all patch versions, so this one is chosen to meet every lower bound.
+"""
+RunTool = Callable[[list[str], dict[str, str], Path], Awaitable[None]]
+
+
+def name_wheel(package: Package, python: str) -> str:
+    """The name in the cache of a package's wheel for a minor version of Python."""
+    return hashlib.sha256(ascii((*package, python)).encode()).hexdigest()
+
+
+async def unpack(
+    run: RunTool, python: str, executable: str, package: Package, target: Path
+) -> None:
+    """Download a wheel, check its hash, and unpack it into `target`."""
+    place = target.parent.parent
+    hashes = " ".join(f"--hash=sha256:{each}" for each in package.hashes)
+    (place / "lock.txt").write_text(f"{package.name}=={package.version} {hashes}")
+    command, environment = package_index.make_command(
+        "install", f"{python}.{_ANY_PATCH}", executable=executable
+    )
+    command += ["--require-hashes", "--no-deps", "--no-compile-bytecode"]
+    command += ["--link-mode=hardlink", f"--cache-dir={place}/cache"]
+    command += [f"--target={target}", "-r", f"{place}/lock.txt"]
+    try:
+        await run(command, environment, target)
+    except RunFailed as failure:
+        options = list_torch_options(package.name, package.version)
+        if not options or "No solution found" not in str(failure):
+            raise
+        await run([*command, *options], environment, target)
+
+
+def link_tree(source: Path, target: Path) -> None:
+    """Hard-link all files below `source` into `target`, except those that it has. Blocks.
+
+    Existing files are never written, since other environments share them.
+    """
+    waiting = [(str(source), str(target))]
+    while waiting:
+        origin, copy = waiting.pop()
+        os.makedirs(copy, exist_ok=True)
+        os.chmod(copy, 0o755)
+        present = set(os.listdir(copy))
+        for entry in list(os.scandir(origin)):
+            if entry.is_dir(follow_symlinks=False):
+                waiting.append((entry.path, f"{copy}/{entry.name}"))
+            elif entry.is_file(follow_symlinks=False) and entry.name not in present:
+                _link(entry.path, f"{copy}/{entry.name}")
+
+
+def _link(source: str, target: str) -> None:
+    try:
+        os.link(source, target)
+    except FileExistsError:
+        return
+    except OSError:  # the file system has no hard links
+        shutil.copy2(source, target)
