@@ -47,6 +47,7 @@ NODE_ORDER = (
     "work",
     "containers",
     "folders",
+    "environments",
     "service_set",
     "place",
     "feature",
