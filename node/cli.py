@@ -39,7 +39,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
 
 def run(arguments: Sequence[str]) -> int:
     """Run one verb and return its exit code. Bugs in the program propagate as exceptions."""
-    as_json = "--json" in arguments
+    as_json = "--json" in arguments and list(arguments[:1]) != ["exec"]  # that is its command's
     remember_command(arguments)
     try:
         code = _call_verb(list(arguments))

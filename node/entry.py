@@ -16,8 +16,8 @@ TYPE_CHECKING = False  # importing `typing` would take longer than the rest of t
 if TYPE_CHECKING:
     from typing import NoReturn
 
-_QUICK_VERBS = ("status", "peers")
-"""The commands that only query the node and print. Nearly all their time goes into imports and the
+_QUICK_VERBS = ("status", "peers", "exec")
+"""The commands whose start must be quick. Much of their time goes into imports and the
 interpreter's exit, so `main` shortens both.
 """
 _UNUSED = ("trio", "anyio", "h2", "httpx._main")
@@ -30,7 +30,7 @@ def main() -> "NoReturn":
     signal.signal(signal.SIGINT, end_at_once)
     hook.remove()
     if is_quick := "".join(sys.argv[1:2]) in _QUICK_VERBS:
-        gc.disable()
+        gc.set_threshold(500_000)
         sys.modules |= dict.fromkeys(set(_UNUSED) - sys.modules.keys())  # type: ignore[arg-type]
     try:
         from node.cli import run

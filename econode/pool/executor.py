@@ -120,7 +120,7 @@ class Executor(concurrent.futures.Executor):
         env: The names of the environment variables that travel with each call. Default: none.
         trust: The PeerIds of partners whose pickled results are accepted, unchecked, and who may
             change any file in the working folder. **They can run any code on this machine.**
-            Default: none.
+            Default: only those of `econode peers --trust`.
         name: The job's name in `node.jobs` and on the dashboard. Default: the first function's.
         outputs: A folder within the working folder, or a list of such, in which partners' calls may
             write any kind of file except code, and replace or delete files. Default: none.
@@ -172,6 +172,7 @@ class Executor(concurrent.futures.Executor):
             client = stack.enter_context(connect_anew(node))
             self._market = Market(caller := client._caller, terms, may_sample=checks != "all")
             self._own, absence = finish(setup.count_workers(self._market, needs, local))
+            trust = [*trust, *finish(self._market.list_trusted())]
             requirements = setup.read_packages(packages)
             kept = Cache(find_cache() / "results", checks, tolerance, avoid) if cache else None
             if kept is not None:

@@ -95,6 +95,8 @@ class Offers:
         self.is_closed = False
         self.absence = ""
         """Why the owner has suspended all offers; empty if they are not suspended."""
+        self.sharing = settings.sharing
+        """The owner's present settings, which the feature `sharing` keeps up to date."""
         self.is_blocked: Callable[[bytes], bool] = lambda _: False
         self._are_functions_off = False
         self.is_growing = False

@@ -159,6 +159,35 @@ _BlockOption = Annotated[
     str | None,
     typer.Option(metavar="PEERID", help="Sell nothing to this account.", parser=read_peer),
 ]
+_TrustOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="PEERID", help="Let this seller change any file of a project.", parser=read_peer
+    ),
+]
+_UntrustOption = Annotated[
+    str | None, typer.Option(metavar="PEERID", help="Stop trusting this seller.", parser=read_peer)
+]
+_GrantOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="PEERID", help="Give this buyer what the next four options name.", parser=read_peer
+    ),
+]
+_RevokeOption = Annotated[
+    str | None,
+    typer.Option(metavar="PEERID", help="Take back all grants of this buyer.", parser=read_peer),
+]
+_ForgiveOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="PEERID", help="Stop avoiding and suspecting this seller.", parser=read_peer
+    ),
+]
+_ReadOption = Annotated[
+    list[str] | None,
+    typer.Option(metavar="NAME=FOLDER", help="A folder that its commands read at /shared/NAME."),
+]
 _UnblockOption = Annotated[
     str | None,
     typer.Option(metavar="PEERID", help="Sell to this account again.", parser=read_peer),
@@ -171,12 +200,7 @@ def peers(
     records: Annotated[
         bool, typer.Option("--records", help="List the sellers that this node checks or avoids.")
     ] = False,
-    forgive: Annotated[
-        str | None,
-        typer.Option(
-            metavar="PEERID", help="Stop avoiding and suspecting this seller.", parser=read_peer
-        ),
-    ] = None,
+    forgive: _ForgiveOption = None,
     usage: Annotated[
         bool, typer.Option("--usage", help="Show who ran how much here, and for you, by day.")
     ] = False,
@@ -185,32 +209,67 @@ def peers(
         bool, typer.Option("--with-invited", help="Also block those whom it has brought in.")
     ] = False,
     unblock: _UnblockOption = None,
+    trust: _TrustOption = None,
+    untrust: _UntrustOption = None,
+    grant: _GrantOption = None,
+    free: Annotated[bool, typer.Option("--free", help="Free functions and commands.")] = False,
+    network: Annotated[bool, typer.Option("--network", help="The public internet.")] = False,
+    gpu: Annotated[bool, typer.Option("--gpu", help="This machine's GPUs.")] = False,
+    read: _ReadOption = None,
+    revoke: _RevokeOption = None,
+    rights: Annotated[bool, typer.Option("--rights", help="List trust and grants.")] = False,
 ) -> None:
-    """List or block the node's peers.
+    """List, trust or block peers.
 
     \b
     Example:
       econode peers
-      econode peers --records
-      econode peers --usage
       econode peers --block PEERID --with-invited
+      econode peers --grant PEERID --free
     """
     from node.commands import partners
 
-    if sum(map(bool, (records or forgive, usage, block, unblock))) > 1:
-        raise typer.BadParameter("give only one of --records, --usage, --block and --unblock")
+    granted = [key for key, is_on in (("free", free), ("network", network), ("gpu", gpu)) if is_on]
+    about_rights = (trust, untrust, grant, revoke, rights)
+    if sum(map(bool, (records or forgive, usage, block, unblock, *about_rights))) > 1:
+        raise typer.BadParameter("give only one of --records, --usage, --block and the like")
     if invited and block is None:
         raise typer.BadParameter("--with-invited widens a block: add --block PEERID")
-    if usage:
+    if bool(grant) != bool(granted or read):
+        raise typer.BadParameter("give --grant PEERID with --free, --network, --gpu or --read")
+    if any(about_rights):
+        keys = ["trusted"] if trust or untrust else granted
+        _change_rights(trust or grant, untrust or revoke, keys, read or [], home, json)
+    elif usage:
         partners.show_usage(home, json)
-        return
-    if (peer := block or unblock) is not None:
+    elif (peer := block or unblock) is not None:
         key = "blocked_with_invited" if invited else "blocked"
         partners.change_block(peer, key if block else None, home, json)
-        return
-    if records or forgive is not None:
+    elif records or forgive is not None:
         _show_records(forgive, home, json)
-        return
+    else:
+        _show_peers(home, json)
+
+
+def _change_rights(
+    gainer: str | None,
+    loser: str | None,
+    keys: list[str],
+    folders: list[str],
+    home: Path | None,
+    json: bool,
+) -> None:
+    from node.commands import rights
+
+    if gainer:
+        rights.give(gainer, keys, folders, home, json)
+    elif loser:
+        rights.take_back(loser, "trusted" in keys, home, json)
+    else:
+        rights.show_rights(home, json)
+
+
+def _show_peers(home: Path | None, json: bool) -> None:
     with open_client(home) as client:
         found = client.peers()
     head = ("peer", "address", "connected", "rtt ms", "in", "out", "dropped", "last error")

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from node.commands.common import open_client, open_home, render_table, show
 from node.commands.sharing_words import tell_name
+from node.home.folder import Home
 from node.problem import Problem
 from node.text.quantities import render_duration
 
@@ -30,28 +31,44 @@ def _tell_time(seconds: float) -> str:
     return render_duration(1_000 * round(seconds)) if seconds >= 60 else f"{seconds:.1f}s"
 
 
+def check_other(peer: str, home: Home) -> None:
+    """Raise Problem unless `peer` is the PeerId of another node."""
+    from identity.errors import InvalidKey
+    from identity.keys import parse_peer_id
+
+    try:
+        is_own = parse_peer_id(peer) == home.load_public_key()
+    except InvalidKey:
+        detail = f"expected a PeerId or a name that you have set, got {peer!r}"
+        raise Problem("invalid-request", detail, remedy="see `econode name list`") from None
+    if is_own:
+        remedy = "name another; to sell nothing: econode share pause"
+        raise Problem("invalid-request", "that is this node", remedy=remedy)
+
+
+def store_sharing(home: Home, lists: dict[str, list[str]]) -> None:
+    """Write lists of the section [sharing], and have a running node apply them."""
+    from node.commands.running import find_node
+    from node.features.sharing import routes
+    from node.home.config_edits import set_keys
+
+    set_keys(home.config_path, {("sharing", key): values for key, values in lists.items()})
+    if (client := find_node(home)) is not None:  # a stopped node reads it at its start
+        with client:
+            client.call(routes.RELOAD)
+
+
 def change_block(peer: str, key: str | None, home: Path | None, as_json: bool) -> None:
     """Block or unblock an account as a buyer, by editing the section [sharing] of config.toml.
 
     `key` names the list to put it in: "blocked" or "blocked_with_invited". None unblocks it.
     """
-    from identity.errors import InvalidKey
-    from identity.keys import parse_peer_id
-    from node.commands.running import find_node
-    from node.features.sharing import routes
-    from node.home.config_edits import set_keys
     from node.home.config_file import load_config
 
     (node_home := open_home(home)).check_initialised()
     config = load_config(node_home.config_path, environment={})
     lists = {x: getattr(config.sharing, x) for x in ("blocked", "blocked_with_invited")}
-    try:
-        is_own = parse_peer_id(peer) == node_home.load_public_key()
-    except InvalidKey:
-        detail = f"expected a PeerId or a name that you have set, got {peer!r}"
-        raise Problem("invalid-request", detail, remedy="see `econode name list`") from None
-    if is_own:
-        raise Problem("invalid-request", "that is this node", remedy="econode share pause")
+    check_other(peer, node_home)
     if key == "blocked_with_invited" and config.network.light:
         detail = "a light node cannot see whom an account has invited"
         raise Problem("invalid-request", detail, remedy="block each account by itself")
@@ -59,9 +76,6 @@ def change_block(peer: str, key: str | None, home: Path | None, as_json: bool) -
         remedy = "if it is blocked with its inviter, unblock that account"
         raise Problem("not-found", f"{peer} is not on the list of blocked accounts", remedy=remedy)
     changed = {x: [*(y for y in lists[x] if y != peer), *[peer] * (x == key)] for x in lists}
-    set_keys(node_home.config_path, {("sharing", x): peers for x, peers in changed.items()})
-    if (client := find_node(node_home)) is not None:  # a stopped node reads it at its start
-        with client:
-            client.call(routes.RELOAD)
+    store_sharing(node_home, changed)
     whom = peer + ", and those whom it has brought in," * (key == "blocked_with_invited")
     show(changed, as_json, lambda: [f"{whom} {'can buy nothing here' if key else 'is unblocked'}"])

@@ -38,7 +38,7 @@ from node.version import get_version
 COMMANDS_GROUP = "econode.commands"
 _CORE_TITLES = {
     "Start here": "up join invite down status dashboard doctor",
-    "Pool machines for Python functions": "share job peers stake",
+    "Pool machines": "exec share job peers",
     "Share a language model": "serve token",
     "Share a memory": "memory space mcp",
 }
@@ -46,7 +46,7 @@ _CORE_TITLES = {
 _TITLES = {
     **_CORE_TITLES,
     "Run a node": "init id start config hook completion",
-    "Buy and sell": "run task ask file graph reoffer tabs auction market variable a2a",
+    "Buy and sell": "stake run task ask file graph reoffer tabs auction market variable a2a",
     "Members and rules": "member committee genesis upgrade poll rules allowance",
     "Share other state": "doc actor data cell lock elect once barrier count",
     "Know your peers": "name directory reputation",

@@ -56,6 +56,7 @@ export async function jobDetail(store, id) {
     ]), job.reason ? h("p", { class: "bad" }, "The last failure: ", told(job.reason)) : null,
     job.waits ? h("p", { class: "warn" }, "It does not get on: ", told(job.waits)) : null,
     ["running", "stopped"].includes(job.state) ? canceller(store, job) : null),
+    ...(job.command ? [panel("Log", await commandLog(job))] : []),
     panel("Timeline", bars.length ? timeline(bars, job.open_tasks ? Date.now() : 0) : h("p", { class: "soft" }, "no task yet"),
       skipped ? h("p", { class: "soft" }, `The newest ${credits(tasks.length)} of ${credits(job.tasks)} tasks.`) : null),
     ...(job.machines.length ? [panel("Calls without a task", table("By machine", [
@@ -66,6 +67,15 @@ export async function jobDetail(store, id) {
       ["task", (row) => task(row.id)], ["inputs", (row) => credits(row.items), true],
       ["seller", (row) => account(row.seller)], ["paid", (row) => credits(row.paid), true],
     ], failed, "none", (row) => row.id))] : [])];
+}
+
+async function commandLog(job) {
+  try {
+    const { text, phase } = await get(`/v1/jobs/${job.id}/log`);
+    return text ? h("pre", {}, text) : h("p", { class: "soft" }, told(phase || "no output so far"));
+  } catch (error) {
+    return h("p", { class: "warn" }, "The log is at the seller: ", told(error.message));
+  }
 }
 
 /** The times at which a machine ran calls without a task, in the shape of tasks. */

@@ -48,6 +48,7 @@ FEATURES = (
     "pythons",
     "names",
     "sharing",
+    "programs",
     "partners",
     "overview",
 )

@@ -427,6 +427,15 @@ class Storage(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " disk would fill. The least recently used are deleted, never those of open tasks.",
         ),
     ] = 64 * 1024 * _MIB
+    command_bytes_max: Annotated[
+        int,
+        Meta(
+            ge=_MIB,
+            le=1 << 50,
+            description="Maximum total size of the folders, results and logs of buyers' commands;"
+            " less if the disk would fill. One buyer may use half.",
+        ),
+    ] = 256 * 1024 * _MIB
     file_retention_hours: Annotated[
         int,
         Meta(

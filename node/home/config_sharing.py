@@ -7,6 +7,8 @@ from node.home.config_section import Meta, Section
 BLOCKED_MAX = 1_024
 _CLOCK = "([01][0-9]|2[0-3]):[0-5][0-9]"
 _Accounts = tuple[Annotated[str, Meta(max_length=64)], ...]
+FOLDER_NAME = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}"
+GRANT_KEYS = ("free", "network", "gpu")
 
 
 class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -27,6 +29,13 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " sets false, so that its buyers and prices are kept."
         ),
     ] = True
+    commands: Annotated[
+        Literal["ask", "on", "off"],
+        Meta(
+            description="Whether those who may run functions here may also run commands, by"
+            " `econode exec`. ask: not until you agree, by `econode share --commands`."
+        ),
+    ] = "ask"
     paused: Annotated[bool, Meta(description="Sell nothing to others for now.")] = False
     resume_at: Annotated[
         int,
@@ -59,3 +68,45 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " brought into the network.",
         ),
     ] = ()
+    trusted: Annotated[
+        _Accounts,
+        Meta(
+            max_length=BLOCKED_MAX,
+            description="PeerIds of sellers whose pickles you load,"
+            " and who may change any file of a project.",
+        ),
+    ] = ()
+    free: Annotated[
+        _Accounts,
+        Meta(
+            max_length=BLOCKED_MAX,
+            description="PeerIds of accounts that pay nothing for functions and commands.",
+        ),
+    ] = ()
+    network: Annotated[
+        _Accounts,
+        Meta(
+            max_length=BLOCKED_MAX,
+            description="PeerIds of accounts whose commands may reach the public internet.",
+        ),
+    ] = ()
+    gpu: Annotated[
+        _Accounts,
+        Meta(
+            max_length=BLOCKED_MAX,
+            description="PeerIds of accounts whose commands may use this machine's GPUs.",
+        ),
+    ] = ()
+    folders: Annotated[
+        tuple[Annotated[str, Meta(pattern=rf"^\w+:{FOLDER_NAME}=/", max_length=4_096)], ...],
+        Meta(
+            max_length=BLOCKED_MAX,
+            description="Each is PEERID:NAME=FOLDER. That account's commands can read the folder at"
+            " /shared/NAME.",
+        ),
+    ] = ()
+
+    def list_folders(self, peer: str) -> dict[str, str]:
+        """The folders that an account may read, by name."""
+        own = (each.partition(":")[2] for each in self.folders if each.startswith(f"{peer}:"))
+        return dict(each.split("=", 1) for each in own)

@@ -81,6 +81,12 @@ class Trading(Answer, frozen=True):
     remedy: str = ""
 
 
+class Trusted(Answer, frozen=True):
+    """The PeerIds of the sellers that the node's owner trusts."""
+
+    peers: tuple[str, ...]
+
+
 class SellerOutlook(Answer, frozen=True):
     """What one seller can do for this node while the committee is unreachable.
 

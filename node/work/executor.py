@@ -9,8 +9,8 @@ with many inputs, its items; a turn is one call of a program with several items.
 
 import enum
 import os
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -19,6 +19,7 @@ from typing import TypeVar
 
 import trio
 
+from crdt.facts.resources import Needs
 from econode.selling import worker
 from econode.selling.calling import RunFailed, fail_at_limit, fail_in_time
 from identity.errors import EconodeError
@@ -133,6 +134,7 @@ class Executor:
             self._specs[spec.id] = spec
         self._limits = limits
         self._slots = trio.CapacityLimiter(workers)
+        self._gathering = trio.StrictFIFOLock()
         self._lent_slots: dict[bytes, trio.CapacityLimiter] = {}
         """The concurrency limit of each lent capability; such calls use none of our workers."""
         self._lent_limits: dict[bytes, Limits] = {}
@@ -248,6 +250,17 @@ class Executor:
         bytes_max = self.get_limits(capability_id).input_bytes_max
         load = self._pace.get_load(capability_id, pool, bytes_max)
         return replace(load, whole=self.admission.resources.amounts, left=self.admission.get_left())
+
+    @asynccontextmanager
+    async def occupy(self, needs: Needs) -> AsyncIterator[None]:
+        """Hold these resources, and one worker for each core, during the block."""
+        with ExitStack() as held:
+            async with self.admission.hold(needs):
+                async with self._gathering:  # else two runs could each hold half of what they need
+                    for borrower in (object() for _ in range(needs.cores)):
+                        await self._slots.acquire_on_behalf_of(borrower)
+                        held.callback(self._slots.release_on_behalf_of, borrower)
+                yield
 
     def count_busy(self) -> int:
         """The workers in use, and the runs that wait for one."""

@@ -51,6 +51,8 @@ class Visit:
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     held_s: float = 0.0
     ended_by: str = ""
+    is_repeatable: bool = True
+    """Whether its buyer would simply run it again elsewhere."""
 
     @property
     def may_freeze(self) -> bool:
@@ -60,7 +62,9 @@ class Visit:
     def is_worth_keeping(self) -> bool:
         """Whether the run is long, and its buyer would rather wait than lose the work."""
         turn = self.context.turn
-        return turn is not None and turn.may_freeze and turn.used_s >= LONG_SECONDS
+        if turn is None or not turn.may_freeze:
+            return False
+        return turn.used_s >= LONG_SECONDS or not self.is_repeatable
 
     @property
     def is_frozen(self) -> bool:

@@ -194,6 +194,11 @@ class Market:
         """The capability with the version that runs this Python's pickles on `machine`."""
         return f"{capability}@{environments.name_version(package_index.PYTHON, self.machine)}"
 
+    async def list_trusted(self) -> list[str]:
+        with suppress(Refused):  # the node runs release 0.3.0
+            return list((await self._caller.ask_json("GET", "/v1/trusted"))["peers"])
+        return []
+
     async def count_cores(self) -> int:
         """The cores of the sellers that are there now."""
         try:

@@ -433,7 +433,7 @@ class Seller:
     def _accepts_rates(self, run: SoldRun, ware: Ware, data: bytes) -> bool:
         """Whether a call names the ware's rates, or those for all the cores that it reserves.
         Buyers of release 0.3.0 always name the rates of one core."""
-        if run.rates == ware.rates:
+        if run.rates == ware.rates and run.capability not in self._wares.derived:
             return True
         try:
             cores = read_head(data).cores if self._wares.is_timed(run.capability) else 1

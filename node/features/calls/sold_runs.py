@@ -11,7 +11,7 @@ import trio
 from msgspec import UNSET
 
 from identity.errors import InvalidBytes
-from node.features.calls.billing import CHARGE_MS, Billing
+from node.features.calls.billing import CHARGE_MS, UNSIGNED_MS_MAX, Billing
 from node.features.calls.kept_results import KEPT_MS, KeptResults
 from node.features.calls.sales import Customer, Follower, SoldRun
 from node.features.calls.wares import CallFailed, Ware, Work
@@ -60,6 +60,7 @@ class SoldRuns:
             run.limit_ms = max(run.limit_ms, meter.outputs_max)
             work.limit_ms = meter.outputs_max = run.limit_ms
             work.run = run.id
+            work.is_paid = partial(_is_paid, run, work)
         if meter.has_limits:
             work.announce = partial(self._announce, run)
         self.nursery.start_soon(self._work, run, work, ware, most)
@@ -275,6 +276,12 @@ class SoldRuns:
             elif is_old:
                 waiting_bytes += len(run.output)
         customer.waiting_bytes = waiting_bytes
+
+
+def _is_paid(run: SoldRun, work: Work) -> bool:
+    # The ceiling does not count here, since a buyer can lower it as it cancels.
+    due_ms = work.count_units()[1] - UNSIGNED_MS_MAX
+    return run.failed is not None or run.paid >= run.rates.per_output * due_ms
 
 
 def _needs_no_output(run: SoldRun) -> bool:

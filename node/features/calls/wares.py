@@ -13,6 +13,7 @@ import trio
 from crdt.facts import OfferedCapability
 from crdt.facts.tasks import FileRef
 from econode.runtime.function_call import ACCEPTED_CAPABILITY
+from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.machine.turn import Turn
 from node.native.promise import NAME as NATIVE
@@ -54,6 +55,8 @@ class Work:
     turn: Turn | None = None
     run: bytes = b""
     """The buyer's id for the call, if the call outlives its session."""
+    is_paid: Callable[[], bool] = lambda: True
+    """Whether the buyer has signed for nearly all the time so far. It stays valid after the end."""
     limit_ms: int = 0
     """If set, this time limit replaces the allowance in the input, and the call may be frozen."""
     files: list[FileRef] = field(default_factory=list)
@@ -164,6 +167,19 @@ class _Capability:
             await work.emit(rest)
 
 
+class _Free:
+    """A ware without its price."""
+
+    rates = Rates(0, 0, 0)
+
+    def __init__(self, ware: Ware) -> None:
+        self.name = ware.name
+        self.jobs = ware.jobs
+        self.serves = ware.serves
+        self.make_meter = ware.make_meter
+        self.run = ware.run
+
+
 class Wares:
     """Finds the ware that a buyer asks for. The feature `models` keeps `models` up to date, and the
     feature `functions` sets `make_timed`."""
@@ -175,6 +191,9 @@ class Wares:
         """Given an offered capability, returns the wares, by id, that sell its run time by the
         millisecond.
         """
+        self.derived: dict[bytes, Callable[[Ware], Ware | str]] = {}
+        """By id: makes a further ware, with the price and the buyers of one that is sold by time,
+        or says why that is not sold."""
         self._timed: dict[bytes, Ware] = {}
         self._capabilities: dict[bytes, _Capability] = {}
         self._known = (-1, 0.0)
@@ -193,8 +212,16 @@ class Wares:
         self._look()
         ware: Ware | None = self.models.get(capability) or self._capabilities.get(capability)
         if (ware := ware or self._timed.get(capability)) is None:
-            return "it does not offer that now"
-        return ware if ware.serves(buyer) else "it serves other buyers only"
+            if capability not in self.derived or not self._timed:
+                return "it does not offer that now"
+            if isinstance(made := self.derived[capability](next(iter(self._timed.values()))), str):
+                return made
+            ware = made
+        if not ware.serves(buyer):
+            return "it serves other buyers only"
+        free = self._offers.sharing.free
+        is_free = free and self.is_timed(capability) and compute_peer_id(buyer) in free
+        return _Free(ware) if is_free else ware
 
     def choose_any(self, buyer: bytes) -> bytes:
         """The id of some ware that this buyer can have; empty if there is none."""
@@ -203,7 +230,7 @@ class Wares:
         return next((id_ for id_, ware in wares.items() if ware.serves(buyer)), b"")
 
     def is_timed(self, capability: bytes) -> bool:
-        return capability in self._timed
+        return capability in self._timed or capability in self.derived
 
     def describe_capacity(self, capability: bytes, slots: int, calls: int) -> Capacity:
         """The load of a ware with so many `slots`, and direct `calls` under way."""

@@ -11,6 +11,7 @@ for.
 
 import json
 from functools import lru_cache, partial
+from typing import Protocol
 from urllib.parse import parse_qs
 
 import trio
@@ -44,12 +45,24 @@ outputs."""
 _MESSAGE_BYTES = 1 << 20
 
 
+class Shop(Protocol):
+    """Answers a line's packs, as `Purchases` does."""
+
+    async def buy(self, purchase: Purchase) -> list[bytes]: ...
+
+    def finish(self, purchase: Purchase, output_bytes: int | None) -> None: ...
+
+
 async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send: Send) -> None:
     """Serve one WebSocket until it closes. Raises Problem only before the socket is accepted."""
     query = parse_qs(scope["query_string"].decode(errors="replace"))
     run, capability = (query.get(name, [""])[0] for name in ("run", "capability"))
     services[Jobs].get_run(run)
-    line = _Line(services[Purchases], run, services[Sellers].choose(capability), send)
+    await serve_packs(services[Purchases], run, services[Sellers].choose(capability), receive, send)
+
+
+async def serve_packs(shop: Shop, run: str, native: bytes, receive: Receive, send: Send) -> None:
+    line = _Line(shop, run, native, send)
     await receive()
     await send({"type": "websocket.accept", "subprotocol": SUBPROTOCOL})
     async with trio.open_nursery() as nursery:
@@ -59,7 +72,7 @@ async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send:
 
 
 class _Line:
-    def __init__(self, purchases: Purchases, run: str, native: bytes, send: Send) -> None:
+    def __init__(self, purchases: Shop, run: str, native: bytes, send: Send) -> None:
         self._purchases, self._run, self._native, self._send = purchases, run, native, send
         self._packs: dict[int, tuple[Purchase, trio.CancelScope]] = {}
         self._held_bytes, self._sending = 0, trio.StrictFIFOLock()

@@ -71,6 +71,8 @@ class Purchase:
     limit_ms: int = 0
     is_kept: bool = False
     on_notice: Callable[[str], None] = lambda _: None
+    market: Market | None = None
+    """The market of another ware than functions. Its caller judges the price, and never moves."""
     allowance_ms: int = 0
     paid: Paid | None = None
     bought: BoughtRun | None = None
@@ -121,6 +123,8 @@ class Purchases:
             items = decode_input(purchase.data)[1] if purchase.data else []
         except InvalidPack as error:
             raise Problem("invalid-request", f"the pack cannot be read: {error}") from None
+        if purchase.market is not None:
+            return await self._resume(purchase) or await self._begin(purchase, job)
         with ExitStack() as pins:
             for root, size in {file[:2] for item in items for file in find_files(item)}:
                 pins.enter_context(self._store.pin(FileRef(root, size)))
@@ -147,14 +151,14 @@ class Purchases:
         purchase.bought = run
         run.is_kept = purchase.is_kept
         purchase.allowance_ms = run.limit_ms
-        market = self._sellers.get_market(purchase.native)
+        market = None if purchase.market else self._sellers.get_market(purchase.native)
         if (receipt := await self._buyer.resume(run, purchase.on_notice, market)) is None:
             return None
         purchase.paid = receipt.paid
         return receipt.pieces
 
     async def _begin(self, purchase: Purchase, job: Job) -> list[bytes]:
-        market = self._sellers.get_market(purchase.native)
+        market = purchase.market or self._sellers.get_market(purchase.native)
         record = market.records.get(purchase.seller)
         if record is None or (rates := record.rates) is None or not purchase.data:
             why = UNREACHED if purchase.data else "it no longer has this run"
@@ -184,18 +188,14 @@ class Purchases:
         if claim.is_run:
             purchase.bought = _make_run(purchase, claim, market.capability, held_ms)
             purchase.allowance_ms = purchase.bought.limit_ms
-
-        def judge(seller: bytes, quoted: Rates) -> str:
-            objection = "" if quoted.is_within(rates) else "it has raised its rates"
-            return objection or self._sellers.judge(purchase.native, seller, quoted)
-
         order = Order(
             market.capability,
             market.name,
             market.list_sellers,
             data,
             _make_meter,
-            judge=judge,
+            judge=partial(self._judge, purchase, rates),
+            may_move=purchase.market is None,
             seller=purchase.seller,
             on_paid=partial(setattr, purchase, "paid"),
             cores=cores,
@@ -205,6 +205,11 @@ class Purchases:
         )
         with self._hold(claim, allowance_ms, held_ms):
             return (await self._buyer.call(order)).pieces
+
+    def _judge(self, purchase: Purchase, rates: Rates, seller: bytes, quoted: Rates) -> str:
+        if not quoted.is_within(rates):
+            return "it has raised its rates"
+        return "" if purchase.market else self._sellers.judge(purchase.native, seller, quoted)
 
     def _count_slots(self, market: Market, record: Record, needs: Needs) -> tuple[int, int]:
         """The packs with these needs that run at once at one seller, and at all quoting sellers."""

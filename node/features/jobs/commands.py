@@ -12,7 +12,7 @@ from node.machine.local_time import tell_day
 if TYPE_CHECKING:
     from node.features.jobs.schemas import JobShown
 
-_Job = Annotated[
+JobArgument = Annotated[
     str,
     typer.Argument(
         metavar="ID", help="A job's id, or a prefix of 4 digits or more.", parser=read_id
@@ -22,7 +22,7 @@ _LISTED = ("job", "name", "state", "done", "failed", "left", "paid", "begun")
 
 app = common.make_app("""Follow and cancel jobs.
 
-A job is all tasks of one `map`, `task submit`, graph or Executor.
+A job is all tasks of one `map`, `task submit`, graph or Executor, or one `exec`.
 """)
 
 
@@ -50,7 +50,7 @@ def _list(
 
 
 @app.command("show")
-def _show(job: _Job, home: HomeOption = None, json: JsonOption = False) -> None:
+def _show(job: JobArgument, home: HomeOption = None, json: JsonOption = False) -> None:
     """Show a job's progress and cost.
 
     \b
@@ -64,7 +64,7 @@ def _show(job: _Job, home: HomeOption = None, json: JsonOption = False) -> None:
 
 
 @app.command("cancel")
-def _cancel(job: _Job, home: HomeOption = None, json: JsonOption = False) -> None:
+def _cancel(job: JobArgument, home: HomeOption = None, json: JsonOption = False) -> None:
     """Cancel a job and its open tasks.
 
     A task that a seller has begun costs a share of its price.
@@ -99,6 +99,7 @@ def _describe(job: "JobShown") -> dict[str, object]:
         "state": job.state,
         "done": job.done if job.total is None else f"{job.done} of {job.total}",
         "failed": job.failed,
+        "folder": job.command and job.command.folder,
         "last failure": job.reason or None,
         "waits": job.waits or None,
         "left": job.left_ms and str(timedelta(seconds=min(job.left_ms // 1_000, 10**9))),

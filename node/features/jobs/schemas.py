@@ -9,7 +9,7 @@ from node.schemas.service import RunId
 
 NAME_CHARS_MAX, REASON_CHARS_MAX = 100, 500
 NOTES_MAX = 16
-Kind = Literal["map", "submit", "graph", "executor"]
+Kind = Literal["map", "submit", "graph", "executor", "exec"]
 State = Literal["running", "stopped", "done", "failed", "cancelled"]
 _Count = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
 _Reason = Annotated[str, msgspec.Meta(max_length=REASON_CHARS_MAX)]
@@ -67,6 +67,15 @@ class JobMachine(Answer, frozen=True):
     spans: tuple[tuple[int, int], ...]
 
 
+class JobCommand(Answer, frozen=True):
+    """Where the single command of `econode exec` runs. `run` is its id at the `seller`."""
+
+    seller: str
+    run: str
+    folder: str
+    exit_code: int | None = None
+
+
 class JobShown(Answer, frozen=True):
     """The progress and the cost of a job: the tasks of one `map`, submission, graph or Executor.
 
@@ -96,6 +105,7 @@ class JobShown(Answer, frozen=True):
     waits: str
     machines: tuple[JobMachine, ...] = ()
     notes: tuple[str, ...] = ()
+    command: JobCommand | None = None
 
 
 class JobPage(Answer, frozen=True):

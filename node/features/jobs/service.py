@@ -211,6 +211,15 @@ class Jobs:
         if record.id in self._jobs:
             self._store.put(record.id, record)
 
+    def get_own(self, prefix: str) -> Job:
+        """A job that the request's token may act on. Raises Problem."""
+        _check_own(job := self._find(prefix))
+        return job
+
+    def save(self, job: Job) -> None:
+        job.record.changed_ms = read_clock_ms()
+        self._store.put(job.record.id, job.record)
+
     def find(self, id_: bytes) -> Job | None:
         return self._jobs.get(id_)
 
@@ -304,7 +313,7 @@ class Jobs:
         return row is not None and row.state == ("delivered" if task.state == "open" else "settled")
 
     async def cancel(self, prefix: str) -> JobShown:
-        _check_own(job := self._find(prefix))
+        job = self.get_own(prefix)
         if (await self._describe(job)).state in ("running", "stopped"):
             job.record.is_cancelled = True
             self._store.put(job.record.id, job.record)

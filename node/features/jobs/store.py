@@ -20,7 +20,7 @@ from msgspec.msgpack import decode, encode
 
 from node.features.jobs.machines import Use
 from node.features.jobs.meanings import Meaning
-from node.features.jobs.schemas import JobOrder, JobReport, JobShown, JobTask, State
+from node.features.jobs.schemas import JobCommand, JobOrder, JobReport, JobShown, JobTask, State
 from node.machine.database import open_private
 from node.machine.disk_words import explain
 from node.problem import Problem
@@ -93,6 +93,7 @@ class Record(msgspec.Struct):
     """The calls without a task, by the seller's PeerId; `machines.OWN` is the program's machine."""
     notes: tuple[str, ...] = ()
     """The last report's notes. Release 0.3.0 could not read a `report` that contains them."""
+    command: JobCommand | None = None
 
 
 @dataclass(slots=True, eq=False)
@@ -173,6 +174,7 @@ class Job:
             waits=waits,
             machines=tuple(use.describe(name) for name, use in record.machines.items()),
             notes=record.notes,
+            command=record.command,
         )
 
     def _explain_wait(self, now_ms: int) -> str:

@@ -51,6 +51,14 @@ _ActionArgument = Annotated[
         case_sensitive=False,
     ),
 ]
+_CommandsOption = Annotated[
+    bool | None,
+    typer.Option(
+        "--commands/--no-commands",
+        help="Whether buyers may also run whole programs here, in a container.",
+        show_default=False,
+    ),
+]
 _BatteryOption = Annotated[
     bool | None,
     typer.Option(
@@ -82,6 +90,7 @@ def _share(
     priority: Annotated[
         Level | None, typer.Option(help="idle: your own programs always come first.")
     ] = None,
+    commands: _CommandsOption = None,
     buyers: BuyersOption = None,
     home: HomeOption = None,
     json: JsonOption = False,
@@ -109,6 +118,7 @@ def _share(
         ("agent", "memory_bytes"): None if memory is None else _read_memory(memory),
         ("sharing", "hours"): None if hours is None else _read_hours(hours),
         ("sharing", "on_battery"): on_battery,
+        ("sharing", "commands"): None if commands is None else ("on" if commands else "off"),
         ("sharing", "priority"): priority and priority.value,
     }
     changes |= {key: value for key, value in given.items() if value is not None}

@@ -26,7 +26,19 @@ logger = logging.getLogger("econode.agent")
 
 _LOOK_SECONDS = 1.0
 _ENDED = "its owner no longer sells this to the account"
-_SWITCHES = ("functions", "paused", "resume_at", "blocked", "blocked_with_invited")
+_SWITCHES = (
+    "functions",
+    "paused",
+    "resume_at",
+    "blocked",
+    "blocked_with_invited",
+    "commands",
+    "trusted",
+    "free",
+    "network",
+    "gpu",
+    "folders",
+)
 _AGENT_KEYS = ("workers", "cores", "memory_bytes")
 
 
@@ -128,7 +140,7 @@ class Sharing:
         self._node.services[OtherPythons].configure(stored)
 
     async def _follow_schedule(self) -> None:
-        settings = self._settings.sharing
+        settings = self._offers.sharing = self._settings.sharing
         if not settings.on_battery:
             self._is_on_battery = bool(await trio.to_thread.run_sync(read_on_battery))
         absence = find_absence(self._settings.sharing, datetime.now(), self._is_on_battery)

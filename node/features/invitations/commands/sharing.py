@@ -16,7 +16,7 @@ ShareOption = Annotated[
     bool | None,
     typer.Option(
         "--share/--no-share",
-        help="Whether to run others' Python functions in a sandbox (the capability native): those"
+        help="Whether to run others' Python functions and commands in a sandbox: those"
         " of every account with credits in the network, or of --buyers. They may start this"
         " system's programs in it. The choice is kept. [ask once on a terminal; otherwise do not"
         " share]",
@@ -25,7 +25,7 @@ ShareOption = Annotated[
 ]
 _EVERYBODY = "every account with credits in this network"
 _QUESTION = """
-Sharing lets others run their Python functions, with any packages, on this machine.
+Sharing lets others run their Python functions and any commands on this machine.
   Who:   everybody who has credits in the network {network}, now or later: its founders,
          those they invite, and anybody whom one of these invites or pays.
          To name the people instead, use --share --buyers PEERID,PEERID.
@@ -41,6 +41,13 @@ Functions can now start further processes and this system's programs, such as gz
          with the call. Buyers can see which programs are installed, and reach more of
          the kernel.
   Else:  calls that need a program go back to their buyers.
+"""
+_COMMANDS_QUESTION = """
+You share this machine for Python functions. Buyers can now also bring whole programs.
+  How:   in a container without your files or the network, within the same limits. It has
+         all of /usr, and reaches more of the kernel than a function does.
+         Their folders stay on your disk for a week.
+  Else:  `econode exec` does not use this machine. To agree later: econode share --commands
 """
 
 
@@ -60,6 +67,7 @@ def settle_sharing(home: "Home", share: bool | None, buyers: str | None, *, may_
         record_sharing(home, share, buyers)
     if may_ask and is_attended():
         _settle_programs(home)
+        _settle_commands(home)
     return home.asked_path.exists() and bool(_list_shared(home))
 
 
@@ -71,6 +79,8 @@ def record_sharing(home: "Home", share: bool, buyers: str | None) -> None:
     from node.native.promise import TARGET
 
     if share:
+        if not _list_shared(home):
+            set_key(home.config_path, "sharing", "commands", "on")
         _offer(home, buyers)
         if not load_config(home.config_path).sharing.functions:
             set_key(home.config_path, "sharing", "functions", True)
@@ -117,6 +127,19 @@ def _settle_programs(home: "Home") -> None:
         allowed = ask_before_start("Let functions start programs?", has_run=True)
         if allowed is not None:
             record_programs(home.config_path, TARGET, allowed=allowed)
+
+
+def _settle_commands(home: "Home") -> None:
+    """Ask an owner who began to share before there were commands."""
+    from node.home.config_edits import set_key
+    from node.home.config_file import load_config
+
+    sharing = load_config(home.config_path).sharing
+    if _list_shared(home) and sharing.functions and sharing.commands == "ask":
+        typer.echo(_COMMANDS_QUESTION, err=True)
+        allowed = ask_before_start("Run others' commands?", has_run=True)
+        if allowed is not None:
+            set_key(home.config_path, "sharing", "commands", "on" if allowed else "off")
 
 
 def _list_shared(home: "Home") -> list["Capability"]:

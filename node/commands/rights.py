@@ -1,0 +1,86 @@
+"""The options of `econode peers` that trust a seller, and grant a buyer more."""
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
+
+import typer
+
+from node.commands.common import hint, open_home, render_table, show
+from node.commands.partners import check_other, store_sharing
+from node.home.config_file import load_config
+from node.home.config_sharing import FOLDER_NAME, GRANT_KEYS, Sharing
+from node.problem import Problem
+
+_EFFECTS = {
+    "trusted": "may change any file of the folders that you run commands in, and its pickles are"
+    " loaded unchecked: it can run any code as you",
+    "free": "pays nothing for functions and commands here",
+    "network": "can reach the public internet from your address, and so any port that your"
+    " router forwards, but not this machine or your LAN",
+    "gpu": "can use your GPUs once they pass a self-test: it reaches their driver, and all"
+    " their memory",
+}
+
+
+def _read(home: Path | None) -> Sharing:
+    (node_home := open_home(home)).check_initialised()
+    return load_config(node_home.config_path, environment={}).sharing
+
+
+def _list_rights(sharing: Sharing) -> Iterator[tuple[str, str, str]]:
+    for key, effect in _EFFECTS.items():
+        for peer in getattr(sharing, key):
+            yield peer, key, effect
+    for peer in dict.fromkeys(each.partition(":")[0] for each in sharing.folders):
+        for name, folder in sharing.list_folders(peer).items():
+            yield peer, "read", f"can read and copy all of {folder}, as /shared/{name}"
+
+
+def show_rights(home: Path | None, as_json: bool, peer: str | None = None) -> None:
+    rows = [row for row in _list_rights(_read(home)) if peer in (None, row[0])]
+    head = ("peer", "right", "effect")
+    nothing = f"{peer} has no special rights" if peer else "nobody has special rights"
+    document = {"rights": [dict(zip(head, row, strict=True)) for row in rows]}
+    show(document, as_json, lambda: render_table(head, rows) if rows else [nothing])
+
+
+def give(
+    peer: str, keys: Collection[str], folders: Sequence[str], home: Path | None, as_json: bool
+) -> None:
+    """Add an account to the lists `keys`, and let it read `folders`, each given as NAME=FOLDER."""
+    sharing = _read(home)
+    check_other(peer, open_home(home))
+    changed = {key: list(dict.fromkeys([*getattr(sharing, key), peer])) for key in keys}
+    named = sharing.list_folders(peer) | dict(_read_folder(each, home) for each in folders)
+    own = [f"{peer}:{name}={folder}" for name, folder in named.items()]
+    store_sharing(open_home(home), changed | {"folders": _without(sharing.folders, peer) + own})
+    show_rights(home, as_json, peer)
+    option = "--untrust" if "trusted" in keys else "--revoke"
+    hint(f"to take that back: econode peers {option} {peer}", as_json)
+
+
+def take_back(peer: str, is_trust: bool, home: Path | None, as_json: bool) -> None:
+    sharing = _read(home)
+    check_other(peer, open_home(home))
+    keys = ("trusted",) if is_trust else (*GRANT_KEYS, "folders")
+    store_sharing(open_home(home), {key: _without(getattr(sharing, key), peer) for key in keys})
+    show_rights(home, as_json, peer)
+
+
+def _without(entries: Sequence[str], peer: str) -> list[str]:
+    return [each for each in entries if each.partition(":")[0] != peer]
+
+
+def _read_folder(text: str, home: Path | None) -> tuple[str, str]:
+    name, _, given = text.partition("=")
+    folder = Path(given).expanduser().resolve()
+    if not (re.fullmatch(FOLDER_NAME, name) and given and folder.is_dir()):
+        detail = f"expected a name, = and an existing folder, such as models=/data, got {text!r}"
+        raise typer.BadParameter(detail, param_hint="--read")
+    node_home = open_home(home).path.resolve()
+    holds_keys = any(each.is_relative_to(folder) for each in (node_home, Path.home().resolve()))
+    if holds_keys or folder.is_relative_to(node_home) or (folder / "token").is_file():
+        remedy = "grant a folder that holds only the data; of Hugging Face's cache, hub/"
+        raise Problem("invalid-request", f"{folder} holds keys or tokens of yours", remedy=remedy)
+    return name, str(folder)

@@ -1,0 +1,110 @@
+"""Asks the sellers that share their machines for quotes on commands."""
+
+from statistics import median_low
+
+import trio
+
+from econode.runtime.function_call import CAPABILITY
+from identity.keys import compute_peer_id
+from node.features.calls.buyer import Buyer
+from node.features.calls.market import ABOVE_POSTED, UNREACHED, Market
+from node.features.calls.prepayments import require_tabs
+from node.features.calls.wire import Wire
+from node.features.functions.sellers import DIRECT_MAX, RATE_FACTOR
+from node.features.listings.service import Listings
+from node.features.names.service import Naming
+from node.features.programs.schemas import CommandBid, CommandBids
+from node.machine.beat import read_trio_ms
+from node.place import NodeContext
+from protocols.calls.messages import Ask
+from protocols.calls.rates import MICRO
+from protocols.calls.routing import Record
+from protocols.programs.messages import WARE
+
+_POLL_SECONDS = 0.005
+_CONNECTED_SECONDS = 2.0
+
+
+class Bids:
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._buyer = node.services[Buyer]
+        self._wire = node.services[Wire]
+        self._named: bytes | None = None
+
+    def get_market(self) -> Market:
+        market = self._buyer.get_market(WARE, "commands", self._list_sellers)
+        market.asked_max = DIRECT_MAX
+        return market
+
+    def _read_prices(self) -> dict[bytes, int]:
+        """Each seller's posted price of a second. Commands cost what functions do."""
+        offers = self._node.services[Listings].list_offers()
+        return {
+            seller: each.second_price
+            for seller, offered in offers.items()
+            for each in offered
+            if each.name == CAPABILITY and each.second_price
+        }
+
+    def _list_sellers(self) -> list[bytes]:
+        prices = self._read_prices()
+        return sorted(
+            prices, key=lambda x: (x != self._named, not self._wire.can_reach(x), prices[x])
+        )
+
+    async def collect(self, named: bytes | None = None) -> CommandBids:
+        """Raises Problem."""
+        require_tabs(self._node.main, "commands can be paid")
+        await self._buyer.look_at_market(is_known=WARE in self._buyer.markets)
+        self._named = named
+        market = self.get_market()
+        if market.is_asking:  # an earlier round still waits for absent sellers
+            for seller in filter(self._wire.can_reach, market.invited):
+                market.waiting.add(seller)
+                self._wire.send(seller, Ask(WARE))
+        self._buyer.start_asking(market)
+        began = trio.current_time()
+        while market.is_asking and self._is_waiting(market, named, trio.current_time() - began):
+            await trio.sleep(_POLL_SECONDS)
+        names = self._node.services[Naming].list_shown()
+        asked = (seller for seller in market.invited if named in (None, seller))
+        return CommandBids(tuple(self._describe(market.records[x], names) for x in asked))
+
+    def _is_waiting(self, market: Market, named: bytes | None, waited_s: float) -> bool:
+        if named is not None:
+            return named in market.waiting
+        is_coming = waited_s < _CONNECTED_SECONDS and any(map(self._wire.can_reach, market.waiting))
+        return bool(market.waiting) and (market.is_deciding or is_coming)
+
+    def find_obstacle(self, record: Record) -> str:
+        quote, rates = record.quote, record.rates
+        if quote is None or not self._wire.can_reach(record.seller):
+            return UNREACHED
+        if not quote.keeps_runs:
+            return "its release is too old for commands; its owner can upgrade"
+        if rates is None or record.is_barred(read_trio_ms()):
+            return record.note or "it has not quoted a price"
+        if rates.per_call or rates.per_input:
+            return ABOVE_POSTED
+        usual = median_low(self._read_prices().values() or [0])
+        if rates.per_output > -(-RATE_FACTOR * usual // 1_000):
+            return f"it asks more than {RATE_FACTOR} times the usual price of a second"
+        return ""
+
+    def _describe(self, record: Record, names: dict[str, str]) -> CommandBid:
+        peer = compute_peer_id(record.seller)
+        obstacle = self.find_obstacle(record)
+        if obstacle or not (record.rates and record.quote and record.quote.capacity):
+            return CommandBid(peer, names.get(peer), obstacle or "it has not stated its cores")
+        resources = self._node.services[Listings].find_resources(record.seller)
+        return CommandBid(
+            peer,
+            names.get(peer),
+            obstacle="",
+            cores=record.slots,
+            free_cores=min(record.slots, record.quote.capacity.free_slots),
+            memory_bytes=resources.memory_bytes if resources else 0,
+            rate=record.rates.per_output * 1_000 / MICRO,
+            rank=float(record.rank(record.rates.per_output, read_trio_ms())),
+        )

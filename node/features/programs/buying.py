@@ -1,0 +1,170 @@
+"""The buyer's node's part of `econode exec`: it buys runs, and passes on the other requests.
+
+The command talks to its node over a line (`node.features.functions.line`). A pack with a run's id
+is a purchase; any other is a request for the seller. The node itself follows detached commands.
+"""
+
+from urllib.parse import parse_qs
+
+import trio
+from msgspec.structs import replace
+from starlette.types import Receive, Scope, Send
+
+from econode.formats.direct_packs import decode_input
+from econode.formats.pack_format import InvalidPack
+from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id, parse_peer_id
+from node.features.calls.buyer import Buyer
+from node.features.calls.exchanges import BoughtRun
+from node.features.calls.market import UNREACHED, make_plain
+from node.features.functions.line import serve_packs
+from node.features.functions.purchases import Purchase, Purchases
+from node.features.jobs.schemas import REASON_CHARS_MAX, JobCommand
+from node.features.jobs.service import Jobs
+from node.features.jobs.store import Job
+from node.features.programs.bids import Bids
+from node.features.programs.channel import Channel
+from node.features.programs.schemas import CommandLog
+from node.machine.beat import await_beat
+from node.place import NodeContext
+from node.problem import Problem
+from node.service_set import ServiceSet
+from node.text.terminal import TerminalFilter
+from protocols.programs import messages
+from protocols.programs.messages import WARE, Order, Outcome, Poll, Progress
+
+_DIALLED_SECONDS = 300.0
+_LOG_SECONDS = 3.0
+
+
+async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send: Send) -> None:
+    """Serve one job's WebSocket until it closes. Raises Problem only before it is accepted."""
+    query = parse_qs(scope["query_string"].decode(errors="replace"))
+    job = services[Jobs].get_own(query.get("job", ["none"])[0])
+    await serve_packs(services[CommandPurchases], job.record.order.run, WARE, receive, send)
+
+
+class CommandPurchases:
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._jobs = node.services[Jobs]
+        self._buyer = node.services[Buyer]
+        self._purchases = node.services[Purchases]
+        self._asked_at: dict[bytes, float] = {}
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            while True:
+                for exchange in self._buyer.runs.list_exchanges():
+                    run = exchange.run
+                    is_detached = run and run.capability == WARE and run.is_kept
+                    if run and is_detached and not (exchange.wants_output or run.is_cancelled):
+                        nursery.start_soon(self._follow, run)
+                oldest = trio.current_time() - _DIALLED_SECONDS
+                self._asked_at = {key: at for key, at in self._asked_at.items() if at > oldest}
+                self._node.dial("commands", self._asked_at)
+                await await_beat(1.0)
+
+    async def _follow(self, run: BoughtRun) -> None:
+        if self._buyer.runs.find(run.id) is not run or self._buyer.runs.is_attended(run):
+            return
+        try:
+            receipt = await self._buyer.resume(run, lambda _: None)
+            outcome = _read_outcome(receipt.pieces if receipt else [])
+        except Problem as problem:
+            outcome = Outcome(failure=problem.detail)
+        if (job := self._jobs.find(run.job)) is not None:
+            self._note_end(job, run.seller, outcome)
+        self._buyer.runs.finish(run, 0)
+
+    async def buy(self, purchase: Purchase) -> list[bytes]:
+        job = self._jobs.get_run(purchase.run)
+        if not purchase.id:
+            return [await self._ask(purchase.seller, job, purchase.data)]
+        purchase.market = self._node.services[Bids].get_market()
+        try:
+            if self._buyer.runs.find(purchase.id) is None:
+                await self._prepare(purchase, job)
+            pieces = await self._purchases.buy(purchase)
+        except Problem as problem:
+            if problem.type != "cancelled":
+                self._note_end(job, purchase.seller, Outcome(failure=problem.detail))
+            raise
+        except trio.Cancelled:
+            if not (purchase.is_kept or self._buyer.runs.is_stopping):
+                self._note_end(job, purchase.seller, Outcome(failure="it was interrupted"))
+            raise
+        self._note_end(job, purchase.seller, _read_outcome(pieces))
+        return pieces
+
+    def finish(self, purchase: Purchase, output_bytes: int | None) -> None:
+        self._purchases.finish(purchase, output_bytes)
+
+    async def _prepare(self, purchase: Purchase, job: Job) -> None:
+        try:
+            (item,) = decode_input(purchase.data)[1]
+            order: Order = messages.decode(item, Order)
+        except (InvalidPack, InvalidBytes, ValueError) as error:
+            raise Problem("invalid-request", f"the order cannot be read: {error}") from None
+        if order.job != job.record.id:
+            raise Problem("invalid-request", "the order names another job")
+        bids = self._node.services[Bids]
+        records = bids.get_market().records
+        if purchase.seller not in records or bids.find_obstacle(records[purchase.seller]):
+            found = (await bids.collect(purchase.seller)).bids
+            if obstacle := found[0].obstacle if found else UNREACHED:
+                raise Problem("seller-failed", obstacle, status=502)
+        if not order.is_one_of_many:
+            folder = order.path.decode(errors="replace")
+            peer = compute_peer_id(purchase.seller)
+            job.record.command = JobCommand(peer, purchase.id.hex(), folder)
+            self._jobs.save(job)
+
+    def _note_end(self, job: Job, seller: bytes, outcome: Outcome) -> None:
+        record = job.record
+        if outcome.exit_code is not None:
+            self._jobs.note_direct(job, compute_peer_id(seller), 1)
+        if record.command is None:
+            return
+        is_done = outcome.exit_code == 0
+        reason = make_plain(outcome.failure) or f"the exit code is {outcome.exit_code}"
+        record.command = replace(record.command, exit_code=outcome.exit_code)
+        record.report = replace(
+            record.report,
+            done=int(is_done),
+            failed=int(not is_done),
+            closed=True,
+            reason="" if is_done else reason[:REASON_CHARS_MAX],
+        )
+        job.runs = 0
+        self._jobs.save(job)
+
+    async def _ask(self, seller: bytes, job: Job, request: bytes) -> bytes:
+        self._asked_at[seller] = trio.current_time()
+        self._node.dial("commands", self._asked_at)
+        return await self._node.services[Channel].ask(seller, job.record.id, request)
+
+    async def read_log(self, prefix: str) -> CommandLog:
+        """Raises Problem."""
+        job = self._jobs.get_own(prefix)
+        if (command := job.record.command) is None:
+            raise Problem("not-found", "only a single command has a log", status=404)
+        request = messages.encode(Poll(bytes.fromhex(command.run), None))
+        try:
+            with trio.fail_after(_LOG_SECONDS):
+                response = await self._ask(parse_peer_id(command.seller), job, request)
+            progress: Progress = messages.decode(response, Progress)
+        except (trio.TooSlowError, InvalidBytes):
+            raise Problem("seller-failed", "it has sent no log", status=502) from None
+        if not progress.is_known:
+            raise Problem("not-found", "it does not have this command", status=404)
+        output = b"".join(data for _, data in messages.split_log(progress.log))
+        return CommandLog(TerminalFilter(is_plain=True).feed(output), make_plain(progress.phase))
+
+
+def _read_outcome(pieces: list[bytes]) -> Outcome:
+    try:
+        outcome: Outcome = messages.decode(b"".join(pieces), Outcome)
+    except InvalidBytes:
+        return Outcome(failure="the seller has lost the command, probably by a restart")
+    return outcome

@@ -1,0 +1,107 @@
+"""Carries requests about commands to sellers, and their responses back.
+
+They have a stream of their own, so that a folder does not hold up payments. A request that is lost
+fails, and its sender repeats it.
+"""
+
+import secrets
+import struct
+from collections import Counter
+from collections.abc import Awaitable, Callable
+
+import trio
+
+from identity.errors import InvalidSchema
+from node.place import NodeContext
+from node.problem import Problem
+from protocols.programs.messages import FEATURE, MESSAGE_BYTES_MAX, read_size
+
+REQUESTS_MAX, HELD_BYTES_MAX = 1_024, 32 << 20
+"""One buyer's requests that a seller works on at once, and their size."""
+_HEAD = struct.Struct(">?Q32s")
+"""Whether the frame is a response, the request's number, and the id of its job."""
+_ANSWER_SECONDS = 300.0
+_IN_FLIGHT_BYTES = 8 << 20
+_PAUSE_SECONDS = 0.01
+
+
+class Channel:
+    """`serve` gets a buyer, its job's id and a request, and returns the response."""
+
+    serve: Callable[[bytes, bytes, bytes], Awaitable[bytes]]
+
+    def __init__(self, node: NodeContext) -> None:
+        frame_bytes_max = _HEAD.size + MESSAGE_BYTES_MAX
+        self._streams = node.transport.open_side(
+            FEATURE, frame_bytes_max, self._on_frame, self._on_away
+        )
+        self._waiting: dict[tuple[bytes, int], trio.MemorySendChannel[bytes]] = {}
+        self._requests = Counter[bytes]()
+        self._held_bytes = Counter[bytes]()
+        self._nursery: trio.Nursery | None = None
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as self._nursery:
+            try:
+                await self._streams.run()
+            finally:
+                self._nursery = None
+
+    async def ask(self, seller: bytes, job: bytes, request: bytes) -> bytes:
+        """Return the seller's response. Raises Problem."""
+        try:  # the seller would count such a request as this node's fault
+            if max(len(request), read_size(request)) > MESSAGE_BYTES_MAX:
+                raise InvalidSchema(f"expected at most {MESSAGE_BYTES_MAX} bytes")
+        except InvalidSchema as error:
+            raise Problem("invalid-request", str(error)) from None
+        number = secrets.randbits(64)
+        self._waiting[seller, number], responses = trio.open_memory_channel[bytes](1)
+        try:
+            if self._streams.send(seller, _HEAD.pack(False, number, job) + request):
+                with trio.move_on_after(_ANSWER_SECONDS):
+                    async for response in responses:
+                        return response
+        finally:
+            self._waiting.pop((seller, number), None)
+        raise Problem("seller-away", "the seller cannot be reached", status=502)
+
+    def note_wanted(self, peer: bytes, size: int) -> None:
+        """Exempt useful data from the limit on the rate of a peer that is no member."""
+        self._streams.note_wanted(peer, size, 1)
+
+    async def wait_room(self, buyer: bytes) -> None:
+        """Wait before making a large response, while the buyer has not read earlier ones."""
+        while self._streams.count_waiting_bytes(buyer) > _IN_FLIGHT_BYTES:
+            await trio.sleep(_PAUSE_SECONDS)
+
+    async def _on_frame(self, peer: bytes, frame: bytes) -> int:
+        if len(frame) < _HEAD.size:
+            raise InvalidSchema(f"expected a head of {_HEAD.size} bytes, got {len(frame)}")
+        is_response, number, job = _HEAD.unpack_from(frame)
+        body = frame[_HEAD.size :]
+        if not is_response:
+            size = len(body) + read_size(body)
+            while self._requests[peer] >= REQUESTS_MAX or self._held_bytes[peer] > HELD_BYTES_MAX:
+                await trio.sleep(_PAUSE_SECONDS)
+            if self._nursery is not None:
+                self._requests[peer] += 1
+                self._held_bytes[peer] += size
+                self._nursery.start_soon(self._respond, peer, number, job, body, size)
+        elif (waiting := self._waiting.pop((peer, number), None)) is not None:
+            self.note_wanted(peer, len(body))
+            waiting.send_nowait(body)
+        return _IN_FLIGHT_BYTES
+
+    async def _respond(
+        self, buyer: bytes, number: int, job: bytes, request: bytes, size: int
+    ) -> None:
+        try:
+            response = await self.serve(buyer, job, request)
+            self._streams.send(buyer, _HEAD.pack(True, number, job) + response)
+        finally:
+            self._requests -= Counter({buyer: 1})
+            self._held_bytes -= Counter({buyer: size})
+
+    def _on_away(self, peer: bytes) -> None:
+        for key in [key for key in self._waiting if key[0] == peer]:
+            self._waiting.pop(key).close()

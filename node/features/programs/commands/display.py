@@ -1,0 +1,147 @@
+"""Shows a command's output, and Econode's own lines on standard error."""
+
+import os
+import select
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Collection, Mapping
+
+from node.commands.common import hint, make_printable
+from node.folders.delivery import CHANGED_HERE, Report
+from node.folders.scanning import RESULTS
+from node.schemas.needs import tell_count, tell_size
+from node.text.terminal import TerminalFilter
+from protocols.programs.manifest import Kind
+from protocols.programs.messages import STDERR, STDOUT
+
+_NAMED_MAX = 5
+_TERMINAL_SECONDS, _LOG_SECONDS = 0.25, 15.0
+
+
+class Display:
+    """Thread-safe. Hold `lock` to keep several writes together."""
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()
+        self.terminals = [stream for stream in (STDOUT, STDERR) if os.isatty(stream)]
+        self._filters = {stream: TerminalFilter() for stream in self.terminals}
+        self._has_bar = self._is_in_line = self._is_styled = False
+        self._shown_s = time.monotonic()
+        self._said: set[str] = set()
+
+    def write(self, stream: int, data: bytes) -> None:
+        with self.lock:
+            self._erase_bar()
+            if stream in self._filters:
+                data = self._filters[stream].feed(data).encode()
+                self._is_styled |= b"\x1b" in data
+            if data and (stream in self._filters or stream == STDERR):
+                self._is_in_line = not data.endswith(b"\n")
+            _write_all(stream, data)
+
+    def say(self, text: str) -> None:
+        with self.lock:
+            self.tidy()
+            hint(f"econode: {text}", False)
+
+    def say_once(self, text: str) -> None:
+        with self.lock:
+            if text not in self._said:
+                self._said.add(text)
+                self.say(text)
+
+    def show_progress(self, text: str) -> None:
+        is_terminal = STDERR in self.terminals
+        if time.monotonic() < self._shown_s + (_TERMINAL_SECONDS if is_terminal else _LOG_SECONDS):
+            return
+        with self.lock:
+            self._shown_s = time.monotonic()
+            if not is_terminal:
+                self.say(text)
+                return
+            self.tidy()
+            width = (os.get_terminal_size(STDERR).columns or 80) - 1
+            _write_all(STDERR, make_printable(f"econode: {text}")[:width].encode())
+            self._has_bar = True
+
+    def restart_progress(self) -> None:
+        """Show no progress of a step that ends quickly."""
+        self._shown_s = time.monotonic()
+
+    def tidy(self) -> None:
+        """Leave the terminal at the start of a line, in its own colours."""
+        with self.lock:
+            self._erase_bar()
+            if self._is_styled:
+                _write_all(self.terminals[-1], b"\x1b[0m")
+            if self._is_in_line:
+                _write_all(STDERR, b"\n")
+            self._is_in_line = self._is_styled = False
+
+    def _erase_bar(self) -> None:
+        if self._has_bar:
+            self._has_bar = False
+            _write_all(STDERR, b"\r\x1b[K")
+
+    def tell_leftovers(self, report: Report, job: str) -> None:
+        if report.refused:
+            self.say(f"not delivered: {describe_reasons(report.refused)}")
+        if report.set_aside:
+            remedy = f"To apply all that: econode job fetch {job} --accept"
+            if set(report.set_aside.values()) != {CHANGED_HERE}:
+                remedy = f"Next time, see --outputs and `econode peers --trust`. {remedy}"
+            self.say(
+                f"set aside in {RESULTS}/{job}: {describe_reasons(report.set_aside)}. {remedy}"
+            )
+
+
+class Meter:
+    """Shows the bytes of one step so far. Without a display it shows nothing."""
+
+    def __init__(self, display: Display | None, verb: str, total: int = 0) -> None:
+        self._display = display
+        self._verb = verb
+        self._of_total = f" of {tell_size(total)}" if total else ""
+        self._done = self._shown = 0
+        if display is not None:
+            display.restart_progress()
+
+    def add(self, size: int) -> None:
+        self._done += size
+        if self._display is not None and self._done > self._shown + (256 << 10):
+            self._shown = self._done
+            self._display.show_progress(f"{self._verb} {tell_size(self._done)}{self._of_total}")
+
+
+def _write_all(stream: int, data: bytes) -> None:
+    rest = memoryview(data)
+    while rest:
+        try:
+            rest = rest[os.write(stream, rest) :]
+        except BlockingIOError:
+            select.select([], [stream], [])
+
+
+def name_some(paths: Collection[bytes]) -> str:
+    named = ", ".join(map(os.fsdecode, sorted(paths)[:_NAMED_MAX]))
+    more = len(paths) - _NAMED_MAX
+    return f"{named} and {more:,} more" if more > 0 else named
+
+
+def describe_reasons(reasons: Mapping[bytes, str]) -> str:
+    paths = defaultdict(list)
+    for path, reason in reasons.items():
+        paths[reason].append(path)
+    return "; ".join(f"{name_some(paths[reason])} ({reason})" for reason in sorted(paths))
+
+
+def describe_changes(report: Report) -> str:
+    written = [entry.path for entry in report.applied if entry.kind is not Kind.DELETED]
+    deleted = [entry.path for entry in report.applied if entry.kind is Kind.DELETED]
+    parts = [f"wrote {name_some(written)}"] if written else []
+    parts += [f"deleted {name_some(deleted)}"] if deleted else []
+    parts += (
+        [f"{tell_count(len(report.set_aside), 'change')} set aside"] if report.set_aside else []
+    )
+    return "; ".join(parts) or "no file changed"

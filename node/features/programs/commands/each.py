@@ -1,0 +1,343 @@
+"""Runs a command once for each input, on this machine and on all sellers.
+
+At a seller, a run sees the folder without the other inputs. So each input crosses only to the
+machine that runs it.
+"""
+
+import hashlib
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+import threading
+import time
+from collections import ChainMap, Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import IO
+
+from econode.machine.machine_size import count_cores, read_memory_bytes
+from node.features.programs.commands import inputs, transfer
+from node.features.programs.commands.display import describe_changes
+from node.features.programs.commands.launch import Launch, describe_cost, explain_no_seller
+from node.features.programs.commands.link import Seller
+from node.features.programs.commands.remote import RemoteCommand
+from node.features.programs.commands.work_list import HOME, Item, WorkList
+from node.features.programs.schemas import CommandBid
+from node.folders.delivery import CHANGED_HERE, Report
+from node.folders.scanning import FileChanged
+from node.problem import Problem
+from node.schemas.needs import tell_count
+from protocols.programs.manifest import Entry, list_parents
+from protocols.programs.messages import BATCH_BYTES, STDERR, STDOUT
+
+_REPORT_SECONDS = 1.0
+_AWAY_SECONDS_MIN = 20.0
+"""An input leaves an unreachable seller for an idle machine after as long as it had run, and at
+least this long."""
+_TRANSFERS_AT_ONCE = 4
+_STOP_SECONDS = 5.0
+
+_Output = Mapping[int, IO[bytes]]
+_Run = Callable[[Item, _Output], str]
+"""Returns why the input has failed, or "". Raises Problem or OSError if its machine has."""
+
+
+@dataclass
+class _Partner:
+    seller: Seller
+    common: dict[bytes, Entry]
+    manifest: bytes
+    transfers: threading.Semaphore = field(
+        default_factory=partial(threading.Semaphore, _TRANSFERS_AT_ONCE)
+    )
+
+
+class Each:
+    def __init__(self, launch: Launch, texts: Sequence[str]) -> None:
+        self._launch = launch
+        self._options = launch.options
+        self._display = launch.display
+        self._cores = launch.options.cores or 1
+        self._items = [self._make_item(*pair) for pair in enumerate(texts, 1)]
+        self._paths = {item.path for item in self._items}
+        self._own_entries = defaultdict[bytes, dict[bytes, Entry]](dict)
+        self._common: dict[bytes, Entry] = {}
+        self._divide_folder()
+        command = repr((list(self._options.argv), sorted(self._options.variables.items())))
+        self._topic = f"job each {hashlib.sha256(command.encode()).hexdigest()}"
+        self._skip_finished()
+        self._list = WorkList(item for item in self._items if item.failure)
+        self._done = sum(not item.failure for item in self._items)
+        self._failed = 0
+        self._places = Counter[str]()
+        self._report = Report()
+        self._processes: set[subprocess.Popen[bytes]] = set()
+        self._fault: BaseException | None = None
+
+    def _make_item(self, number: int, text: str) -> Item:
+        if not os.path.lexists(text):
+            return Item(number, text)
+        path = os.fsencode(os.path.relpath(text))
+        if path in self._launch.scan.entries:
+            return Item(number, text, path)
+        failure = "it is not among the files that are sent; see --dry-run"
+        return Item(number, text, stays_home=True, failure=failure)
+
+    def _divide_folder(self) -> None:
+        # A file that the command names, such as its script, may match the pattern too.
+        named = {os.fsencode(os.path.normpath(word)) for word in self._options.argv}
+        entries = self._launch.scan.entries
+        for path in entries:
+            lineage = [path, *list_parents(path)]
+            owners = self._paths.intersection(lineage)
+            for owner in owners:
+                self._own_entries[owner].update((each, entries[each]) for each in lineage)
+            if not owners or not named.isdisjoint(lineage):
+                self._common.update((each, entries[each]) for each in lineage)
+
+    def _skip_finished(self) -> None:
+        history = self._launch.project.history
+        if not self._options.resumes:
+            history.forget(self._topic)
+        finished = history.read(self._topic)
+        repeats = Counter[str]()
+        for item in self._items:
+            repeats[item.text] += 1
+            item.key = b"%d %b" % (repeats[item.text], os.fsencode(item.text))
+            if finished.get(item.key) == self._identify(item):
+                item.failure = ""
+
+    def _identify(self, item: Item) -> bytes:
+        content = self._launch.project.read_entry(item.path).content if item.path else b""
+        return hashlib.sha256(content).digest()
+
+    def run(self) -> int:
+        """Returns the exit code. Raises Problem."""
+        for number in (signal.SIGTERM, signal.SIGHUP):
+            if signal.getsignal(number) is not signal.SIG_IGN:
+                signal.signal(number, signal.default_int_handler)
+        try:
+            if self._done < len(self._items):
+                self._start_machines()
+            while not self._list.wait(_REPORT_SECONDS):
+                self._show_progress()
+        except BaseException:  # whatever ends the job, its processes must end too
+            self._stop()
+            with suppress(Problem):
+                self._launch.report(done=self._done, failed=self._failed, closed=True)
+            if self._places:
+                self._display.say(f"stopped after {self._done} inputs; --resume does the rest")
+                self._display.tell_leftovers(self._report, self._launch.job)
+            raise
+        if self._fault is not None:
+            self._stop()
+            raise self._fault
+        return self._sum_up()
+
+    def _start_machines(self) -> None:
+        launch = self._launch
+        program = inputs.fill(self._options.argv, self._items[0].text, 1)[0][0]
+        able, problems = [], []
+        for bid in launch.list_bids():
+            try:
+                launch.check(bid, program)
+                able.append(bid)
+            except Problem as problem:
+                problems.append(problem)
+        own = self._count_own_slots() if self._options.on is None and shutil.which(program) else 0
+        if not (able or own):
+            raise explain_no_seller(problems)
+        for each in problems if able else [explain_no_seller(problems)]:
+            self._display.say(each.detail)
+        launch.confirm(able)
+        places = [f"{own} here"] if own else []
+        places += [f"{self._count_slots(bid)} at {launch.reach(bid).name}" for bid in able]
+        left = tell_count(len(self._items) - self._done, "input")
+        self._display.say(f"job {launch.job} runs {left}; at once {', '.join(places)}")
+        for bid in able:
+            self._start(bid.peer, partial(self._open_partner, bid))
+        for _ in range(own):
+            self._start(HOME, partial(self._work, HOME, "here", self._run_here))
+
+    def _count_own_slots(self) -> int:
+        slots = max(1, count_cores() // self._cores)
+        return min(slots, read_memory_bytes() // (self._options.memory_bytes or 1))
+
+    def _count_slots(self, bid: CommandBid) -> int:
+        slots = max(1, bid.free_cores // self._cores)
+        return min(
+            slots, bid.memory_bytes // (self._options.memory_bytes or 1) or 1, len(self._items)
+        )
+
+    def _start(self, machine: str, work: Callable[[], None]) -> None:
+        def guard() -> None:
+            try:
+                work()
+            except BaseException as error:  # the main thread raises it
+                self._fault = error
+                self._list.stop()
+            finally:
+                self._list.leave(machine)
+
+        self._list.join(machine)
+        threading.Thread(target=guard, daemon=True).start()
+
+    def _show_progress(self) -> None:
+        self._display.show_progress(
+            f"{self._done} of {len(self._items)} done, {self._failed} failed"
+        )
+        state = ""
+        with suppress(Problem):  # the node is restarting
+            state = self._launch.report(done=self._done, failed=self._failed).state
+        if state == "cancelled":
+            raise Problem("job-cancelled", "the job was cancelled")
+
+    def _stop(self) -> None:
+        with self._display.lock:
+            self._list.stop()
+            processes = list(self._processes)
+        self._launch.link.runs.close()
+        deadline_s = time.monotonic() + _STOP_SECONDS
+        for number in (signal.SIGINT, signal.SIGKILL):
+            for process in processes:
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, number)
+            for process in processes:
+                with suppress(subprocess.TimeoutExpired, KeyboardInterrupt):
+                    process.wait(max(0.0, deadline_s - time.monotonic()))
+
+    def _sum_up(self) -> int:
+        failed = [item for item in self._items if item.failure]
+        for item in failed:
+            self._display.say(f"failed: {item.text}: {item.failure}")
+        line = f"{self._done} of {len(self._items)} done"
+        if self._places:
+            line += f" (ran {', '.join(f'{count} {x}' for x, count in self._places.items())})"
+        with suppress(Problem):  # the node has just stopped
+            reason = f"{failed[0].text}: {failed[0].failure}" if failed else ""
+            job = self._launch.report(reason, done=self._done, failed=len(failed), closed=True)
+            line += f", {describe_cost(job)}"
+        if self._report.applied or self._report.set_aside:
+            line += f"; partners: {describe_changes(self._report)}"
+        self._display.say(line + "; --resume runs only the failed inputs" * bool(failed))
+        self._display.tell_leftovers(self._report, self._launch.job)
+        return int(bool(failed))
+
+    # --- workers ----------------------------------------------------------------------------------
+
+    def _work(self, machine: str, place: str, run: _Run) -> None:
+        while (item := self._list.take(machine)) is not None:
+            with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as errors:
+                output = {STDOUT: out, STDERR: errors}
+                try:
+                    failure = run(item, output)
+                except (Problem, OSError) as error:
+                    item.failure = str(error)
+                    if not self._list.is_stopped:
+                        self._display.say_once(f"{error}; other machines take over if they can")
+                    self._list.finish(item, machine)
+                    if isinstance(error, Problem) and error.type not in (
+                        "run-failed",
+                        "file-changed",
+                    ):
+                        return
+                else:
+                    self._finish(item, failure, place, output)
+
+    def _finish(self, item: Item, failure: str, place: str, output: _Output) -> None:
+        with self._display.lock:
+            if self._list.is_stopped:
+                return
+            for stream, file in output.items():
+                file.seek(0)
+                while data := file.read(BATCH_BYTES):
+                    self._display.write(stream, data)
+            item.failure = failure and f"{failure}, {place}"
+            self._places[place] += 1
+            self._done += not failure
+            self._failed += bool(failure)
+            if not failure:
+                self._launch.project.history.put(self._topic, {item.key: self._identify(item)})
+        self._list.finish(item)
+
+    def _run_here(self, item: Item, output: _Output) -> str:
+        argv, variables = inputs.fill(self._options.argv, item.text, item.number)
+        with self._display.lock:
+            if self._list.is_stopped:
+                return "it was interrupted"
+            process = subprocess.Popen(
+                argv,
+                stdin=subprocess.DEVNULL,
+                stdout=output[STDOUT],
+                stderr=output[STDERR],
+                env=os.environ | variables | self._options.variables,
+                start_new_session=True,
+            )
+            self._processes.add(process)
+        code = process.wait()
+        self._processes.discard(process)
+        return f"exit code {code if code > 0 else 128 - code}" if code else ""
+
+    def _open_partner(self, bid: CommandBid) -> None:
+        seller = self._launch.reach(bid)
+        common = dict(self._common)
+        manifest = None
+        while manifest is None:
+            try:
+                manifest = transfer.upload(
+                    seller, self._launch.project, common.values(), self._display
+                )
+            except FileChanged as changed:
+                del common[changed.path]  # a run on this machine writes it, so it is an output
+            except Problem as problem:
+                self._display.say(problem.detail)
+                return
+        run = partial(self._run_there, _Partner(seller, common, manifest))
+        for _ in range(self._count_slots(bid)):
+            self._start(bid.peer, partial(self._work, bid.peer, f"at {seller.name}", run))
+
+    def _run_there(self, partner: _Partner, item: Item, output: _Output) -> str:
+        launch = self._launch
+        on_away = partial(self._give_up_if_idle, partner.seller, time.monotonic())
+        seller = replace(partner.seller, on_away=on_away)
+        own = self._own_entries.get(item.path, {})
+        with partner.transfers:
+            manifests = (
+                partner.manifest,
+                transfer.upload(seller, launch.project, own.values(), None),
+            )
+        argv, variables = inputs.fill(self._options.argv, item.text, item.number)
+        order = launch.make_order(argv, variables, manifests=manifests, is_one_of_many=True)
+        command = RemoteCommand(seller)
+        command.buy(order, self._cores, self._options)
+        try:
+            outcome = command.follow(
+                lambda stream, data: output[stream].write(data),
+                lambda phase: self._display.say_once(f"{seller.name}: {phase}"),
+            )
+        finally:
+            command.cancel()
+        assert outcome is not None
+        if outcome.exit_code is None:
+            raise command.find_problem() or Problem(
+                "run-failed", f"{seller.name}: {outcome.failure}"
+            )
+        delivery = launch.make_delivery(seller, str(item.number))
+        with partner.transfers:
+            report = command.fetch(outcome, ChainMap(own, partner.common), delivery, None)
+        with self._display.lock:
+            self._report.add(report)
+        if outcome.exit_code:
+            return f"exit code {outcome.exit_code}"
+        has_clash = CHANGED_HERE in report.set_aside.values()
+        return "it changed a file that another run has changed too" if has_clash else ""
+
+    def _give_up_if_idle(self, seller: Seller, began_s: float, away_s: float) -> None:
+        ran_s = time.monotonic() - began_s - away_s
+        is_overdue = away_s >= max(_AWAY_SECONDS_MIN, ran_s)
+        if self._list.is_stopped or (is_overdue and self._list.has_idle_beside(seller.peer)):
+            raise seller.blame("it cannot be reached")

@@ -1,0 +1,91 @@
+"""Reads the inputs of `econode exec --each`, and fills them into the command."""
+
+import glob
+import os
+import re
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from econode.pool.capture.secret_files import recode
+from node.folders.scanning import RESULTS
+from node.problem import Problem
+
+_PLACEHOLDER = re.compile(r"(?<!\$)\{(|\.|/|//|/\.|#)\}")
+_IN_SCRIPT = re.compile(rf"""{_PLACEHOLDER.pattern}|\\.|['"]""", re.DOTALL)
+_VARIABLES = {
+    "": "ECONODE_INPUT",
+    ".": "ECONODE_INPUT_ROOT",
+    "/": "ECONODE_INPUT_NAME",
+    "//": "ECONODE_INPUT_FOLDER",
+    "/.": "ECONODE_INPUT_STEM",
+    "#": "ECONODE_INPUT_NUMBER",
+}
+_SHELLS = ("sh", "bash", "dash", "zsh", "ksh")
+_QUOTE_IT = "put a pattern in quotes, as in --each '*.csv'"
+
+
+def read_inputs(source: str, argv: Sequence[str]) -> list[str]:
+    """The lines of a file or of standard input (-), or the matches of a pattern. Raises Problem."""
+    if "--" in argv and os.path.isfile(argv[0]) and not os.access(argv[0], os.X_OK):
+        raise Problem("invalid-request", "the shell has expanded the pattern", remedy=_QUOTE_IT)
+    if source == "-" or (os.path.exists(source) and not os.path.isdir(source)):
+        data = recode(sys.stdin.buffer.read() if source == "-" else Path(source).read_bytes())
+        if b"\0" in data:
+            detail = f"expected lines of text in {source}, got binary data"
+            raise Problem("invalid-request", detail, remedy=_QUOTE_IT)
+        found = [os.fsdecode(line) for line in data.splitlines() if line.strip()]
+    else:
+        matches = sorted(glob.glob(os.path.expanduser(source), recursive=True))
+        own = (path for path in matches if not os.path.normpath(path).startswith(f"{RESULTS}/"))
+        found = [f"./{path}" if path.startswith("-") else path for path in own]
+    if not found:
+        detail = f"expected a pattern with matches, or a file of lines, got {source!r}"
+        raise Problem("no-input", detail, where="--each")
+    return found
+
+
+def fill(argv: Sequence[str], text: str, number: int) -> tuple[list[str], dict[str, str]]:
+    """The command for one input, and its variables. Without placeholders, the input is appended."""
+    name = os.path.basename(text.rstrip("/"))
+    values = {
+        "": text,
+        ".": os.path.splitext(text)[0],
+        "/": name,
+        "//": os.path.dirname(text.rstrip("/")) or ".",
+        "/.": os.path.splitext(name)[0],
+        "#": str(number),
+    }
+    words = argv if any(map(_PLACEHOLDER.search, argv)) else [*argv, "{}"]
+    filled = [
+        _refer_to_variables(word)
+        if _is_script(words[:at])
+        else _PLACEHOLDER.sub(lambda found: values[found[1]], word)
+        for at, word in enumerate(words)
+    ]
+    return filled, {_VARIABLES[key]: value for key, value in values.items()}
+
+
+def _is_script(before: Sequence[str]) -> bool:
+    has_shell = any(os.path.basename(word) in _SHELLS for word in before)
+    return has_shell and re.fullmatch(r"-[a-z]*c[a-z]*", before[-1]) is not None
+
+
+def _refer_to_variables(script: str) -> str:
+    """A shell never runs a variable's value, whatever quotes and dollars it holds."""
+    if script == "{}":
+        return 'eval "$ECONODE_INPUT"'  # each input is itself a command
+    quote = ""
+
+    def rewrite(found: re.Match[str]) -> str:
+        nonlocal quote
+        if found[1] is not None:
+            reference = f"${{{_VARIABLES[found[1]]}}}"
+            return reference if quote == '"' else f'{quote}"{reference}"{quote}'
+        if found[0] == quote or (quote == "'" and found[0] == "\\'"):
+            quote = ""
+        elif not quote and found[0] in "'\"":
+            quote = found[0]
+        return found[0]
+
+    return _IN_SCRIPT.sub(rewrite, script)

@@ -1,0 +1,146 @@
+"""The command's link to sellers, through its own node. It outlasts outages and restarts."""
+
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+
+from econode.client.transport import finish
+from econode.errors import Error
+from econode.formats.direct_packs import SUBPROTOCOL
+from econode.pool.remote.line import Ending, Line
+from econode.pool.remote.runs import Request, Runs
+from identity.errors import InvalidBytes
+from node.client.http import decode, explain, fill_path
+from node.commands.common import open_client
+from node.features.programs import routes
+from node.features.programs.commands.display import Display
+from node.problem import Problem
+from node.routes.route import Route
+from protocols.programs import messages
+
+_T = TypeVar("_T")
+_WINDOW = 6
+_RETRY_SECONDS, _NOTICE_SECONDS = 0.25, 3.0
+_PASSING = ("seller-away", "not-running", "not-ready", "cancelled")
+
+
+class Link:
+    """Thread-safe. Set `job`, the id of the job, before anything goes to a seller."""
+
+    job: str
+
+    def __init__(self, home: Path | None, display: Display) -> None:
+        self.display = display
+        self._home = home
+        self._client = open_client(home)
+        self._lock = threading.Lock()
+        self.runs = Runs()
+
+    def call(self, route: Route[_T], body: Any = None, **params: Any) -> _T:
+        """Like `NodeClient.call` for a harmless request, without its slow table of all routes."""
+        content = b"" if body is None else msgspec.json.encode(body)
+        path = fill_path(route, params)
+        with explain():
+            answer = finish(self._client.caller.send(route.method, path, params, content=content))
+        return decode(answer, route.response)
+
+    def connect(self) -> None:
+        """Open the line if it is closed, and the node runs."""
+        with self._lock:
+            if self.runs.is_connected:
+                return
+            try:
+                with explain():
+                    opening = self._client.caller.open_socket(
+                        routes.BIDS.path, {"job": self.job}, SUBPROTOCOL
+                    )
+                    self.runs.connect(Line(finish(opening), self._report_fault, self._pass_notice))
+            except Problem as problem:
+                if problem.status not in (429, 503, 504):
+                    raise
+                with suppress(Problem):  # after a restart it may have another port
+                    self._client = open_client(self._home)
+
+    def _report_fault(self, error: Exception) -> None:
+        self.display.say_once(f"the connection to the node has failed: {error}")
+
+    def _pass_notice(self, _: str) -> None:
+        """The seller's own responses say the same, and `Seller` reports their absence."""
+
+    def send(
+        self, seller: str, data: bytes, terms: bytes = b""
+    ) -> tuple[Request, "Future[Ending]"]:
+        ending: Future[Ending] = Future()
+        request = Request(seller, 0, terms, data, ending.set_result)
+        self.connect()
+        self.runs.send(request)
+        return request, ending
+
+    def close(self) -> None:
+        self.runs.close()
+        self._client.close()
+
+
+@dataclass
+class Seller:
+    """Requests to one seller. They are repeated while it is unreachable, until `on_away` raises; it
+    gets the seconds so far. Methods raise Problem."""
+
+    link: Link
+    peer: str
+    name: str
+    on_away: Callable[[float], None] = lambda _: None
+
+    def ask(self, request: messages.Request, kind: type[_T]) -> _T:
+        return next(self.ask_all([messages.encode(request)], kind))
+
+    def ask_all(self, requests: Iterable[bytes], kind: type[_T]) -> Iterator[_T]:
+        """Yield the responses in order, with several requests under way."""
+        sent = deque[tuple[Request, "Future[Ending]"]]()
+        for request in requests:
+            sent.append(self.link.send(self.peer, request))
+            if len(sent) >= _WINDOW:
+                yield self._decode(self._receive(*sent.popleft()), kind)
+        while sent:
+            yield self._decode(self._receive(*sent.popleft()), kind)
+
+    def _receive(self, request: Request, ending: "Future[Ending]") -> bytes:
+        away_s = 0.0
+        while isinstance(output := ending.result().output, Error):
+            if output.type not in _PASSING:
+                raise Problem(output.type, output.detail, remedy=output.remedy)
+            self.on_away(away_s)
+            if away_s == _NOTICE_SECONDS:
+                who = self.name if self.link.runs.is_connected else "your own node"
+                self.link.display.say_once(f"waiting for {who}; a command that has begun goes on")
+            time.sleep(_RETRY_SECONDS)
+            away_s += _RETRY_SECONDS
+            request, ending = self.link.send(self.peer, request.data)
+        return bytes(output)
+
+    def _decode(self, data: bytes, kind: type[_T]) -> _T:
+        try:
+            response: _T | messages.Refusal = messages.decode(data, kind | messages.Refusal)
+        except InvalidBytes as error:
+            raise self.blame(str(error)) from None
+        if isinstance(response, messages.Refusal):
+            raise self.blame(response.detail)
+        return response
+
+    def blame(self, detail: str, remedy: str = "") -> Problem:
+        return Problem("seller-failed", f"{self.name}: {detail}", remedy=remedy)
+
+    def wait_at_most(self, seconds: float) -> "Seller":
+        def give_up(away_s: float) -> None:
+            if away_s >= seconds:
+                raise self.blame("it cannot be reached", "try again later; see `econode status`")
+
+        return Seller(self.link, self.peer, self.name, give_up)

@@ -1,0 +1,118 @@
+"""One command at a seller, as `econode exec` sees it."""
+
+import secrets
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future, wait
+from dataclasses import replace
+from functools import partial
+
+from econode.errors import Error
+from econode.formats.direct_packs import MS_MAX, RUN_TERMS, Head, encode_input
+from econode.pool.remote.line import Ending
+from node.features.programs.commands import transfer
+from node.features.programs.commands.display import Display
+from node.features.programs.commands.link import Seller
+from node.features.programs.commands.options import Options
+from node.folders.delivery import Delivery, Report
+from node.problem import Problem
+from protocols.programs import messages
+from protocols.programs.manifest import Entry
+from protocols.programs.messages import Collect, Collected, Fetched, Order, Outcome, Poll, Progress
+
+_FIRST_HOLD_MS = 600_000
+_BILL_SECONDS = 10.0
+_WITHHELD_POLLS_MAX = 60
+
+
+class RemoteCommand:
+    """Methods raise Problem."""
+
+    def __init__(self, seller: Seller, run: bytes | None = None) -> None:
+        self.run = run or secrets.token_bytes(16)
+        self.seller = seller
+        self._polled = replace(seller, on_away=self._on_away)
+        self._purchase: Future[Ending] | None = None
+        self.cancel: Callable[[], None] = lambda: None
+
+    def buy(self, order: Order, cores: int, options: Options) -> None:
+        has_whole_budget = options.budget is not None and not order.is_one_of_many
+        hold_ms = MS_MAX if has_whole_budget else _FIRST_HOLD_MS
+        data = encode_input(
+            Head(hold_ms, 0, 1, cores, options.memory_bytes), [messages.encode(order)]
+        )
+        terms = RUN_TERMS.pack(self.run, MS_MAX, options.is_detached)
+        request, self._purchase = self.seller.link.send(self.seller.peer, data, terms)
+        self.cancel = partial(self.seller.link.runs.cancel, request)
+
+    def find_problem(self) -> Problem | None:
+        """Why this node has ended the run, or could not begin it."""
+        if self._purchase is None or not self._purchase.done():
+            return None
+        if not isinstance(error := self._purchase.result().output, Error):
+            return None
+        detail = "the command was cancelled" if error.type == "cancelled" else error.detail
+        return Problem(
+            error.type, detail.replace(self.seller.peer, self.seller.name), remedy=error.remedy
+        )
+
+    def _on_away(self, away_s: float) -> None:
+        if problem := self.find_problem():
+            raise problem
+        self.seller.on_away(away_s)
+
+    def poll(self, offset: int | None, phase: str | None = None) -> Progress:
+        """Ask for the log, once the seller has the command and its payment."""
+        withheld = 0
+        while True:
+            is_coming = self._purchase is not None and not self._purchase.done()
+            progress = self._polled.ask(Poll(self.run, offset, phase), Progress)
+            if progress.is_known and not progress.is_withheld:
+                return progress
+            withheld += not is_coming
+            if problem := self.find_problem():
+                raise problem
+            if withheld > (_WITHHELD_POLLS_MAX if progress.is_known else 0):
+                raise self.seller.blame(progress.phase or "it no longer has this command")
+
+    def follow(
+        self,
+        write: Callable[[int, bytes], object],
+        on_phase: Callable[[str], None],
+        *,
+        waits: bool = True,
+    ) -> Outcome | None:
+        """Pass the whole output to `write`. Unless it `waits`, None means that the run goes on."""
+        offset = 0
+        phase = ""
+        while True:
+            progress = self.poll(offset, phase if waits else None)
+            offset += len(progress.log)
+            for stream, data in messages.split_log(progress.log):
+                write(stream, data)
+            if progress.phase not in ("", phase):
+                on_phase(progress.phase)
+            phase = progress.phase
+            if progress.outcome is not None:
+                if self._purchase is not None:
+                    wait([self._purchase], _BILL_SECONDS)
+                return progress.outcome
+            if not waits and len(progress.log) < messages.BATCH_BYTES // 2:
+                return None
+
+    def fetch(
+        self,
+        outcome: Outcome | None,
+        base: Mapping[bytes, Entry],
+        delivery: Delivery,
+        display: Display | None,
+    ) -> Report:
+        """Deliver the command's changes; without an `outcome`, those so far. Raises OSError."""
+        seller = self.seller
+        recipe = outcome.changes if outcome else None
+        if recipe is None:
+            recipe = seller.ask(Collect(self.run), Collected).changes
+        changes = transfer.download_manifest(seller, recipe)
+        report = delivery.deliver(base, changes, partial(transfer.download, seller, display))
+        if outcome is not None:
+            seller.link.send(seller.peer, messages.encode(Fetched(self.run)))
+        return report

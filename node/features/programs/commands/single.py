@@ -1,0 +1,221 @@
+"""Runs one command at the best seller, as if it ran here."""
+
+import os
+import select
+import signal
+import stat
+import time
+from contextlib import suppress
+from itertools import count
+
+from econode.pool.termination import start_thread
+from node.features.jobs.routes import SHOW
+from node.features.programs.commands import returning, transfer
+from node.features.programs.commands.display import describe_changes
+from node.features.programs.commands.launch import Launch, describe_cost, explain_no_seller
+from node.features.programs.commands.link import Seller
+from node.features.programs.commands.remote import RemoteCommand
+from node.features.programs.schemas import CommandBid
+from node.folders.scanning import FileChanged
+from node.problem import Problem
+from node.schemas.needs import tell_count
+from protocols.programs.messages import BATCH_BYTES, Done, Input, Interrupt, Order
+
+_BID_SECONDS, _BIDS_BEFORE_QUEUEING = 2.0, 30
+_SCANS_MAX = 3
+_PIPE_SECONDS = 1.0
+_INTERRUPTED = 128 + signal.SIGINT
+
+
+def run_single(launch: Launch) -> int:
+    """Returns the exit code. Raises Problem."""
+    try:
+        bid = _choose(launch)
+        launch.confirm([bid])
+        seller = launch.reach(bid)
+        cores = launch.options.cores or bid.free_cores or bid.cores
+        price = f"{3_600 * bid.rate * cores:,.0f} credits an hour" if bid.rate else "free"
+        launch.display.say(
+            f"job {launch.job} runs at {seller.name} on {tell_count(cores, 'core')}, for {price}"
+        )
+        order = _make_order(launch, _upload(launch, seller))
+    except (Problem, OSError, KeyboardInterrupt) as error:
+        with suppress(Problem):  # the first error is the one to report
+            launch.report(str(error) or "it was interrupted", failed=1, closed=True)
+        raise
+    returning.remember(launch)
+    command = RemoteCommand(seller)
+    command.buy(order, cores, launch.options)
+    return (_detach if launch.options.is_detached else _attend)(launch, command, order)
+
+
+def _choose(launch: Launch) -> CommandBid:
+    """The best seller that can run the command. If all are busy, it queues at the best one."""
+    for round_number in count():
+        busy, problems = [], []
+        for bid in launch.list_bids():
+            try:
+                launch.check(bid, launch.options.argv[0])
+            except Problem as problem:
+                problems.append(problem)
+                continue
+            if bid.free_cores >= (launch.options.cores or 1):
+                return bid
+            busy.append(bid)
+        if not busy:
+            break
+        launch.display.say_once("all partners are busy; the command waits for free cores")
+        if len(busy) == 1 or round_number >= _BIDS_BEFORE_QUEUEING:
+            return busy[0]
+        time.sleep(_BID_SECONDS)
+    raise explain_no_seller(problems)
+
+
+def _upload(launch: Launch, seller: Seller) -> bytes:
+    for _ in range(_SCANS_MAX - 1):
+        with suppress(FileChanged):
+            return transfer.upload(
+                seller, launch.project, launch.scan.entries.values(), launch.display
+            )
+        launch.scan = launch.rescan()
+    return transfer.upload(seller, launch.project, launch.scan.entries.values(), launch.display)
+
+
+def _make_order(launch: Launch, manifest: bytes) -> Order:
+    options = launch.options
+    terminals = [] if options.is_detached else launch.display.terminals
+    variables = {"PYTHONUNBUFFERED": "1"} if options.is_detached else {}
+    columns = rows = 0
+    if terminals:
+        variables["TERM"] = "dumb" if os.environ.get("TERM") == "dumb" else "xterm-256color"
+        columns, rows = os.get_terminal_size(terminals[0])
+    return launch.make_order(
+        options.argv,
+        variables,
+        manifests=(manifest,),
+        has_input=_has_input(launch),
+        terminals=tuple(terminals),
+        size=(min(rows, 1_000), min(columns, 1_000)),
+    )
+
+
+def _has_input(launch: Launch) -> bool:
+    status = os.fstat(0)
+    if os.path.samestat(status, os.stat(os.devnull)):
+        return False
+    if not launch.options.is_detached or stat.S_ISREG(status.st_mode):
+        return True
+    if stat.S_ISCHR(status.st_mode):
+        return False
+    # A script's own input is often a pipe that stays open and silent.
+    if not (is_ready := bool(select.select([0], [], [], _PIPE_SECONDS)[0])):
+        launch.display.say("standard input is silent, so the detached command gets none")
+    return is_ready
+
+
+def _read_input() -> bytes:
+    """Wait for input, and take all that is ready, up to one message."""
+    data = b""
+    with suppress(OSError):  # a background job cannot read its terminal
+        while len(data) < BATCH_BYTES and select.select([0], [], [], 0.002 if data else None)[0]:
+            more = os.read(0, BATCH_BYTES - len(data))
+            data += more
+            if not more or os.isatty(0):
+                break
+    return data
+
+
+def _forward_input(command: RemoteCommand, is_spooled: bool) -> None:
+    offset = 0
+    while True:
+        data = _read_input()
+        request = Input(command.run, offset, data, not data, is_spooled)
+        while not command.seller.ask(request, Done).is_taken:
+            if problem := command.find_problem():
+                raise problem
+        if not data:
+            return
+        offset += len(data)
+
+
+def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
+    try:
+        outcome = command.poll(None).outcome
+        if order.has_input:
+            _forward_input(command, is_spooled=True)
+    except (Problem, KeyboardInterrupt):
+        command.cancel()
+        raise
+    if outcome is not None and outcome.failure:
+        raise command.seller.blame(outcome.failure)
+    job = launch.job
+    launch.display.say(
+        f"this machine may be off now. Later: `econode job logs {job}`, `econode job fetch {job}`"
+    )
+    print(job)
+    return 0
+
+
+class _Attendant:
+    """Passes input and Ctrl-C on. A second Ctrl-C kills the command, and a third this process."""
+
+    def __init__(self, command: RemoteCommand) -> None:
+        self._command = command
+        self.interrupts = 0
+        self.problem: Problem | None = None
+
+    def forward_input(self) -> None:
+        try:
+            _forward_input(self._command, is_spooled=False)
+        except Problem as problem:
+            self.problem = problem
+            self._command.cancel()
+
+    def on_interrupt(self, *_: object) -> None:
+        self.interrupts += 1
+        if self.interrupts > 2:
+            raise KeyboardInterrupt
+        start_thread(self._interrupt if self.interrupts == 1 else self._command.cancel)
+
+    def _interrupt(self) -> None:
+        command = self._command
+        with suppress(Problem):
+            if command.seller.wait_at_most(0).ask(Interrupt(command.run), Done).is_taken:
+                return
+        command.cancel()
+
+
+def _attend(launch: Launch, command: RemoteCommand, order: Order) -> int:
+    display, seller = launch.display, command.seller
+    attendant = _Attendant(command)
+    if order.has_input:
+        start_thread(attendant.forward_input)
+    before = signal.signal(signal.SIGINT, attendant.on_interrupt)
+    try:
+        outcome = command.follow(
+            display.write, lambda phase: display.say(f"{seller.name}: {phase}")
+        )
+    except Problem as problem:
+        if attendant.interrupts:
+            return _INTERRUPTED
+        if problem.type == "seller-failed":
+            problem.remedy = (
+                f"if it had begun, its files may still come: econode job fetch {launch.job}"
+            )
+        raise
+    finally:
+        signal.signal(signal.SIGINT, before)
+    assert outcome is not None
+    with returning.explain_delivery(launch.job):
+        report = command.fetch(outcome, launch.scan.entries, launch.make_delivery(seller), display)
+    returning.forget_base(launch.project, launch.job)
+    ending = "stopped" if outcome.exit_code is None else f"exit code {outcome.exit_code}"
+    with suppress(Problem):  # the node has just stopped
+        ending += f", {describe_cost(launch.link.call(SHOW, prefix=launch.link.job))}"
+    display.say(f"{ending}; {describe_changes(report)}")
+    display.tell_leftovers(report, launch.job)
+    if outcome.exit_code is not None:
+        return outcome.exit_code
+    if attendant.interrupts:
+        return _INTERRUPTED
+    raise attendant.problem or command.find_problem() or seller.blame(outcome.failure)

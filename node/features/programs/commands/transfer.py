@@ -1,0 +1,94 @@
+"""Sends a folder's missing chunks to a seller, and downloads chunks from it."""
+
+import time
+from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import compress
+
+from identity.errors import InvalidBytes
+from node.features.programs.commands.display import Display, Meter
+from node.features.programs.commands.link import Seller
+from node.folders.chunking import batch_keys, cut_bytes
+from node.folders.scanning import LocalChunks, Project
+from protocols.programs import manifest, messages
+from protocols.programs.manifest import Entry, count_bytes, make_key
+from protocols.programs.messages import Chunks, Done, Get, Lacking, Offer
+
+_LEVELS = (1, 3, 6, 9)
+
+
+def upload(
+    seller: Seller, project: Project, entries: Collection[Entry], display: Display | None
+) -> bytes:
+    """Have the seller store these entries, and return their manifest's recipe. Raises Problem."""
+    recipe, parts = cut_bytes(manifest.encode_manifest(entries))
+    if not recipe:
+        return recipe
+    lacking = seller.ask(Offer(recipe), Lacking)
+    if not lacking.of_files:
+        _send(
+            seller,
+            list(compress(parts, lacking.flags)),
+            lambda keys: [parts[x] for x in keys],
+            None,
+        )
+        lacking = seller.ask(Offer(recipe), Lacking)
+    if not lacking.of_files:
+        raise seller.blame("it has not kept the list of files")
+    if any(lacking.flags):
+        keys = manifest.list_keys(sorted(entries, key=lambda entry: entry.path))
+        read = LocalChunks(project, entries).read
+        _send(seller, list(compress(keys, lacking.flags)), read, display)
+    return recipe
+
+
+def _send(
+    seller: Seller,
+    keys: list[bytes],
+    read: Callable[[Sequence[bytes]], list[bytes]],
+    display: Display | None,
+) -> None:
+    batches = list(batch_keys(keys))
+    meter = Meter(display, "sending", count_bytes(b"".join(keys)))
+    responses = seller.ask_all(_compress(map(read, batches)), Done)
+    for batch, _ in zip(batches, responses, strict=True):
+        meter.add(count_bytes(b"".join(batch)))
+
+
+def _compress(batches: Iterator[list[bytes]]) -> Iterator[bytes]:
+    """Compress harder while the line is slower than the compressor."""
+    step = 2
+    working_s = waiting_s = 0.0
+    for number, chunks in enumerate(batches, 1):
+        began_s = time.monotonic()
+        request = messages.encode(Chunks(chunks), _LEVELS[step])
+        ready_s = time.monotonic()
+        yield request
+        working_s += ready_s - began_s
+        waiting_s += time.monotonic() - ready_s
+        if number % 12 == 0:
+            step += (waiting_s > 2 * working_s) - (waiting_s < working_s / 2)
+            step = min(max(0, step), len(_LEVELS) - 1)
+            working_s = waiting_s = 0.0
+
+
+def download(seller: Seller, display: Display | None, keys: list[bytes]) -> Iterator[bytes]:
+    """Yield the verified chunks of these keys. Raises Problem."""
+    batches = list(batch_keys(keys))
+    meter = Meter(display, "fetching", count_bytes(b"".join(keys)))
+    requests = (messages.encode(Get(b"".join(batch))) for batch in batches)
+    for batch, response in zip(batches, seller.ask_all(requests, Chunks), strict=True):
+        if list(map(make_key, response.chunks)) != batch:
+            raise seller.blame("it has sent other content than it had named")
+        meter.add(sum(map(len, response.chunks)))
+        yield from response.chunks
+
+
+def download_manifest(seller: Seller, recipe: bytes) -> list[Entry]:
+    """Raises Problem."""
+    try:
+        manifest.check_size(recipe)
+        return manifest.decode_manifest(
+            b"".join(download(seller, None, manifest.split_keys(recipe)))
+        )
+    except InvalidBytes as error:
+        raise seller.blame(f"its list of changes is invalid: {error}") from None

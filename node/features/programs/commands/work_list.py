@@ -1,0 +1,99 @@
+"""The inputs of `econode exec --each`, from which each idle core takes the next.
+
+A command has effects, so unlike an Executor's call it is never raced, and runs again only if its
+machine has failed it.
+"""
+
+import threading
+from collections import Counter, deque
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+HOME = ""
+"""Stands for this machine where others have a PeerId."""
+
+
+@dataclass(eq=False)
+class Item:
+    """`path` is the file or folder that the input names in the project, if any."""
+
+    number: int
+    text: str
+    path: bytes = b""
+    key: bytes = b""
+    """Identifies the input, for `--resume`."""
+    stays_home: bool = False
+    tried: set[str] = field(default_factory=set)
+    failure: str = "no machine could run it"
+
+
+class WorkList:
+    """Thread-safe. Each worker is announced by `join`, and ends with `leave`."""
+
+    def __init__(self, items: Iterable[Item]) -> None:
+        self._changed = threading.Condition()
+        self._fresh = deque[Item]()
+        self._restricted = deque[Item]()
+        for item in items:
+            (self._restricted if item.stays_home else self._fresh).append(item)
+        self._running = 0
+        self._workers = Counter[str]()
+        self._idle = Counter[str]()
+        self.is_stopped = False
+
+    def join(self, machine: str) -> None:
+        with self._changed:
+            self._workers[machine] += 1
+
+    def leave(self, machine: str) -> None:
+        with self._changed:
+            self._workers -= Counter([machine])
+            self._changed.notify_all()
+
+    def take(self, machine: str) -> Item | None:
+        """Wait for an item that this machine may run; None once there can be no more."""
+        with self._changed:
+            self._idle[machine] += 1
+            self._changed.wait_for(lambda: self._find(machine) or self._is_over())
+            self._idle[machine] -= 1
+            if item := self._find(machine):
+                (self._restricted if item.stays_home or item.tried else self._fresh).remove(item)
+                self._running += 1
+            return item
+
+    def finish(self, item: Item, failed_machine: str | None = None) -> None:
+        """End a run. If its machine has failed it, the item waits for another."""
+        with self._changed:
+            self._running -= 1
+            if failed_machine is not None:
+                item.tried.add(failed_machine)
+                self._restricted.appendleft(item)
+            if failed_machine is not None or not self._running:
+                self._changed.notify_all()
+
+    def has_idle_beside(self, machine: str) -> bool:
+        with self._changed:
+            return self._idle.total() > self._idle[machine]
+
+    def wait(self, seconds: float) -> bool:
+        """Whether the work is over within this time."""
+        with self._changed:
+            return self._changed.wait_for(self._is_over, seconds)
+
+    def stop(self) -> None:
+        with self._changed:
+            self.is_stopped = True
+            self._changed.notify_all()
+
+    def _find(self, machine: str) -> Item | None:
+        if self.is_stopped:
+            return None
+        for item in self._restricted:
+            if machine not in item.tried and (machine == HOME or not item.stays_home):
+                return item
+            if not item.tried:  # all further ones stay at home, too
+                break
+        return self._fresh[0] if self._fresh else None
+
+    def _is_over(self) -> bool:
+        return self.is_stopped or not (self._running or any(map(self._find, self._workers)))

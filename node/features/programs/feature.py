@@ -1,0 +1,19 @@
+"""Declares the feature `programs` to the node."""
+
+from econode.formats.direct_packs import SUBPROTOCOL
+from node.feature import Feature, Socket
+from node.features.programs import routes
+from node.features.programs.bids import Bids
+from node.features.programs.buying import CommandPurchases, serve_line
+from node.features.programs.channel import Channel
+from node.features.programs.handlers import CommandHandlers
+from node.features.programs.serving import CommandServer
+from node.features.programs.storage import CommandStorage
+from node.features.programs.ware import CommandSales
+
+FEATURE = Feature(
+    handlers=CommandHandlers,
+    per_node=(Channel, CommandStorage, CommandSales, CommandServer, Bids, CommandPurchases),
+    sockets=(Socket(routes.BIDS, SUBPROTOCOL, serve_line),),
+    works_light=True,
+)

@@ -1,0 +1,117 @@
+"""One command at its seller: its record, log and input, in a folder that outlives the node."""
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+import trio
+
+from node.containers.container import Container
+from node.folders.checkout import Checkout
+from node.machine.files import write_atomic
+from node.machine.turn import Turn
+from protocols.programs.messages import BATCH_BYTES, LOG_HEAD, Input, Outcome, split_log
+
+INPUT_AHEAD_BYTES_MAX = 2 << 20
+"""The standard input that is taken before the command reads it, unless it is spooled."""
+_TAIL_BYTES = 64 << 10
+
+
+class Record(msgspec.Struct):
+    """`checkout` names the command's folder until its changes are collected. `mounted` are the
+    paths in it that the container has covered."""
+
+    job: bytes
+    path: bytes
+    manifests: tuple[bytes, ...]
+    checkout: str = ""
+    mounted: tuple[bytes, ...] = ()
+    outcome: Outcome | None = None
+    ended_ms: int = 0
+    tail_offset: int = 0
+    is_fetched: bool = False
+
+
+class HostedCommand:
+    """Methods raise OSError. `news` is set at each change that a waiting buyer should see."""
+
+    def __init__(self, folder: Path, record: Record) -> None:
+        self.folder = folder
+        self.record = record
+        self.checkout: Checkout | None = None
+        self.container: Container | None = None
+        self.turn: Turn | None = None
+        self.is_paid: Callable[[], bool] = lambda: True
+        self.is_interrupted = False
+        self.is_over = record.outcome is not None
+        """Whether the outcome is ready for the buyer."""
+        self.collecting = trio.Lock()
+        self.news = trio.Event()
+        self._phase = "it starts"
+        self._log = folder / "log"
+        self.log_bytes = self._log.stat().st_size if self._log.exists() else 0
+        self._next_tail_offset = 0
+        self.input_bytes = self._consumed_bytes = 0
+        self._has_all_input = False
+
+    @property
+    def phase(self) -> str:
+        if self.record.outcome is not None:
+            return ""
+        return "it is frozen, at no cost" if self.turn and self.turn.is_frozen else self._phase
+
+    def set_phase(self, phase: str) -> None:
+        self._phase = phase
+        self.announce()
+
+    def announce(self) -> None:
+        self.news.set()
+        self.news = trio.Event()
+
+    def save(self) -> None:
+        self.folder.mkdir(parents=True, exist_ok=True)
+        write_atomic(self.folder / "record", msgspec.msgpack.encode(self.record), mode=0o600)
+
+    def append_log(self, stream: int, data: bytes) -> None:
+        with self._log.open("ab") as log:
+            log.write(LOG_HEAD.pack(stream, len(data)) + data)
+        self.log_bytes += LOG_HEAD.size + len(data)
+        if self.log_bytes >= self._next_tail_offset + _TAIL_BYTES:
+            self.record.tail_offset = self._next_tail_offset
+            self._next_tail_offset = self.log_bytes
+        self.announce()
+
+    def read_log(self, offset: int) -> tuple[bytes, bool]:
+        """Whole records from `offset` on, and whether they are the last so far."""
+        if offset >= self.log_bytes:
+            return b"", True
+        with self._log.open("rb") as log:
+            data = os.pread(log.fileno(), BATCH_BYTES, offset)
+        size = sum(LOG_HEAD.size + len(each) for _, each in split_log(data))
+        # A crash may have left half a record, or zeros.
+        return data[:size], not size or len(data) < BATCH_BYTES
+
+    def wants_input(self, given: Input) -> bool:
+        return given.is_spooled or given.offset - self._consumed_bytes < INPUT_AHEAD_BYTES_MAX
+
+    def take_input(self, given: Input) -> None:
+        if given.offset != self.input_bytes or self._has_all_input or self.record.outcome:
+            return  # it is a repeat, or too late
+        with (self.folder / "input").open("ab") as spool:
+            spool.write(given.data)
+        self.input_bytes += len(given.data)
+        self._has_all_input = given.is_last
+        self.announce()
+
+    async def read_input(self) -> bytes:
+        """The next part of standard input; empty at its end."""
+        while self._consumed_bytes == self.input_bytes:
+            if self._has_all_input:
+                return b""
+            await self.news.wait()
+        with (self.folder / "input").open("rb") as spool:
+            data = os.pread(spool.fileno(), BATCH_BYTES, self._consumed_bytes)
+        self._consumed_bytes += len(data)
+        self.announce()
+        return data

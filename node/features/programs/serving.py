@@ -1,0 +1,192 @@
+"""Answers a buyer's requests about its folders and commands (`protocols.programs.messages`)."""
+
+import os
+import platform
+import signal
+from itertools import compress
+
+import trio
+
+from identity.errors import InvalidBytes, InvalidSchema
+from node.containers.spec import check_path
+from node.features.calls.wares import Wares
+from node.features.programs.channel import Channel
+from node.features.programs.hosted import HostedCommand
+from node.features.programs.storage import CommandStorage, Space
+from node.features.programs.ware import CommandSales
+from node.place import NodeContext
+from protocols.programs import manifest, messages
+from protocols.programs.manifest import CHUNK_BYTES_MAX, count_bytes, make_key, split_keys
+from protocols.programs.messages import (
+    BATCH_BYTES,
+    Chunks,
+    Collect,
+    Collected,
+    Done,
+    Fetched,
+    Get,
+    Input,
+    Interrupt,
+    Lacking,
+    Offer,
+    Poll,
+    Probe,
+    Progress,
+    Refusal,
+    Request,
+    Response,
+)
+
+_WAIT_SECONDS = 10.0
+_ARRIVAL_SECONDS, _POLL_SECONDS = 1.0, 0.01
+"""A request may overtake its command's order, or a payment, which travel on another stream."""
+_OFFERS_KEPT = 64
+_UNPAID = "the command's time has not been paid for"
+_to_thread = trio.to_thread.run_sync
+
+
+class CommandServer:
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._storage = node.services[CommandStorage]
+        self._channel = node.services[Channel]
+        self._channel.serve = self._serve
+
+    async def _serve(self, buyer: bytes, job: bytes, data: bytes) -> bytes:
+        try:
+            request: Request = messages.decode(data, Request)
+            if isinstance(request, Probe | Offer | Chunks):
+                response = await self._take(buyer, request)
+            elif isinstance(request, Get):
+                return await self._give(buyer, request)
+            else:
+                response = await self._answer(buyer, job, request)
+        except InvalidBytes as error:
+            response = Refusal(str(error)[:500])
+        except OSError as error:
+            response = Refusal(str(error.strerror))
+        if not isinstance(response, Refusal):
+            self._channel.note_wanted(buyer, len(data))
+        return messages.encode(response)
+
+    # --- folders ----------------------------------------------------------------------------------
+
+    async def _take(self, buyer: bytes, request: Probe | Offer | Chunks) -> Response:
+        if isinstance(refusal := self._node.services[Wares].find(messages.WARE, buyer), str):
+            return Refusal(refusal)
+        if isinstance(request, Probe):
+            obstacle = await self._probe(request)
+            return Refusal(obstacle[:2_000]) if obstacle else Done()
+        space = self._storage.open_space(buyer)
+        async with space.turn:
+            if isinstance(request, Chunks):
+                await self._storage.make_room(space, sum(map(len, request.chunks)))
+                await _to_thread(_store, space, request.chunks)
+                return Done()
+            manifest.check_size(request.manifest)
+            space.offered = (*space.offered[-_OFFERS_KEPT:], request.manifest)
+            lacking, size = await _to_thread(_list_lacking, space, request.manifest)
+            await self._storage.make_room(space, 2 * size)  # stored, and then copied for the run
+            return lacking
+
+    async def _probe(self, probe: Probe) -> str:
+        program = os.fsdecode(probe.program)
+        if probe.machine not in ("", own := platform.machine()):
+            remedy = "build it there, as by `econode exec -- make -B`"
+            return f"the program is built for {probe.machine}, and it has Linux on {own}; {remedy}"
+        builder = self._node.services[CommandSales].builder
+        return check_path(os.fsdecode(probe.path)) or await builder.find_obstacle(
+            probe.environment, program
+        )
+
+    async def _give(self, buyer: bytes, request: Get) -> bytes:
+        space = self._storage.spaces.get(buyer)
+        if space is None or count_bytes(request.recipe) > BATCH_BYTES + CHUNK_BYTES_MAX:
+            raise InvalidSchema("it has no such files")
+        async with space.turn:
+            await self._channel.wait_room(buyer)
+            chunks = await _to_thread(space.store.get, split_keys(request.recipe))
+            response = await _to_thread(messages.encode, Chunks(chunks))
+        self._channel.note_wanted(buyer, len(response))
+        return response
+
+    # --- commands ---------------------------------------------------------------------------------
+
+    def _find(self, buyer: bytes, job: bytes, run: bytes) -> HostedCommand | None:
+        space = self._storage.spaces.get(buyer)
+        command = space.commands.get(run) if space else None
+        return command if command and command.record.job == job else None
+
+    async def _answer(
+        self, buyer: bytes, job: bytes, request: Poll | Input | Interrupt | Collect | Fetched
+    ) -> Response:
+        with trio.move_on_after(_ARRIVAL_SECONDS):
+            while not ((command := self._find(buyer, job, request.run)) and command.is_paid()):
+                await trio.sleep(_POLL_SECONDS)
+        if command is None:
+            if isinstance(request, Collect):
+                return Refusal("it no longer has this command")
+            return Progress(is_known=False) if isinstance(request, Poll) else Done(is_taken=False)
+        space = self._storage.open_space(buyer)
+        match request:
+            case Poll():
+                return await self._poll(buyer, command, request)
+            case Input():
+                return await self._take_input(space, command, request)
+            case Collect():
+                if not command.is_paid():
+                    return Refusal(_UNPAID)
+                return Collected(await self._storage.collect(space, command))
+            case Interrupt():
+                if command.container is None or (command.turn and command.turn.is_frozen):
+                    return Done(is_taken=command.is_over)
+                if not command.is_interrupted:
+                    command.is_interrupted = True
+                    command.container.send_signal(signal.SIGINT)
+            case Fetched():
+                command.record.is_fetched = command.is_over
+        return Done()
+
+    async def _poll(self, buyer: bytes, command: HostedCommand, poll: Poll) -> Progress:
+        offset = command.record.tail_offset if poll.offset is None else poll.offset
+        with trio.move_on_after(_WAIT_SECONDS):
+            while offset >= command.log_bytes and poll.phase is not None and not command.is_over:
+                if command.phase != poll.phase:
+                    # Most phases pass at once, and each response costs a round trip.
+                    with trio.move_on_after(_ARRIVAL_SECONDS) as lasting:
+                        await command.news.wait()
+                    if lasting.cancelled_caught:
+                        break
+                else:
+                    await command.news.wait()
+        await self._channel.wait_room(buyer)
+        if not command.is_paid():
+            return Progress(True, _UNPAID, is_withheld=True)
+        log, is_last = command.read_log(offset)
+        outcome = command.record.outcome if is_last and command.is_over else None
+        return Progress(True, command.phase, log, outcome)
+
+    async def _take_input(self, space: Space, command: HostedCommand, given: Input) -> Done:
+        with trio.move_on_after(6 * _WAIT_SECONDS) as waiting:
+            while not (command.is_over or command.wants_input(given)):
+                await command.news.wait()
+        if waiting.cancelled_caught:
+            return Done(is_taken=False)
+        await self._storage.make_room(space, len(given.data))
+        command.take_input(given)
+        return Done()
+
+
+def _store(space: Space, chunks: list[bytes]) -> None:
+    space.store.put({make_key(chunk): chunk for chunk in chunks})
+
+
+def _list_lacking(space: Space, recipe: bytes) -> tuple[Lacking, int]:
+    """The chunks that a folder lacks, and their size."""
+    keys = list(dict.fromkeys(split_keys(recipe)))
+    flags = space.store.flag_lacking(keys)
+    if of_files := not any(flags):
+        keys = manifest.list_keys(space.read_manifest(recipe))
+        flags = space.store.flag_lacking(keys)
+        space.store.note_use(recipe)
+    return Lacking(of_files, flags), count_bytes(b"".join(compress(keys, flags)))

@@ -1,0 +1,254 @@
+"""Keeps buyers' folders, commands and results on a seller's disk, within the owner's quota.
+
+Each buyer has a space of its own. Results that were not fetched stay for a week; all else is a
+cache.
+"""
+
+import os
+import secrets
+import shutil
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+import trio
+from msgspec.structs import replace
+
+from node.containers.spec import find_owner
+from node.features.calls.kept_results import KEPT_MS
+from node.features.programs.hosted import HostedCommand, Record
+from node.folders.checkout import Checkout, Entries, check_tree, read_chunks, write_file
+from node.folders.chunk_store import ChunkStore
+from node.machine.clock import read_clock_ms
+from node.native import folders
+from node.place import NodeContext
+from protocols.programs.manifest import Entry, count_bytes, make_key
+from protocols.programs.messages import Outcome
+
+FOLDER = "commands"
+COMMANDS_MAX = 10_000
+"""The most commands that are kept for one buyer."""
+_RESERVE_BYTES = 1 << 30
+_SWEEP_SECONDS = 3_600.0
+_RECENT_SECONDS = 60.0
+_IDLE_CHECKOUTS_MIN = 4
+_LOST = "the seller's node has stopped during the command"
+_to_thread = trio.to_thread.run_sync
+
+
+class Space:
+    """One buyer's files. `turn` makes its requests that use much disk or memory take turns."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        for name in ("runs", "checkouts", "shared"):
+            (folder / name).mkdir(parents=True, exist_ok=True)
+        self.store = ChunkStore(folder / "chunks.sqlite3")
+        self.commands: dict[bytes, HostedCommand] = {}
+        self.idle: list[tuple[bytes, Checkout]] = []
+        """Unused checkouts with the buyer's paths of them, the oldest first."""
+        self.turn = trio.Lock()
+        self.offered: tuple[bytes, ...] = ()
+        """The latest manifests that the buyer has begun to send."""
+        self.used_s = time.time()
+        self.shared_bytes = 0
+        self._largest: tuple[bytes, list[Entry]] = b"", []
+
+    def load(self) -> None:
+        """Read the commands of earlier starts, and delete the files that none needs. Blocks."""
+        for folder in (self.folder / "runs").iterdir():
+            try:
+                record = msgspec.msgpack.decode((folder / "record").read_bytes(), type=Record)
+                command = self.commands[bytes.fromhex(folder.name)] = HostedCommand(folder, record)
+            except (FileNotFoundError, ValueError, msgspec.DecodeError):
+                folders.remove(folder)
+                continue
+            if record.checkout:
+                command.checkout = self._open_checkout(record.checkout)
+            if record.outcome is None:
+                command.is_over = True
+                record.outcome = Outcome(failure=_LOST)
+                record.ended_ms = read_clock_ms()
+                with suppress(OSError):  # the next start comes to the same record
+                    command.save()
+        needed = {command.record.checkout for command in self.commands.values()}
+        for folder in (self.folder / "checkouts").iterdir():
+            if folder.name not in needed:
+                folders.remove(folder)
+        folders.empty(self.folder / "shared")
+
+    def count_bytes(self) -> int:
+        checkouts = [checkout for _, checkout in self.idle]
+        checkouts += [each.checkout for each in self.commands.values() if each.checkout]
+        streams = sum(each.log_bytes + each.input_bytes for each in self.commands.values())
+        copies = sum(each.size for each in checkouts) + self.shared_bytes
+        return self.store.count_bytes() + copies + streams
+
+    def read_manifest(self, recipe: bytes) -> list[Entry]:
+        """Blocks. Raises OSError or InvalidBytes."""
+        known, entries = self._largest
+        if recipe != known:
+            entries = self.store.read_manifest(recipe)
+            if 2 * count_bytes(recipe) >= count_bytes(known):
+                self._largest = recipe, entries
+        return entries
+
+    def read_entries(self, manifests: Sequence[bytes]) -> Entries:
+        """Blocks. Raises OSError or InvalidBytes."""
+        entries = {each.path: each for recipe in manifests for each in self.read_manifest(recipe)}
+        check_tree(entries)
+        return entries
+
+    def take_checkout(self, path: bytes) -> Checkout:
+        for at in reversed(range(len(self.idle))):
+            if self.idle[at][0] == path:
+                return self.idle.pop(at)[1]
+        return self._open_checkout(secrets.token_hex(8))
+
+    def _open_checkout(self, name: str) -> Checkout:
+        return Checkout(self.folder / "checkouts" / name, self.store, find_owner())
+
+    def locate_shared(self, entry: Entry) -> Path:
+        return self.folder / "shared" / make_key(msgspec.msgpack.encode(entry)).hex()
+
+    def share(self, entry: Entry) -> None:
+        """Write the one copy of a file that many commands read. Blocks; the caller has the turn."""
+        path = self.locate_shared(entry)
+        draft = path.with_suffix(".new")
+        try:
+            write_file(os.fsencode(draft), entry, read_chunks(self.store, [entry]), find_owner())
+            draft.rename(path)
+        finally:
+            draft.unlink(missing_ok=True)
+        self.shared_bytes += count_bytes(entry.content)
+
+    async def drop_commands(self, *, fetched_too: bool) -> None:
+        oldest_ms = read_clock_ms() - KEPT_MS
+        for id_, command in list(self.commands.items()):
+            record = command.record
+            is_over = record.ended_ms < oldest_ms or (fetched_too and record.is_fetched)
+            if record.outcome and is_over and self.commands.pop(id_, None):
+                await _to_thread(folders.remove, command.folder)
+                if command.checkout is not None:
+                    await _to_thread(folders.remove, command.checkout.folder)
+
+    async def trim_checkouts(self, kept: int) -> None:
+        while len(self.idle) > kept:
+            await _to_thread(folders.remove, self.idle.pop(0)[1].folder)
+
+    async def evict(self, unused_s: float) -> None:
+        """Delete the copies, and the folders that were not used for so long."""
+        await self.trim_checkouts(0)
+        records = [command.record for command in self.commands.values()]
+        if all(record.outcome for record in records):
+            folders.empty(self.folder / "shared")
+            self.shared_bytes = 0
+        needed = set(self.offered if time.time() < self.used_s + _SWEEP_SECONDS else ())
+        for record in records:
+            changes = record.outcome.changes if record.outcome else None
+            needed.update(record.manifests if changes is None else [changes])
+        self._largest = b"", []
+        await _to_thread(self.store.evict, time.time() - unused_s, needed)
+
+
+class CommandStorage:
+    """The spaces of all buyers. Methods raise OSError."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._folder = node.home.path / FOLDER
+        self.spaces: dict[bytes, Space] = {}
+        self._trouble = ""
+
+    async def load(self) -> None:
+        for folder in self._folder.glob("[0-9a-f]" * 64):
+            try:
+                await _to_thread(self.open_space(bytes.fromhex(folder.name)).load)
+            except OSError as error:
+                self._trouble = f"{folder} cannot be read: {error.strerror}; fix or delete it"
+
+    async def run(self) -> None:
+        try:
+            while True:
+                await trio.sleep(_SWEEP_SECONDS)
+                for space in list(self.spaces.values()):
+                    await space.drop_commands(fetched_too=False)
+                    if time.time() > space.used_s + _SWEEP_SECONDS / 2:
+                        await self._evict(space, KEPT_MS / 1_000)
+        finally:
+            for space in self.spaces.values():
+                space.store.close()
+
+    async def _evict(self, space: Space, unused_s: float) -> None:
+        try:
+            await space.evict(unused_s)
+        except OSError as error:
+            self._trouble = f"{space.folder} cannot be tidied: {error.strerror}; fix or delete it"
+
+    def list_warnings(self) -> list[str]:
+        return [self._trouble] if self._trouble else []
+
+    def open_space(self, buyer: bytes) -> Space:
+        if buyer not in self.spaces:
+            self._folder.mkdir(mode=0o700, exist_ok=True)
+            self.spaces[buyer] = Space(self._folder / buyer.hex())
+        self.spaces[buyer].used_s = time.time()
+        return self.spaces[buyer]
+
+    def count_room(self, space: Space) -> int:
+        quota = self._node.config.storage.command_bytes_max
+        used = {each: each.count_bytes() for each in self.spaces.values()}
+        free = shutil.disk_usage(self._folder).free - _RESERVE_BYTES
+        return max(0, min(quota // 2 - used[space], quota - sum(used.values()), free))
+
+    async def make_room(self, space: Space, size: int) -> None:
+        """Delete cached files, this buyer's first, until `size` more bytes fit."""
+        could_fit = size <= self._node.config.storage.command_bytes_max // 2
+        others = sorted(self.spaces.values(), key=lambda each: (each is not space, each.used_s))
+        for each in others if could_fit else ():
+            if size <= self.count_room(space):
+                return
+            await each.drop_commands(fetched_too=True)
+            await self._evict(each, _RECENT_SECONDS)
+        if size > (room := self.count_room(space)):
+            remedy = (
+                "send less, or have its owner free the disk or raise [storage] command_bytes_max"
+            )
+            raise OSError(0, f"it has room for {room:,} bytes, and needs {size:,}; {remedy}")
+
+    async def collect(self, space: Space, command: HostedCommand) -> bytes:
+        """The recipe of a command's changes so far. Also raises InvalidBytes."""
+        record = command.record
+        async with command.collecting:
+            if record.outcome and record.outcome.changes is not None:
+                return record.outcome.changes
+            if (checkout := command.checkout) is None or not record.checkout:
+                return b""
+            is_over = record.outcome is not None
+            base = await _to_thread(space.read_entries, record.manifests)
+            turn = command.turn
+            try:
+                if turn and not is_over:
+                    turn.set_frozen("collecting", True)
+                room = self.count_room(space) + checkout.size
+                changes = await _to_thread(checkout.collect, base, record.mounted, room, is_over)
+            finally:
+                if turn:
+                    turn.set_frozen("collecting", False)
+            if is_over:
+                await self._release(space, command, changes)
+            return changes
+
+    async def _release(self, space: Space, command: HostedCommand, changes: bytes) -> None:
+        record = command.record
+        assert record.outcome is not None
+        assert command.checkout is not None
+        record.outcome = replace(record.outcome, changes=changes)
+        record.checkout = ""
+        await _to_thread(command.save)
+        space.idle.append((record.path, command.checkout))
+        command.checkout = None
+        running = sum(each.record.outcome is None for each in space.commands.values())
+        await space.trim_checkouts(max(_IDLE_CHECKOUTS_MIN, running))

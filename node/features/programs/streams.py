@@ -1,0 +1,94 @@
+"""Connects a container's standard streams to its command's input and log."""
+
+import errno
+import os
+import termios
+import tty
+from contextlib import ExitStack
+
+import trio
+
+from node.features.programs.hosted import HostedCommand
+from protocols.programs.messages import STDERR, STDOUT, Order
+
+_READ_BYTES = 64 << 10
+_GATHER_SECONDS = 0.005
+"""A program that prints single lines must not keep the node busy."""
+
+
+class Streams:
+    """`inner` are the container's three descriptors. If the log outgrows `bytes_max`, or cannot be
+    written, `failure` says so and `scope` is cancelled."""
+
+    def __init__(
+        self, command: HostedCommand, order: Order, bytes_max: int, held: ExitStack
+    ) -> None:
+        self._command = command
+        self._bytes_max = bytes_max
+        self._has_input = order.has_input
+        self.failure = ""
+        self.scope = trio.CancelScope()
+        reading, writing = os.pipe()
+        self._input = trio.lowlevel.FdStream(writing)
+        held.callback(self._input.close)
+        held.callback(os.close, reading)
+        self.inner = [reading]
+        self._outputs: dict[int, int] = {}
+        for stream in (STDOUT, STDERR):
+            is_terminal = stream in order.terminals
+            if is_terminal and stream == STDERR and STDOUT in order.terminals:
+                self.inner.append(self.inner[STDOUT])  # one terminal keeps their order
+                break
+            outer, inner = os.openpty() if is_terminal else os.pipe()
+            held.callback(os.close, outer)
+            held.callback(os.close, inner)
+            if is_terminal:
+                tty.setraw(inner)
+                termios.tcsetwinsize(inner, order.size)
+            os.set_blocking(outer, False)
+            self._outputs[stream] = outer
+            self.inner.append(inner)
+
+    def start(self, nursery: trio.Nursery) -> None:
+        nursery.start_soon(self._feed)
+        for stream in self._outputs:
+            nursery.start_soon(self._follow, stream)
+
+    def drain(self) -> None:
+        """Log what is left, once all processes have ended."""
+        for stream in self._outputs:
+            while self._copy(stream):
+                pass
+
+    async def _feed(self) -> None:
+        try:
+            while self._has_input and (data := await self._command.read_input()):
+                await self._input.send_all(data)
+        except OSError as error:
+            self._fail(f"the seller cannot read the command's input: {error.strerror}")
+        self._input.close()
+
+    async def _follow(self, stream: int) -> None:
+        while True:
+            await trio.lowlevel.wait_readable(self._outputs[stream])
+            if self._copy(stream) < _READ_BYTES // 32:
+                await trio.sleep(_GATHER_SECONDS)
+
+    def _copy(self, stream: int) -> int:
+        if self.failure:
+            return 0
+        try:
+            data = os.read(self._outputs[stream], _READ_BYTES)
+            if self._command.log_bytes > self._bytes_max:
+                raise OSError(errno.ENOSPC, f"it has room for {self._bytes_max:,} bytes")
+            self._command.append_log(stream, data)
+        except BlockingIOError:
+            return 0
+        except OSError as error:
+            self._fail(f"the seller cannot keep the command's output: {error.strerror}")
+            return 0
+        return len(data)
+
+    def _fail(self, failure: str) -> None:
+        self.failure = failure
+        self.scope.cancel()

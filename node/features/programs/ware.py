@@ -1,0 +1,325 @@
+"""Sells commands: runs each in a container, on the terms on which this node sells functions."""
+
+import os
+import secrets
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, replace
+from math import inf
+from pathlib import Path
+from typing import NamedTuple
+
+import trio
+
+from crdt.facts.resources import Needs
+from crdt.facts.tasks import TaskTerms
+from econode.formats.direct_packs import decode_input
+from econode.formats.pack_format import InvalidPack
+from econode.selling.calling import RunFailed
+from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id
+from node.agents.offers import Offers
+from node.containers import fitness
+from node.containers.container import open_container
+from node.containers.spec import Mount, Spec, check_path
+from node.environments.building import Builder, Prepared
+from node.features.calls.wares import CallFailed, Ware, Wares, Work
+from node.features.programs.hosted import HostedCommand, Record
+from node.features.programs.storage import COMMANDS_MAX, CommandStorage, Space
+from node.features.programs.streams import Streams
+from node.folders.checkout import check_tree
+from node.home.folder import SCRATCH_NAME
+from node.machine.beat import await_beat
+from node.machine.clock import read_clock_ms, read_elapsed_ms
+from node.machine.turn import Turn
+from node.place import NodeContext
+from node.work.context import RunContext
+from node.work.guests import Visit
+from protocols.calls.rates import Rates
+from protocols.calls.timed import TimeMeter
+from protocols.programs import messages
+from protocols.programs.manifest import count_bytes
+from protocols.programs.messages import WARE, Order, Outcome
+
+SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100
+"""Commands that are one of many get their largest common files read-only, without a copy each."""
+_NOT_AGREED = "its owner has not agreed to run commands, and can by `econode share --commands`"
+_TRIAL_SECONDS = 60.0
+_to_thread = trio.to_thread.run_sync
+
+
+class Grants(NamedTuple):
+    folders: frozenset[Mount]
+    has_network: bool
+    gpus: frozenset[str]
+
+    def covers(self, other: "Grants") -> bool:
+        has_parts = self.folders >= other.folders and self.gpus >= other.gpus
+        return has_parts and self.has_network >= other.has_network
+
+
+@dataclass(slots=True, eq=False)
+class _Sale:
+    buyer: bytes
+    order: Order
+    needs: Needs
+    limit_s: float
+    turn: Turn
+    visit: Visit
+    grants: Grants
+    space: Space
+    command: HostedCommand
+
+
+class _Commands:
+    name = "commands"
+
+    def __init__(self, functions: Ware, cores: int, run: Callable[[Work], Awaitable[None]]) -> None:
+        self.rates = Rates(0, 0, functions.rates.per_output)
+        self.jobs = min(functions.jobs, cores)
+        self.serves = functions.serves
+        self._run = run
+
+    def make_meter(self, data: bytes) -> TimeMeter:
+        return TimeMeter(data, read_elapsed_ms)
+
+    async def run(self, work: Work) -> None:
+        await self._run(work)
+
+
+class CommandSales:
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._executor = node.executor
+        self._offers = node.services[Offers]
+        self._storage = node.services[CommandStorage]
+        self._scratch = node.home.path / SCRATCH_NAME
+        self.builder = Builder(node.executor, node.home.path, node.config)
+        self._obstacle: str | None = None
+        self._tried_at = -inf
+        self._gpus: list[str] | None = None
+        self._sales: set[_Sale] = set()
+        node.services[Wares].derived[WARE] = self._make_ware
+
+    @property
+    def _is_on(self) -> bool:
+        return self._offers.sharing.commands == "on" and self._offers.has_functions()
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.builder.run)
+            while True:
+                await self._try_containers()
+                for sale in self._sales:
+                    if not (self._is_on and self._read_grants(sale.buyer).covers(sale.grants)):
+                        sale.visit.ended_by = "its owner has withdrawn a right that the command had"
+                        sale.visit.scope.cancel()
+                await await_beat(1.0)
+
+    async def _try_containers(self) -> None:
+        is_due = self._obstacle != "" and trio.current_time() > self._tried_at + _TRIAL_SECONDS
+        if self._is_on and is_due:
+            self._obstacle = await fitness.find_obstacle(self._scratch)
+            self._tried_at = trio.current_time()
+        if self._obstacle == "" and self._gpus is None and self._offers.sharing.gpu:
+            self._gpus = await fitness.list_working_gpus(self._scratch)
+
+    def list_warnings(self) -> list[str]:
+        if self._is_on and self._obstacle:
+            return [f"this machine runs no commands for others: {self._obstacle}"]
+        if self._offers.sharing.gpu and self._gpus == []:
+            return ["no GPU has passed the self-test, so none is granted; see `econode doctor`"]
+        return []
+
+    def _make_ware(self, functions: Ware) -> Ware | str:
+        if not self._is_on:
+            return _NOT_AGREED
+        return self._obstacle or _Commands(functions, self._offers.resources.cores, self._sell)
+
+    def _read_grants(self, buyer: bytes) -> Grants:
+        sharing = self._offers.sharing
+        peer = compute_peer_id(buyer)
+        named = sharing.list_folders(peer).items()
+        return Grants(
+            frozenset(Mount(Path(folder), f"/shared/{name}") for name, folder in named),
+            peer in sharing.network,
+            frozenset(self._gpus or () if peer in sharing.gpu else ()),
+        )
+
+    # --- one command ------------------------------------------------------------------------------
+
+    async def _sell(self, work: Work) -> None:
+        try:
+            space = self._storage.open_space(work.buyer)
+            if len(space.commands) >= COMMANDS_MAX:
+                await space.drop_commands(fetched_too=True)
+            if work.run not in space.commands:  # else a restart has made the buyer send it again
+                await self._host(self._accept(work, space))
+        except OSError as error:
+            raise CallFailed("failed", f"its disk cannot be used: {error.strerror}") from None
+        command = space.commands.get(work.run)
+        outcome = command.record.outcome if command else None
+        await work.emit(messages.encode(outcome or Outcome(failure="it was cancelled")))
+
+    def _accept(self, work: Work, space: Space) -> _Sale:
+        try:
+            head, (item,) = decode_input(work.data)
+            order: Order = messages.decode(item, Order)
+        except (InvalidPack, InvalidBytes, ValueError) as error:
+            raise CallFailed("rejected", str(error), "InvalidOrder") from None
+        needs = Needs(head.memory_bytes, max(1, head.cores))
+        turn = Turn(work.limit_ms / 1_000)
+        turn.may_freeze = True
+        context = RunContext(work.buyer, TaskTerms(needs=needs), turn=turn)
+        if refusal := self._find_refusal(work, order, needs) or self._executor.guests.find_refusal(
+            context
+        ):
+            raise CallFailed("failed", refusal)
+        record = Record(order.job, order.path, order.manifests)
+        command = HostedCommand(space.folder / "runs" / work.run.hex(), record)
+        command.folder.mkdir(exist_ok=True)
+        command.turn = work.turn = turn
+        command.is_paid = work.is_paid
+        space.commands[work.run] = command
+        work.data = b""  # `is_paid` keeps the work for a week
+        visit = Visit(context, WARE, is_repeatable=False)
+        grants = self._read_grants(work.buyer)
+        return _Sale(
+            work.buyer, order, needs, work.limit_ms / 1_000, turn, visit, grants, space, command
+        )
+
+    def _find_refusal(self, work: Work, order: Order, needs: Needs) -> str:
+        if not work.run or len(order.job) != 32:
+            return "the command has no id"
+        if len(self._storage.open_space(work.buyer).commands) >= COMMANDS_MAX:
+            return f"it keeps {COMMANDS_MAX} commands of this account that were never fetched"
+        workers = self._executor.get_load(WARE).workers
+        if needs.cores > workers or not self._offers.resources.meets(needs):
+            return "the command needs more cores or memory than it shares"
+        return check_path(os.fsdecode(order.path))
+
+    async def _host(self, sale: _Sale) -> None:
+        command = sale.command
+        outcome = Outcome(failure="it was cancelled, or the seller's node has stopped")
+        self._sales.add(sale)
+        try:
+            with self._executor.guests.receive(sale.visit):
+                outcome = await self._run(sale)
+            if sale.visit.ended_by:
+                outcome = Outcome(failure=sale.visit.ended_by)
+            command.record.outcome = outcome
+            command.record.ended_ms = read_clock_ms()
+            with suppress(OSError, InvalidBytes):  # the buyer then asks, and gets the cause
+                await self._storage.collect(sale.space, command)
+        finally:
+            self._sales.remove(sale)
+            command.record.outcome = command.record.outcome or outcome
+            command.record.ended_ms = read_clock_ms()
+            command.is_over = True
+            command.announce()
+            with suppress(OSError):  # after a restart it then counts as lost, with its files
+                (command.folder / "input").unlink(missing_ok=True)
+                command.input_bytes = 0
+                if command.record.outcome.changes is None:
+                    command.save()
+
+    async def _run(self, sale: _Sale) -> Outcome:
+        order, command = sale.order, sale.command
+        path = os.fsdecode(order.path)
+        try:
+            async with self.builder.hold(
+                order.environment, sale.buyer, path, command.set_phase
+            ) as prepared:
+                command.set_phase("it waits for free cores")
+                async with self._executor.occupy(sale.needs):
+                    command.set_phase("it writes the folder")
+                    spec = await self._prepare(sale, prepared)
+                    await sale.turn.wait_until_thawed()
+                    return await self._run_container(sale, spec)
+        except (RunFailed, InvalidBytes) as error:
+            return Outcome(failure=str(getattr(error, "detail", error))[:2_000])
+        except OSError as error:
+            return Outcome(failure=f"the seller cannot run it: {error.strerror}")
+
+    async def _write_folder(self, sale: _Sale) -> list[Mount]:
+        """Fill the command's checkout. Returns the mounts of the files that it shares."""
+        space, order = sale.space, sale.order
+        async with space.turn:
+            entries = dict(await _to_thread(space.read_entries, order.manifests))
+            common = (
+                await _to_thread(space.read_manifest, order.manifests[0])
+                if order.is_one_of_many
+                else []
+            )
+            large = [each for each in common if count_bytes(each.recipe) >= SHARED_BYTES_MIN]
+            mounts = []
+            for entry in large[:SHARED_FILES_MAX]:
+                if not space.locate_shared(entry).exists():
+                    await self._storage.make_room(space, count_bytes(entry.content))
+                    await _to_thread(space.share, entry)
+                target = os.fsdecode(order.path + b"/" + entry.path)
+                mounts.append(Mount(space.locate_shared(entry), target))
+                del entries[entry.path]
+            check_tree(entries)
+            checkout = sale.command.checkout = space.take_checkout(order.path)
+            await self._storage.make_room(space, checkout.count_missing_bytes(entries))
+            await _to_thread(checkout.prepare, entries)
+        return mounts
+
+    async def _prepare(self, sale: _Sale, prepared: Prepared) -> Spec:
+        order, command = sale.order, sale.command
+        mounts = [*await self._write_folder(sale), *prepared.mounts, *sale.grants.folders]
+        assert command.checkout is not None
+        prefix = order.path + b"/"
+        targets = (os.fsencode(mount.target) for mount in mounts)
+        command.record.mounted = tuple(
+            x.removeprefix(prefix) for x in targets if x.startswith(prefix)
+        )
+        command.record.checkout = command.checkout.folder.name
+        await _to_thread(command.save)
+        given = {os.fsdecode(name): os.fsdecode(value) for name, value in order.variables.items()}
+        limits = self._executor.get_limits(WARE)
+        return Spec(
+            argv=[os.fsdecode(word) for word in order.argv],
+            variables=prepared.variables | given,
+            folder=command.checkout.folder,
+            path=os.fsdecode(order.path),
+            scratch=self._scratch / secrets.token_hex(8),
+            mounts=mounts,
+            cores=sale.needs.cores,
+            memory_bytes=sale.needs.memory_bytes or limits.memory_bytes,
+            disk_bytes=self._storage.count_room(sale.space) // 2,  # results are stored once more
+            limits=replace(limits, wall_s=min(limits.wall_s, sale.limit_s)),
+            priority=self._executor.guests.priority,
+            has_network=sale.grants.has_network,
+            gpus=sorted(sale.grants.gpus),
+        )
+
+    async def _run_container(self, sale: _Sale, spec: Spec) -> Outcome:
+        command, turn = sale.command, sale.turn
+        outcome = Outcome()
+        with ExitStack() as held:
+            streams = Streams(command, sale.order, spec.disk_bytes, held)
+            held.callback(streams.drain)
+            held.callback(setattr, command, "container", None)
+            async with (
+                open_container(spec, *streams.inner) as container,
+                trio.open_nursery() as nursery,
+            ):
+                command.container = container
+                command.set_phase("")
+                streams.start(nursery)
+                with (
+                    streams.scope,
+                    turn.control(container.set_frozen),
+                    turn.measure(),
+                    self._executor.guests.watch(
+                        sale.visit, container.pid, lambda: container.memory_bytes
+                    ),
+                ):
+                    try:
+                        outcome = Outcome(await container.wait(turn.read_clock_s))
+                    except RunFailed as failed:
+                        outcome = Outcome(failure=failed.detail[:2_000])
+                nursery.cancel_scope.cancel()
+        return Outcome(failure=streams.failure) if streams.failure else outcome

@@ -1,0 +1,219 @@
+"""A seller's writable copy of a buyer's folder, in which one command runs at a time.
+
+A later command reuses the copy, and only what differs is written. Whatever a command has left is
+hostile: nothing here follows a link.
+"""
+
+import os
+import stat
+from collections.abc import Collection, Iterator, Mapping
+from itertools import chain, islice
+from pathlib import Path
+
+from identity.errors import InvalidSchema
+from node.folders import chunking
+from node.folders.chunk_store import ChunkStore
+from node.folders.chunking import READ_FLAGS, Stamp, make_stamp
+from node.native import folders
+from protocols.programs import manifest
+from protocols.programs.manifest import KEY_BYTES, Entry, Kind
+from protocols.programs.messages import BATCH_BYTES
+
+Entries = Mapping[bytes, Entry]
+_CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
+
+
+def check_tree(entries: Entries) -> None:
+    """Raise InvalidSchema unless the entries form a whole folder."""
+    for path, entry in entries.items():
+        parent = path.rpartition(b"/")[0]
+        has_parent = not parent or (parent in entries and entries[parent].kind is Kind.FOLDER)
+        if entry.kind is Kind.DELETED or not has_parent:
+            raise InvalidSchema(f"{path[:80]!r} is in no folder of the manifest")
+
+
+def read_chunks(store: ChunkStore, entries: Collection[Entry]) -> Iterator[bytes]:
+    keys = chain.from_iterable(manifest.split_keys(entry.recipe) for entry in entries)
+    return chain.from_iterable(map(store.get, chunking.batch_keys(keys)))
+
+
+def write_file(
+    path: bytes, entry: Entry, chunks: Iterator[bytes], owner: tuple[int, int] | None
+) -> Stamp:
+    """Create a file from the next of the `chunks`."""
+    descriptor = os.open(path, _CREATE_FLAGS, 0o600)
+    try:
+        for chunk in islice(chunks, len(entry.content) // KEY_BYTES):
+            if os.write(descriptor, chunk) != len(chunk):
+                raise OSError(0, "the disk is full")
+        if owner is not None:
+            os.fchown(descriptor, *owner)
+        os.fchmod(descriptor, entry.mode)
+        os.utime(descriptor, ns=(entry.modified_ns, entry.modified_ns))
+        return make_stamp(os.fstat(descriptor))
+    finally:
+        os.close(descriptor)
+
+
+class Checkout:
+    """`owner` is the uid and gid of the files, if not this process's. Methods raise OSError."""
+
+    def __init__(self, folder: Path, store: ChunkStore, owner: tuple[int, int] | None) -> None:
+        self.folder = folder
+        self._prefix = os.fsencode(folder) + b"/"
+        self._store = store
+        self._owner = owner
+        self._entries: Entries = {}
+        self._stamps: dict[bytes, Stamp] = {}
+        self._debris: list[bytes] = []
+        self.size = 0
+
+    def count_missing_bytes(self, wanted: Entries) -> int:
+        new = [entry for path, entry in wanted.items() if self._entries.get(path) != entry]
+        return manifest.count_bytes(b"".join(entry.recipe for entry in new)) + 4_096 * len(new)
+
+    def prepare(self, wanted: Entries) -> None:
+        """Make the folder hold exactly these entries, which `check_tree` has accepted."""
+        if not self.folder.exists():
+            self._make_folder(self._prefix)
+        stale = {path for path, entry in self._entries.items() if wanted.get(path) != entry}
+        stale.update(self._debris)
+        for path in sorted(stale, reverse=True):
+            self._remove(path)
+        new = [
+            wanted[path] for path in sorted(wanted) if path in stale or path not in self._entries
+        ]
+        chunks = read_chunks(self._store, new)
+        for entry in new:
+            target = self._prefix + entry.path
+            if entry.kind is Kind.FILE:
+                self._stamps[entry.path] = write_file(target, entry, chunks, self._owner)
+            elif entry.kind is Kind.FOLDER:
+                self._make_folder(target)
+            else:
+                os.symlink(entry.content, target)
+        self._entries = wanted
+        self._debris = []
+        self.size = sum(stamp[1] for stamp in self._stamps.values())
+
+    def _make_folder(self, path: bytes) -> None:
+        os.mkdir(path, 0o755)
+        if self._owner is not None:
+            os.chown(path, *self._owner)
+
+    def _remove(self, path: bytes) -> None:
+        self._stamps.pop(path, None)
+        target = self._prefix + path
+        if stat.S_ISDIR(os.lstat(target).st_mode):
+            folders.empty(Path(os.fsdecode(target)))
+            os.rmdir(target)
+        else:
+            os.unlink(target)
+
+    def collect(self, base: Entries, mounted: Collection[bytes], room: int, is_over: bool) -> bytes:
+        """Store what differs from `base`, and return the recipe of that manifest.
+
+        At most `room` bytes are read. Unless the command `is_over`, the folder is left untouched.
+        """
+        walk = _Walk(self._store, self._entries, self._stamps, mounted, room, is_over)
+        with self._store.adding():
+            walk.visit_folder(None, self._prefix[:-1], b"")
+            mount_parents = {parent for path in mounted for parent in manifest.list_parents(path)}
+            changed = (entry for path, entry in walk.entries.items() if base.get(path) != entry)
+            changes = [entry for entry in changed if entry.path not in mount_parents]
+            gone = base.keys() - walk.entries.keys() - set(mounted)
+            changes += [Entry(path, Kind.DELETED) for path in gone]
+            recipe, chunks = chunking.cut_bytes(manifest.encode_manifest(changes))
+            self._store.put(walk.unstored | chunks)
+            if changes:
+                self._store.note_use(recipe)
+                self._store.sync()
+        if is_over:
+            self._entries = walk.entries
+            self._stamps = walk.stamps
+            self._debris = walk.debris
+            self.size = sum(stamp[1] for stamp in walk.stamps.values())
+        return recipe
+
+
+class _Walk:
+    """One pass over a checkout. `debris` is what must go before the next command."""
+
+    def __init__(
+        self,
+        store: ChunkStore,
+        known: Entries,
+        stamps: dict[bytes, Stamp],
+        mounted: Collection[bytes],
+        room: int,
+        is_over: bool,
+    ) -> None:
+        self._store = store
+        self._known = known
+        self._known_stamps = stamps
+        self._mounted = set(mounted)
+        self._room = room
+        self._is_over = is_over
+        self.entries: dict[bytes, Entry] = {}
+        self.stamps: dict[bytes, Stamp] = {}
+        self.debris: list[bytes] = []
+        self.unstored: dict[bytes, bytes] = {}
+        self._unstored_bytes = 0
+
+    def visit_folder(self, parent: int | None, name: bytes, prefix: bytes) -> None:
+        if self._is_over:  # no process is left that could put a link here
+            os.chmod(name, 0o755, dir_fd=parent)
+        folder = os.open(name, READ_FLAGS | os.O_DIRECTORY, dir_fd=parent)
+        try:
+            for each in map(os.fsencode, os.listdir(folder)):
+                self._visit(folder, each, prefix + each)
+        finally:
+            os.close(folder)
+
+    def _visit(self, folder: int, name: bytes, path: bytes) -> None:
+        status = os.stat(name, dir_fd=folder, follow_symlinks=False)
+        stamp = make_stamp(status)
+        if self._known_stamps.get(path) == stamp:
+            self.entries[path] = self._known[path]
+            self.stamps[path] = stamp
+        elif path in self._mounted or (name in chunking.CACHES and path not in self._known):
+            self.debris.append(path)
+        elif len(self.entries) >= manifest.ENTRIES_MAX or not manifest.is_valid_path(path):
+            raise OSError(0, "the command has left too many files, or too long a path")
+        elif stat.S_ISDIR(status.st_mode):
+            self.entries[path] = Entry(path, Kind.FOLDER)
+            self.visit_folder(folder, name, path + b"/")
+        elif stat.S_ISLNK(status.st_mode):
+            self.entries[path] = Entry(path, Kind.LINK, os.readlink(name, dir_fd=folder))
+        elif stat.S_ISREG(status.st_mode):
+            self._visit_file(folder, name, path, status)
+        else:
+            self.debris.append(path)
+
+    def _visit_file(self, folder: int, name: bytes, path: bytes, status: os.stat_result) -> None:
+        self._room -= status.st_size
+        if self._room < 0:
+            raise OSError(0, "it has no room to store the command's files")
+        is_unreadable = not status.st_mode & stat.S_IRUSR
+        if is_unreadable and self._is_over:
+            os.chmod(name, 0o600, dir_fd=folder)
+        if is_unreadable or status.st_nlink > 1:
+            self.debris.append(path)
+        descriptor = os.open(name, READ_FLAGS, dir_fd=folder)
+        try:
+            recipe = b"".join(map(self._add_chunk, chunking.cut_file(descriptor, status.st_size)))
+        finally:
+            os.close(descriptor)
+        modified_ns = min(max(0, status.st_mtime_ns), (1 << 63) - 1)
+        self.entries[path] = Entry(path, Kind.FILE, recipe, status.st_mode & 0o777, modified_ns)
+        self.stamps[path] = make_stamp(status)
+
+    def _add_chunk(self, chunk: bytes) -> bytes:
+        key = manifest.make_key(chunk)
+        self.unstored[key] = chunk
+        self._unstored_bytes += len(chunk)
+        if self._unstored_bytes > 4 * BATCH_BYTES:
+            self._store.put(self.unstored)
+            self.unstored = {}
+            self._unstored_bytes = 0
+        return key

@@ -1,0 +1,123 @@
+"""The chunks that a seller keeps for one buyer, in SQLite. No other buyer can learn of them."""
+
+import sqlite3
+import threading
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from identity.errors import InvalidBytes
+from protocols.programs import manifest
+from protocols.programs.manifest import Entry, make_key, split_keys
+
+_SCHEMA = """
+PRAGMA page_size = 16384; PRAGMA auto_vacuum = FULL;
+PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
+PRAGMA journal_size_limit = 33554432;
+CREATE TABLE IF NOT EXISTS chunks (key BLOB PRIMARY KEY, data BLOB NOT NULL);
+CREATE TABLE IF NOT EXISTS manifests (recipe BLOB PRIMARY KEY, used_s REAL NOT NULL);
+"""
+_KEYS_PER_QUERY = 500
+
+
+class ChunkStore:
+    """A chunk stays while a manifest names it. Thread-safe; methods raise OSError."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._lock = threading.RLock()
+        self._db: sqlite3.Connection | None = None
+        self._writers = 0
+
+    @contextmanager
+    def _open(self) -> Iterator[sqlite3.Connection]:
+        try:
+            with self._lock:
+                if self._db is None:
+                    self._db = sqlite3.connect(self._path, check_same_thread=False)
+                    self._db.executescript(_SCHEMA)
+                with self._db:
+                    yield self._db
+        except sqlite3.Error as error:
+            self.close()
+            raise OSError(0, f"its store of files has failed: {error}") from None
+
+    def close(self) -> None:
+        with self._lock:
+            if self._db is not None:
+                self._db.close()
+                self._db = None
+
+    def count_bytes(self) -> int:
+        return sum(each.stat().st_size for each in self._path.parent.glob(f"{self._path.name}*"))
+
+    def put(self, chunks: dict[bytes, bytes]) -> None:
+        with self._open() as db:
+            db.executemany("INSERT OR IGNORE INTO chunks VALUES (?, ?)", chunks.items())
+
+    def sync(self) -> None:
+        """Make all that was stored survive a loss of power."""
+        with self._open() as db:
+            db.execute("PRAGMA wal_checkpoint")
+
+    def get(self, keys: Sequence[bytes]) -> list[bytes]:
+        found = dict(self._select("key, data", keys))
+        for key in keys:
+            if key not in found or make_key(found[key]) != key:
+                self._delete([key])
+                raise OSError(0, "it no longer has a part of the files; run the command again")
+        return [found[key] for key in keys]
+
+    def flag_lacking(self, keys: Sequence[bytes]) -> bytes:
+        present = dict(self._select("key, NULL", keys))
+        return bytes(key not in present for key in keys)
+
+    def _select(self, columns: str, keys: Sequence[bytes]) -> Iterator[tuple[bytes, bytes]]:
+        for start in range(0, len(keys), _KEYS_PER_QUERY):
+            some = keys[start : start + _KEYS_PER_QUERY]
+            query = f"SELECT {columns} FROM chunks WHERE key IN ({','.join('?' * len(some))})"
+            with self._open() as db:
+                rows = db.execute(query, some).fetchall()
+            yield from rows
+
+    def _delete(self, keys: Iterable[bytes]) -> None:
+        with self._open() as db:
+            db.executemany("DELETE FROM chunks WHERE key = ?", ((key,) for key in keys))
+
+    def read_manifest(self, recipe: bytes) -> list[Entry]:
+        """Also raises InvalidBytes."""
+        manifest.check_size(recipe)
+        return manifest.decode_manifest(b"".join(self.get(split_keys(recipe))))
+
+    def note_use(self, recipe: bytes) -> None:
+        with self._open() as db:
+            db.execute("REPLACE INTO manifests VALUES (?, ?)", (recipe, time.time()))
+
+    @contextmanager
+    def adding(self) -> Iterator[None]:
+        """Keep all chunks during the block, which stores some that no manifest names yet."""
+        with self._lock:
+            self._writers += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._writers -= 1
+
+    def evict(self, used_before_s: float, needed: set[bytes]) -> None:
+        """Delete the chunks that neither a recently used nor a `needed` manifest names."""
+        with self._open() as db:
+            if self._writers:
+                return
+            db.execute("DELETE FROM manifests WHERE used_s < ?", (used_before_s,))
+            kept = set[bytes]()
+            for recipe in needed | {row[0] for row in db.execute("SELECT recipe FROM manifests")}:
+                kept.update(keys := split_keys(recipe))
+                if not any(self.flag_lacking(keys)):
+                    with suppress(InvalidBytes):  # an invalid manifest keeps nothing
+                        kept.update(manifest.list_keys(self.read_manifest(recipe)))
+            self._delete(
+                [key for (key,) in db.execute("SELECT key FROM chunks") if key not in kept]
+            )
+        self.close()  # this shrinks the files

@@ -1,0 +1,64 @@
+"""Cuts content into chunks at places that depend on the content, so an insertion moves few."""
+
+import os
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from io import BytesIO
+
+from pyfastcdc import FastCDC
+
+from protocols.programs.manifest import CHUNK_BYTES_MAX, count_bytes, make_key
+from protocols.programs.messages import BATCH_BYTES
+
+CACHES = frozenset({b"__pycache__", b".pytest_cache", b".mypy_cache", b".ruff_cache"})
+"""Folders that travel in neither direction."""
+READ_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+_CHUNK_BYTES_MIN = 8 << 10
+_CUTTER = FastCDC(32 << 10, min_size=_CHUNK_BYTES_MIN, max_size=CHUNK_BYTES_MAX)
+_READ_BYTES = 2 << 20
+_BATCH_KEYS = 8_192
+
+Stamp = tuple[int, int, int, int]
+
+
+def make_stamp(status: os.stat_result) -> Stamp:
+    """Numbers that change whenever a file does."""
+    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
+def cut_file(descriptor: int, size: int) -> Iterator[bytes]:
+    """The chunks of an open file's first `size` bytes. Raises OSError."""
+    return _cut(partial(os.read, descriptor), size)
+
+
+def cut_bytes(data: bytes) -> tuple[bytes, dict[bytes, bytes]]:
+    """The recipe of `data`, and its chunks by their keys."""
+    pairs = [(make_key(chunk), chunk) for chunk in _cut(BytesIO(data).read, len(data))]
+    return b"".join(key for key, _ in pairs), dict(pairs)
+
+
+def _cut(read: Callable[[int], bytes], size: int) -> Iterator[bytes]:
+    rest = b""
+    while size > 0 and (more := read(min(size, _READ_BYTES))):
+        size -= len(more)
+        rest += more
+        if len(rest) > _CHUNK_BYTES_MIN:
+            *whole, rest = (bytes(chunk.data) for chunk in _CUTTER.cut_buf(rest))
+            yield from whole
+    if rest:
+        yield rest
+
+
+def batch_keys(keys: Iterable[bytes]) -> Iterator[list[bytes]]:
+    """Group keys so that each group's chunks fit into one message."""
+    batch: list[bytes] = []
+    size = 0
+    for key in keys:
+        batch.append(key)
+        size += count_bytes(key)
+        if size >= BATCH_BYTES or len(batch) >= _BATCH_KEYS:
+            yield batch
+            batch = []
+            size = 0
+    if batch:
+        yield batch

@@ -1,0 +1,348 @@
+"""Applies a command's changes to the buyer's folder, as far as its seller may make them.
+
+Everything from the seller is hostile. Files are first downloaded whole, and then moved into place
+one by one, after a backup of what they replace. So an interrupted delivery loses nothing, and can
+be repeated. A change that may not be applied is set aside, until the user accepts it.
+"""
+
+import errno
+import hashlib
+import os
+import shutil
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from econode.pool.results.file_kinds import FileKind, classify
+from econode.pool.results.replaced_files import ReplacedFiles
+from node.folders.checkout import write_file
+from node.folders.scanning import RESULTS, LocalChunks, Project
+from node.machine.files import sync_path
+from node.problem import Problem
+from protocols.programs import manifest
+from protocols.programs.manifest import Entry, Kind
+
+CHANGED_HERE = "it has also changed here"
+CODE = "a program might run it as code"
+UNKNOWN = "it is of no known kind of data"
+YOURS = "it would replace or delete a file of yours"
+INERT_SUFFIX = b".untrusted"
+_VERSION_CONTROL = {".git", ".hg", ".svn", ".jj"}
+_PLACING = threading.Lock()
+
+Download = Callable[[list[bytes]], Iterator[bytes]]
+"""Yields the verified chunks of these keys, in order."""
+
+
+@dataclass
+class Report:
+    """The paths of a delivery; those `set_aside` or `refused` with the reason."""
+
+    applied: list[Entry] = field(default_factory=list)
+    set_aside: dict[bytes, str] = field(default_factory=dict)
+    refused: dict[bytes, str] = field(default_factory=dict)
+
+    def add(self, other: "Report") -> None:
+        self.applied += other.applied
+        self.set_aside |= other.set_aside
+        self.refused |= other.refused
+
+
+def _identify(entry: Entry | None) -> bytes:
+    if entry is None or entry.kind is Kind.DELETED:
+        return b""
+    return hashlib.sha256(bytes([entry.kind]) + entry.content).digest()
+
+
+class Delivery:
+    """Delivers the files of one run of a `job`, which is named by the start of its id.
+
+    `part` tells the runs of one job apart. `outputs` are relative folders, each with a final slash.
+    """
+
+    def __init__(
+        self,
+        project: Project,
+        job: str,
+        part: str = "",
+        outputs: Sequence[bytes] = (),
+        is_trusted: bool = False,
+    ) -> None:
+        self._project = project
+        self._history = project.history
+        self._outputs = tuple(outputs)
+        self._is_trusted = is_trusted
+        self._aside = os.fsencode(os.path.join(RESULTS, job, part, ""))
+        self._aside_topic = f"job {job} aside"
+        self._placed_topic = f"job {job} {part} placed"
+        self._staging = project.prefix + f".econode-partial-{job}{part}".encode()
+        self._report = Report()
+
+    def deliver(
+        self, base: Mapping[bytes, Entry], changes: Sequence[Entry], download: Download
+    ) -> Report:
+        """`base` is the folder as it was sent. Raises Problem or OSError."""
+        placed = self._history.read(self._placed_topic)
+        # An earlier fetch may have brought files that the command has deleted since.
+        gone = placed.keys() - base.keys() - {entry.path for entry in changes}
+        changes = [*changes, *(Entry(path, Kind.DELETED) for path in gone)]
+        due = [entry for entry in changes if self._admit(entry) and self._differs(entry)]
+        if not due:
+            return self._report
+        try:
+            staged = self._stage([entry for entry in due if entry.kind is Kind.FILE], download)
+            with _PLACING:
+                self._place_all(due, staged, base, placed)
+        finally:
+            shutil.rmtree(self._staging, ignore_errors=True)
+        return self._report
+
+    def accept(self) -> Report:
+        """Apply what was set aside for the job. Raises OSError."""
+        stored = self._history.read(self._aside_topic)
+        sources = {x: msgspec.msgpack.decode(data, type=Entry) for x, data in stored.items()}
+        taken = set[bytes]()
+        for source, entry in sorted(sources.items(), key=lambda pair: _order(pair[1])):
+            if entry.path in taken and entry.kind is Kind.FILE:
+                self._report.refused[source] = "several inputs have written this file"
+            elif entry.kind is Kind.FILE and not os.path.lexists(self._project.prefix + source):
+                self._history.forget(self._aside_topic, source)  # the user has deleted it
+            elif obstacle := self._find_obstacle(entry):
+                self._report.refused[entry.path] = obstacle
+            else:
+                taken.add(entry.path)
+                self._apply(entry, self._project.prefix + source, may_execute=True)
+                self._history.put("delivered", {entry.path: _identify(entry)})
+                self._history.forget(self._aside_topic, source)
+                for folder in manifest.list_parents(source):
+                    with suppress(OSError):  # it is not empty
+                        os.rmdir(self._project.prefix + folder)
+        return self._report
+
+    # --- deciding ---------------------------------------------------------------------------------
+
+    def _admit(self, entry: Entry) -> bool:
+        """Refuse what nobody may deliver, and no user would accept."""
+        if _is_version_control(entry.path):
+            self._report.refused[entry.path] = "it belongs to version control"
+        elif entry.kind is Kind.LINK and not self._stays_inside(entry):
+            self._report.refused[entry.path] = "it is a link that leads out of the folder"
+        return entry.path not in self._report.refused
+
+    def _stays_inside(self, link: Entry) -> bool:
+        target = link.content.removeprefix(self._project.prefix)
+        depth = link.path.count(b"/") if target == link.content else 0
+        parts = target.split(b"/")
+        # A ".." after a name would climb from wherever that name, as a link, leads.
+        ups = next((at for at, part in enumerate(parts) if part != b".."), len(parts))
+        is_plain = not target.startswith(b"/") and b".." not in parts[ups:]
+        return is_plain and ups <= depth and not _is_version_control(target)
+
+    def _read_present(self, path: bytes) -> Entry | None:
+        """What is at a path now; None if it cannot be read, or lies behind a link."""
+        if self._is_behind_link(path):
+            return None
+        with suppress(OSError):
+            return self._project.read_entry(path)
+        return None
+
+    def _is_behind_link(self, path: bytes) -> bool:
+        return any(os.path.islink(self._project.prefix + x) for x in manifest.list_parents(path))
+
+    def _differs(self, entry: Entry) -> bool:
+        present = self._read_present(entry.path)
+        if present is None or _identify(present) != _identify(entry):
+            return True
+        if entry.kind is Kind.FILE and (self._is_trusted or self._may_replace(present)):
+            path = self._project.prefix + entry.path
+            modified_ns = min(entry.modified_ns, time.time_ns())
+            if modified_ns > present.modified_ns:  # `make` goes by this time
+                os.utime(path, ns=(modified_ns, modified_ns))
+            if self._is_trusted:
+                os.chmod(path, present.mode & ~0o111 | entry.mode & 0o111)
+        return False
+
+    def _may_replace(self, present: Entry) -> bool:
+        is_delivered = self._history.get("delivered", present.path) == _identify(present)
+        return is_delivered or (present.path + b"/").startswith(self._outputs)
+
+    def _find_obstacle(self, entry: Entry) -> str:
+        target = self._project.prefix + entry.path
+        if self._is_behind_link(entry.path):
+            return "a folder above it is a link here"
+        parents = (self._project.prefix + each for each in manifest.list_parents(entry.path))
+        if any(os.path.lexists(each) and not os.path.isdir(each) for each in parents):
+            return "a folder above it is a file here"
+        if entry.kind in (Kind.FILE, Kind.LINK) and _is_folder(target) and os.listdir(target):
+            return "it is a folder here"
+        return ""
+
+    def _judge(self, entry: Entry, staged: bytes, expected: set[bytes | None]) -> str:
+        """Why a change must be set aside; empty if it is applied."""
+        if obstacle := self._find_obstacle(entry):
+            return obstacle
+        present = self._read_present(entry.path)
+        if present is None or _identify(present) not in {*expected, _identify(entry)}:
+            return CHANGED_HERE
+        if self._is_trusted:
+            return ""
+        kind = self._classify(entry, staged)
+        if FileKind.CODE in (kind, self._classify(present, self._project.prefix + entry.path)):
+            return CODE
+        is_new = present.kind is Kind.DELETED or present.kind is entry.kind is Kind.FOLDER
+        if not is_new:
+            return "" if self._may_replace(present) else YOURS
+        return "" if kind is FileKind.DATA or entry.path.startswith(self._outputs) else UNKNOWN
+
+    def _classify(self, entry: Entry, content: bytes) -> FileKind:
+        name = os.fsdecode(entry.path)
+        if entry.kind is Kind.DELETED:
+            return FileKind.DATA
+        if entry.kind is Kind.LINK or not name.isprintable() or name.startswith(RESULTS):
+            return FileKind.CODE
+        source = Path(os.fsdecode(content)) if entry.kind is Kind.FILE else None
+        return classify(self._project.folder, Path(name), source)
+
+    # --- writing ----------------------------------------------------------------------------------
+
+    def _stage(self, files: list[Entry], download: Download) -> dict[bytes, bytes]:
+        """Download files, apart from the chunks that their present versions have."""
+        shutil.rmtree(self._staging, ignore_errors=True)
+        recipe = b"".join(entry.content for entry in files)
+        size = manifest.count_bytes(recipe)
+        if size > (free := shutil.disk_usage(self._project.folder).free):
+            detail = f"the command's files need {size:,} bytes, and the disk has {free:,} free"
+            raise Problem("no-room", detail, where=self._project.folder)
+        os.mkdir(self._staging, 0o700)
+        present = filter(None, (self._read_present(entry.path) for entry in files))
+        local = LocalChunks(self._project, present)
+        keys = manifest.split_keys(recipe)
+        remote = download([key for key in keys if key not in local.places])
+
+        def read(key: bytes) -> bytes:
+            if key not in local.places:
+                return next(remote)
+            with suppress(Problem):  # the file has changed meanwhile
+                return local.read([key])[0]
+            return next(download([key]))
+
+        chunks = map(read, keys)
+        staged = {}
+        for number, entry in enumerate(files):
+            staged[entry.path] = b"%b/%d" % (self._staging, number)
+            safe = replace(entry, mode=0o600, modified_ns=min(entry.modified_ns, time.time_ns()))
+            write_file(staged[entry.path], safe, chunks, None)
+        return staged
+
+    def _place_all(
+        self,
+        due: list[Entry],
+        staged: dict[bytes, bytes],
+        base: Mapping[bytes, Entry],
+        placed: dict[bytes, bytes],
+    ) -> None:
+        delivered: dict[bytes, bytes] = {}
+        aside: dict[bytes, bytes] = {}
+        try:
+            for entry in sorted(due, key=_order):
+                source = staged.get(entry.path, b"")
+                expected = {_identify(base.get(entry.path)), placed.get(entry.path)}
+                if reason := self._judge(entry, source, expected):
+                    aside[self._set_aside(entry, source, reason)] = msgspec.msgpack.encode(entry)
+                else:
+                    self._apply(entry, source, may_execute=self._is_trusted)
+                    delivered[entry.path] = _identify(entry)
+        finally:
+            self._history.put("delivered", delivered)
+            self._history.put(self._placed_topic, delivered)
+            self._history.put(self._aside_topic, aside)
+
+    @cached_property
+    def _backups(self) -> ReplacedFiles:
+        return ReplacedFiles()
+
+    def _apply(self, entry: Entry, source: bytes, *, may_execute: bool) -> None:
+        target = self._project.prefix + entry.path
+        mode = (entry.mode | 0o400) & (0o755 if may_execute else 0o644)
+        if _is_folder(target):
+            if entry.kind is Kind.FOLDER or os.listdir(target):
+                return  # it holds files that were never sent, or that may not be deleted
+            os.rmdir(target)
+        elif os.path.islink(target):
+            os.unlink(target)
+        elif os.path.exists(target):
+            mode = os.stat(target).st_mode & 0o666 | mode & 0o111
+            self._backups.keep(Path(os.fsdecode(target)))
+            if entry.kind is Kind.FILE:
+                sync_path(Path(os.fsdecode(source)))
+            else:
+                os.unlink(target)
+        if entry.kind is not Kind.DELETED:
+            os.makedirs(
+                target if entry.kind is Kind.FOLDER else os.path.dirname(target), exist_ok=True
+            )
+        if entry.kind is Kind.FILE:
+            os.chmod(source, mode)
+            _move(source, target)
+        elif entry.kind is Kind.LINK:
+            os.symlink(entry.content, target)
+        if entry.kind is not Kind.FOLDER:
+            self._report.applied.append(entry)
+
+    def _set_aside(self, entry: Entry, source: bytes, reason: str) -> bytes:
+        """Return the relative path at which a file waits. Other changes are only recorded."""
+        path = self._aside + entry.path
+        self._report.set_aside[entry.path] = reason
+        if entry.kind is not Kind.FILE:
+            return path
+        if not self._is_trusted and self._classify(entry, source) is FileKind.CODE:
+            folder, name = os.path.split(path)  # tools such as pytest search all folders
+            if len(name) > 240:
+                name = hashlib.sha256(name).hexdigest().encode()
+            path = os.path.join(folder, name + INERT_SUFFIX)
+        if self._is_behind_link(path):
+            raise OSError(0, f"{RESULTS} holds a link where a folder is needed")
+        os.makedirs(os.path.dirname(self._project.prefix + path), exist_ok=True)
+        _move(source, self._project.prefix + path)
+        return path
+
+
+def _order(entry: Entry) -> tuple[int, int]:
+    """Deletions come first, the deepest first; then the others, the shallowest first."""
+    depth = entry.path.count(b"/")
+    return (0, -depth) if entry.kind is Kind.DELETED else (1, depth)
+
+
+def _is_folder(path: bytes) -> bool:
+    return os.path.isdir(path) and not os.path.islink(path)
+
+
+def _is_version_control(path: bytes) -> bool:
+    # Some file systems ignore case, invisible characters and final dots.
+    parts = path.decode("ascii", "ignore").lower().split("/")
+    return any(part.rstrip(". ") in _VERSION_CONTROL or part == "git~1" for part in parts)
+
+
+def _move(source: bytes, target: bytes) -> None:
+    """Move a file atomically, also into a folder on which another disk is mounted."""
+    try:
+        os.replace(source, target)
+    except OSError as error:
+        if error.errno != errno.EXDEV:
+            raise
+        copy = os.path.join(
+            os.path.dirname(target), b".econode-partial-" + os.urandom(8).hex().encode()
+        )
+        try:
+            shutil.copy2(os.fsdecode(source), os.fsdecode(copy))
+            os.replace(copy, target)
+        finally:
+            Path(os.fsdecode(copy)).unlink(missing_ok=True)
+        os.unlink(source)

@@ -1,0 +1,75 @@
+"""What `econode exec` remembers of one project folder, in the user's cache."""
+
+import hashlib
+import os
+import sqlite3
+import threading
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+
+from econode.machine.cache_folder import find_cache
+from node.problem import Problem
+
+_SCHEMA = """
+PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
+CREATE TABLE IF NOT EXISTS notes (
+    topic TEXT NOT NULL, key BLOB NOT NULL, value BLOB NOT NULL, written_s REAL NOT NULL,
+    PRIMARY KEY (topic, key)
+);
+"""
+_JOB_KEPT_SECONDS = 90 * 86_400
+
+
+class History:
+    """Bytes by topic and key. Topics that begin with "job " expire. Thread-safe; raises Problem."""
+
+    def __init__(self, folder: str) -> None:
+        name = hashlib.sha256(os.fsencode(folder)).hexdigest()[:32]
+        self._path = find_cache() / "folders" / f"{name}.sqlite3"
+        self._lock = threading.Lock()
+        with self._explain():
+            if not self._path.is_absolute():
+                raise OSError("this user has no cache folder")
+            self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self._db = sqlite3.connect(self._path, timeout=60, check_same_thread=False)
+            self._db.executescript(_SCHEMA)
+            with self._db:
+                query = "DELETE FROM notes WHERE topic GLOB 'job *' AND written_s < ?"
+                self._db.execute(query, (time.time() - _JOB_KEPT_SECONDS,))
+
+    def get(self, topic: str, key: bytes = b"") -> bytes | None:
+        with self._explain():
+            query = "SELECT value FROM notes WHERE topic = ? AND key = ?"
+            rows = self._db.execute(query, (topic, key)).fetchall()
+        return rows[0][0] if rows else None
+
+    def read(self, topic: str) -> dict[bytes, bytes]:
+        with self._explain():
+            return dict(self._db.execute("SELECT key, value FROM notes WHERE topic = ?", (topic,)))
+
+    def put(self, topic: str, values: Mapping[bytes, bytes]) -> None:
+        rows = [(topic, key, value, time.time()) for key, value in values.items()]
+        with self._explain(), self._db:
+            self._db.executemany("REPLACE INTO notes VALUES (?, ?, ?, ?)", rows)
+
+    def forget(self, topic: str, key: bytes | None = None) -> None:
+        with self._explain(), self._db:
+            if key is None:
+                self._db.execute("DELETE FROM notes WHERE topic = ?", (topic,))
+            else:
+                self._db.execute("DELETE FROM notes WHERE topic = ? AND key = ?", (topic, key))
+
+    def close(self) -> None:
+        with self._lock:
+            self._db.close()
+
+    @contextmanager
+    def _explain(self) -> Iterator[None]:
+        try:
+            with self._lock:
+                yield
+        except (OSError, sqlite3.Error) as error:
+            detail = f"the record of this folder's commands cannot be used: {error}"
+            remedy = "free some space, delete the file, or name another folder in ECONODE_CACHE"
+            raise Problem("cache-unusable", detail, where=str(self._path), remedy=remedy) from None

@@ -1,0 +1,253 @@
+"""Lists the part of a project's folder that goes to a seller, and reads its chunks."""
+
+import os
+import stat
+import time
+from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+
+import msgspec
+
+from econode.pool.capture.environment_secrets import Secrets, holds_key
+from econode.pool.capture.offer_rules import ENVIRONMENT_MARKS, is_private
+from econode.pool.capture.secret_files import recode
+from node.folders import chunking
+from node.folders.chunking import READ_FLAGS, Stamp, make_stamp
+from node.folders.history import History
+from node.problem import Problem
+from node.version import get_version
+from protocols.programs import manifest
+from protocols.programs.manifest import Entry, Kind
+
+IGNORE_FILE, RESULTS = ".econodeignore", "econode-results"
+SECRET = "it may hold a secret"
+_UNLISTED = chunking.CACHES | {RESULTS.encode(), IGNORE_FILE.encode()}
+_SEARCHED_BYTES = 1 << 20
+_SETTLED_NS = 50_000_000
+"""A file that has changed within this time could change again and keep its stamp."""
+_SECOND_NS = 1_000_000_000
+
+_Known = tuple[Stamp, bytes, bool]
+"""A file's stamp, its recipe, and whether it may hold a secret."""
+
+
+class FileChanged(Problem):
+    def __init__(self, path: bytes) -> None:
+        self.path = path
+        detail = f"{os.fsdecode(path)} keeps changing while it is sent"
+        super().__init__(
+            "file-changed", detail, remedy=f"let it settle, or name it in {IGNORE_FILE}"
+        )
+
+
+@dataclass
+class Scan:
+    """The entries to send, and why each other path stays behind."""
+
+    entries: dict[bytes, Entry] = field(default_factory=dict)
+    left: dict[bytes, str] = field(default_factory=dict)
+
+
+class Project:
+    """A project's folder. The values of the variables in `named` are no secrets."""
+
+    def __init__(self, folder: str, named: Collection[str] = ()) -> None:
+        self.folder = folder
+        self.prefix = os.path.join(os.fsencode(folder), b"")
+        self.history = History(folder)
+        self._secrets = Secrets(os.environ, named)
+        self._known: dict[bytes, _Known] = {}
+        self._has_news = False
+        self._version = repr((get_version(), sorted(named))).encode()
+        with suppress(msgspec.DecodeError):  # all files are then read again
+            stored = self.history.get("index", self._version) or b""
+            self._known = msgspec.msgpack.decode(stored, type=dict[bytes, _Known])
+
+    def scan(self, on_read: Callable[[int], None] = lambda _: None) -> Scan:
+        """`on_read` gets the size of each part that is read. Raises Problem."""
+        if Path.home().resolve().is_relative_to(self.folder) or os.path.exists(
+            self.prefix + b"node.key"
+        ):
+            detail = "this folder would be sent whole, and it is or holds a home directory"
+            raise Problem(
+                "home-folder", detail, where=self.folder, remedy="go to a project's folder"
+            )
+        scan = Scan()
+        waiting = [(b"", _list_folder(self.prefix))]
+        while waiting:
+            parent, names = waiting.pop()
+            for name in names - _UNLISTED:
+                path = parent + name
+                try:
+                    if inner := self._add(scan, path, name, on_read):
+                        waiting.append((path + b"/", inner))
+                except FileNotFoundError:  # it was deleted meanwhile
+                    continue
+                except OSError as error:
+                    detail = f"{os.fsdecode(path)} cannot be read: {error.strerror}"
+                    raise Problem(
+                        "unreadable", detail, remedy=f"name it in {IGNORE_FILE}"
+                    ) from None
+            if len(scan.entries) > manifest.ENTRIES_MAX:
+                detail = f"the folder has more than {manifest.ENTRIES_MAX:,} files"
+                raise Problem("too-large", detail, remedy=f"name some in {IGNORE_FILE}")
+        self._save(scan)
+        return scan
+
+    def _save(self, scan: Scan) -> None:
+        if self._has_news:
+            self._has_news = False
+            known = self._known.copy().items()
+            present = {path: x for path, x in known if path in scan.entries or path in scan.left}
+            self.history.forget("index")
+            self.history.put("index", {self._version: msgspec.msgpack.encode(present)})
+
+    def _add(
+        self, scan: Scan, path: bytes, name: bytes, on_read: Callable[[int], None]
+    ) -> set[bytes] | None:
+        """Add one path to a scan. Returns the names in it, if it is a folder to send."""
+        status = os.lstat(self.prefix + path)
+        is_folder = stat.S_ISDIR(status.st_mode)
+        is_ignored = self._match_ignored(path + b"/" * is_folder)
+        reason = f"{IGNORE_FILE} names it" if is_ignored else ""
+        if is_ignored is None and path not in self._known:
+            reason = _judge_name(name)
+        inner = None
+        if is_folder and not reason:
+            inner = _list_folder(self.prefix + path)
+            if not inner.isdisjoint(map(str.encode, ENVIRONMENT_MARKS)):
+                reason = "it is an environment"
+        if not (reason := reason or self._judge_kind(path, status)):
+            entry, has_secret = self._read(path, status, on_read)
+            if not (has_secret and is_ignored is None):
+                scan.entries[path] = entry
+                return inner
+        scan.left[path] = reason or SECRET
+        return None
+
+    @cached_property
+    def _match_ignored(self) -> Callable[[bytes], bool | None]:
+        """Says whether the ignore file excludes a path (True), or includes it by `!` (False)."""
+        path = Path(self.folder, IGNORE_FILE)
+        if not path.exists():
+            return lambda _: None
+        from pathspec import GitIgnoreSpec  # slow to import
+
+        try:
+            spec = GitIgnoreSpec.from_lines(os.fsdecode(recode(path.read_bytes())).splitlines())
+        except (OSError, ValueError) as error:
+            remedy = "write one pattern on each line, as in .gitignore"
+            raise Problem("invalid-file", str(error), where=str(path), remedy=remedy) from None
+
+        def match(path: bytes) -> bool | None:
+            found = spec.check_file(os.fsdecode(path))
+            parent = os.path.dirname(path.rstrip(b"/"))
+            if found.include is False and parent:
+                # Including a folder must not include the secrets in it.
+                is_inherited = spec.check_file(os.fsdecode(parent) + "/").index == found.index
+                return None if is_inherited else False
+            return found.include
+
+        return match
+
+    @cached_property
+    def _own_outputs(self) -> set[tuple[int, int]]:
+        return {(status.st_dev, status.st_ino) for status in map(os.fstat, (1, 2))}
+
+    def _judge_kind(self, path: bytes, status: os.stat_result) -> str:
+        if path not in self._known and not manifest.is_valid_path(path):
+            return "its path is too long"
+        if stat.S_ISLNK(status.st_mode):
+            is_inside = (os.path.realpath(self.prefix + path) + b"/").startswith(self.prefix)
+            return "" if is_inside else "it is a link that leads out of the folder"
+        if (status.st_dev, status.st_ino) in self._own_outputs:
+            return "this command's output goes there"
+        is_plain = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
+        return "" if is_plain else "it is no regular file"
+
+    def read_entry(self, path: bytes) -> Entry:
+        """What is at a path now. Raises OSError."""
+        try:
+            return self._read(path, os.lstat(self.prefix + path), lambda _: None)[0]
+        except (FileNotFoundError, NotADirectoryError):
+            return Entry(path, Kind.DELETED)
+
+    def _read(
+        self, path: bytes, status: os.stat_result, on_read: Callable[[int], None]
+    ) -> tuple[Entry, bool]:
+        if stat.S_ISDIR(status.st_mode):
+            return Entry(path, Kind.FOLDER), bool(_judge_name(os.path.basename(path)))
+        if stat.S_ISLNK(status.st_mode):
+            return Entry(path, Kind.LINK, os.readlink(self.prefix + path)), False
+        if not stat.S_ISREG(status.st_mode):
+            raise OSError(0, "it is no regular file")
+        known = self._known.get(path)
+        if known is None or known[0] != make_stamp(status):
+            known = self._hash(path, status, on_read)
+        mode = status.st_mode & 0o777
+        return Entry(path, Kind.FILE, known[1], mode, max(0, status.st_mtime_ns)), known[2]
+
+    def _hash(self, path: bytes, status: os.stat_result, on_read: Callable[[int], None]) -> _Known:
+        has_fine_times = status.st_ctime_ns % _SECOND_NS
+        settled_ns = status.st_ctime_ns + (_SETTLED_NS if has_fine_times else 2 * _SECOND_NS)
+        is_settled = time.time_ns() > settled_ns
+        recipe = bytearray()
+        head = b""
+        descriptor = os.open(self.prefix + path, READ_FLAGS)
+        try:
+            for chunk in chunking.cut_file(descriptor, status.st_size):
+                recipe += manifest.make_key(chunk)
+                on_read(len(chunk))
+                if len(head) < _SEARCHED_BYTES:
+                    head += chunk
+        finally:
+            os.close(descriptor)
+        has_secret = bool(_judge_name(os.path.basename(path))) or holds_key(head, self._secrets)
+        known = make_stamp(status), bytes(recipe), has_secret
+        if is_settled:
+            self._known[path] = known
+            self._has_news = True
+        return known
+
+
+class LocalChunks:
+    """Reads chunks from the project's files."""
+
+    def __init__(self, project: Project, entries: Iterable[Entry]) -> None:
+        self._prefix = project.prefix
+        self.places: dict[bytes, tuple[bytes, int]] = {}
+        for entry in entries:
+            offset = 0
+            for key in manifest.split_keys(entry.recipe):
+                self.places[key] = entry.path, offset
+                offset += manifest.count_bytes(key)
+
+    def read(self, keys: Sequence[bytes]) -> list[bytes]:
+        """Raises FileChanged."""
+        return [self._read(key, *self.places[key]) for key in keys]
+
+    def _read(self, key: bytes, path: bytes, offset: int) -> bytes:
+        with suppress(OSError):
+            descriptor = os.open(self._prefix + path, READ_FLAGS)
+            try:
+                chunk = os.pread(descriptor, manifest.count_bytes(key), offset)
+            finally:
+                os.close(descriptor)
+            if manifest.make_key(chunk) == key:
+                return chunk
+        raise FileChanged(path)
+
+
+def _list_folder(path: bytes) -> set[bytes]:
+    return set(os.listdir(path))
+
+
+def _judge_name(name: bytes) -> str:
+    if name.startswith(b"."):
+        return "it is hidden"
+    if name == b"node_modules":
+        return "it is an environment"
+    return SECRET if is_private(os.fsdecode(name)) else ""

@@ -1,0 +1,45 @@
+"""Makes another machine's output safe to show on a terminal."""
+
+import codecs
+import re
+
+_SEQUENCE = re.compile(
+    r"\x1b\[[0-?]{0,64}[ -/]{0,4}[@-~]"
+    r"|\x1b[\]PX^_][^\x07\x1b\n]{0,512}(?:\x07|\x1b\\)"
+    r"|\x1b[()][ -~]"
+    r"|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]"
+)
+_UNFINISHED = re.compile(r"\x1b(?:\[[0-?]{0,64})?\Z")
+_ALLOWED = re.compile(r"\x1b\[[0-9;:]*m|\x1b\[[0-9]{0,3}[CDGK]|\x08")
+"""Colours, and movement within the line."""
+_UP_OR_LINE = re.compile(r"\n|\x1b\[([0-9]{0,3})A")
+
+
+class TerminalFilter:
+    """Keeps text, colours, and what progress bars need. The cursor cannot move above the first line
+    that came through. With `is_plain`, only text is kept."""
+
+    def __init__(self, is_plain: bool = False) -> None:
+        self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
+        self._is_plain = is_plain
+        self._held = ""
+        self._line = 0
+
+    def feed(self, data: bytes) -> str:
+        text = self._held + self._decoder.decode(data)
+        unfinished = _UNFINISHED.search(text, max(0, len(text) - 70))
+        end = unfinished.start() if unfinished else len(text)
+        self._held = text[end:]
+        return _UP_OR_LINE.sub(self._move, _SEQUENCE.sub(self._judge, text[:end]))
+
+    def _judge(self, found: re.Match[str]) -> str:
+        is_allowed = _ALLOWED.fullmatch(found[0]) or _UP_OR_LINE.fullmatch(found[0])
+        return found[0] if is_allowed and not self._is_plain else ""
+
+    def _move(self, found: re.Match[str]) -> str:
+        if found[0] == "\n":
+            self._line += 1
+            return "\n"
+        lines = min(self._line, int(found[1] or 1))
+        self._line -= lines
+        return f"\x1b[{lines}A" if lines else ""

@@ -1,0 +1,1 @@
+"""The formats of `econode exec`: manifests of folders, and requests to a command's seller."""

@@ -1,0 +1,191 @@
+"""The requests that a buyer's `econode exec` sends to a seller, and their responses.
+
+Each is MessagePack in one Zstandard frame, and safe to repeat. The command itself is bought as a
+run (`protocols.calls`), whose input is an `Order` and whose output is an `Outcome`.
+"""
+
+import hashlib
+import struct
+from collections.abc import Iterator
+from typing import Annotated, Any, Literal
+
+import msgspec
+import zstandard
+
+from identity.errors import InvalidSchema
+
+FEATURE = "commands"
+WARE = hashlib.sha256(b"econode/commands/1").digest()
+BATCH_BYTES = 1 << 20
+"""The content that one message carries, give or take a chunk."""
+MESSAGE_BYTES_MAX = 4 << 20
+STDOUT, STDERR = 1, 2
+LOG_HEAD = struct.Struct(">BI")
+"""A command's log is a series of records: the stream's number, a length, and so many bytes."""
+
+_Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
+_Text = Annotated[str, msgspec.Meta(max_length=2_000)]
+_Run = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
+_Side = Annotated[int, msgspec.Meta(ge=0, le=10_000)]
+
+
+class Order(msgspec.Struct, frozen=True, kw_only=True):
+    """A command, to be run in the union of the `manifests` at the buyer's `path`.
+
+    `terminals` are the streams that go to a terminal of `size` rows and columns. A command that
+    `is_one_of_many` shares its large files with the others, read-only.
+    """
+
+    job: bytes
+    argv: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1)]
+    path: bytes
+    manifests: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1, max_length=2)]
+    environment: bytes
+    variables: dict[bytes, bytes]
+    has_input: bool = False
+    terminals: tuple[Literal[1, 2], ...] = ()
+    size: tuple[_Side, _Side] = (0, 0)
+    is_one_of_many: bool = False
+
+
+class Outcome(msgspec.Struct, frozen=True):
+    """How a command ended: by itself with `exit_code`, or by a `failure`. `changes` is the recipe
+    of the manifest of its changes; None if they have yet to be collected."""
+
+    exit_code: Annotated[int, msgspec.Meta(ge=0, le=255)] | None = None
+    failure: _Text = ""
+    changes: bytes | None = None
+
+
+class Probe(msgspec.Struct, frozen=True, tag="probe"):
+    """Asks whether a program could run. `machine` is set if it needs that architecture."""
+
+    program: bytes
+    path: bytes
+    machine: _Text
+    environment: bytes
+
+
+class Offer(msgspec.Struct, frozen=True, tag="offer"):
+    """Asks which chunks of a folder the seller lacks."""
+
+    manifest: bytes
+
+
+class Lacking(msgspec.Struct, frozen=True, tag="lacking"):
+    """One byte for each distinct chunk, 1 if it is lacking: of the manifest itself, or once that is
+    whole, `of_files`."""
+
+    of_files: bool
+    flags: bytes
+
+
+class Chunks(msgspec.Struct, frozen=True, tag="chunks"):
+    """Chunks for the seller to store, or the response to `Get`."""
+
+    chunks: Annotated[list[bytes], msgspec.Meta(max_length=65_536)]
+
+
+class Get(msgspec.Struct, frozen=True, tag="get"):
+    recipe: bytes
+
+
+class Poll(msgspec.Struct, frozen=True, tag="poll"):
+    """Asks for a run's log from `offset` on, or for its end if that is None. If the buyer gives the
+    `phase` that it knows, the response waits some seconds for news."""
+
+    run: _Run
+    offset: _Count | None
+    phase: _Text | None = None
+
+
+class Progress(msgspec.Struct, frozen=True, tag="progress"):
+    """Whole records of the log. `phase` says what the command waits for, and is empty while it
+    runs. `outcome` comes with the log's last records. All `is_withheld` while time is unpaid."""
+
+    is_known: bool
+    phase: _Text = ""
+    log: bytes = b""
+    outcome: Outcome | None = None
+    is_withheld: bool = False
+
+
+class Input(msgspec.Struct, frozen=True, tag="input"):
+    """Standard input from `offset` on. Unless it `is_spooled`, the command's reading paces it."""
+
+    run: _Run
+    offset: _Count
+    data: bytes
+    is_last: bool
+    is_spooled: bool
+
+
+class Interrupt(msgspec.Struct, frozen=True, tag="interrupt"):
+    """Ctrl-C. Only a run's first counts."""
+
+    run: _Run
+
+
+class Collect(msgspec.Struct, frozen=True, tag="collect"):
+    """Asks for a run's changes so far."""
+
+    run: _Run
+
+
+class Collected(msgspec.Struct, frozen=True, tag="collected"):
+    changes: bytes
+
+
+class Fetched(msgspec.Struct, frozen=True, tag="fetched"):
+    """The buyer has a run's final files, so the seller may delete them when it needs the space."""
+
+    run: _Run
+
+
+class Done(msgspec.Struct, frozen=True, tag="done"):
+    """Without `is_taken`, the request must be sent again."""
+
+    is_taken: bool = True
+
+
+class Refusal(msgspec.Struct, frozen=True, tag="refusal"):
+    detail: _Text
+
+
+Request = Probe | Offer | Chunks | Get | Poll | Input | Interrupt | Collect | Fetched
+Response = Lacking | Chunks | Progress | Collected | Done | Refusal
+
+
+def encode(message: msgspec.Struct, level: int = 3) -> bytes:
+    return zstandard.compress(msgspec.msgpack.encode(message), level)
+
+
+def read_size(data: bytes) -> int:
+    """The size of a message once it is unpacked. Raises InvalidSchema."""
+    try:
+        size = zstandard.frame_content_size(data)
+    except zstandard.ZstdError as error:
+        raise InvalidSchema(f"a message about a command cannot be read: {error}") from None
+    if not 0 <= size <= MESSAGE_BYTES_MAX:
+        raise InvalidSchema(f"expected at most {MESSAGE_BYTES_MAX} bytes, got {size}")
+    return size
+
+
+def decode(data: bytes, kind: Any) -> Any:
+    """Decode a message of the type `kind`. Raises InvalidSchema."""
+    read_size(data)
+    try:
+        return msgspec.msgpack.decode(zstandard.decompress(data), type=kind)
+    except (zstandard.ZstdError, msgspec.DecodeError, ValueError, RecursionError) as error:
+        raise InvalidSchema(f"a message about a command cannot be read: {error}") from None
+
+
+def split_log(log: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the stream and the bytes of each whole record at the start of `log`."""
+    start = 0
+    while start + LOG_HEAD.size <= len(log):
+        stream, size = LOG_HEAD.unpack_from(log, start)
+        start += LOG_HEAD.size + size
+        if stream not in (STDOUT, STDERR) or start > len(log):
+            return
+        yield stream, log[start - size : start]
