@@ -72,6 +72,7 @@ nav:
           - reference/tolerance.md
           - reference/files.md
           - reference/native.md
+          - reference/environments.md
           - reference/container.md
           - reference/offers.md
       - Memory:

@@ -18,7 +18,12 @@ from econode.selling.calling import RunFailed
 from node.containers.spec import SYSTEM_PATH, Mount, check_path, has_program, is_within
 from node.environments import conda, prefixes, pythons
 from node.environments.bytecode import Compiler, name_parts
-from node.environments.description import NEUTRAL_PREFIX, Description, decode_description
+from node.environments.description import (
+    NEUTRAL_PREFIX,
+    Description,
+    decode_description,
+    describe_left_out,
+)
 from node.home.config import Config
 from node.home.folder import NATIVE_NAME
 from node.native import python_downloads, wheels
@@ -27,6 +32,8 @@ from node.native.interpreters import OWN, Interpreter
 from node.work.executor import Executor
 from node.work.runners.native import Native
 
+MISSING_MAX = 4_096
+_MISSING_SECONDS = 600.0
 _Report = Callable[[str], None]
 
 
@@ -43,6 +50,13 @@ class _Request(NamedTuple):
     buyer: bytes
     report: _Report
     stack: AsyncExitStack
+
+    def leave_out(self, names: set[str]) -> "_Request":
+        if not (self.lock and names):
+            return self
+        kept = tuple(each for each in self.lock.packages if each.name not in names)
+        lock = self.lock._replace(packages=kept)
+        return self._replace(wanted=replace(self.wanted, lock=lock.encode().decode()), lock=lock)
 
     def name_folder(self, python: Interpreter) -> str:
         """The name in the cache of a folder for this buyer and description alone."""
@@ -92,6 +106,8 @@ class Builder:
         native = next(each for each in executor.list_runners() if isinstance(each, Native))
         self._cache = native.environments
         self._compiler = Compiler(self._cache)
+        self._missing: dict[str, float] = {}
+        """The wheels that this machine's index lacks, each with the time to ask again."""
         downloads = home.absolute() / NATIVE_NAME / python_downloads.FOLDER
         self._pythons = pythons.Pythons(downloads, config.storage.environment_bytes_max)
 
@@ -155,9 +171,36 @@ class Builder:
     async def _prepare(self, request: _Request, path: str) -> Prepared:
         _check_machine(request.wanted)
         self._cache.priority = self._executor.guests.priority
-        if request.wanted.conda:
-            return await self._prepare_conda(request, path)
-        return await self._prepare_virtual(request, path)
+        prepare = self._prepare_conda if request.wanted.conda else self._prepare_virtual
+        missing = self._list_missing(request.lock)
+        while True:
+            try:
+                prepared = await prepare(request.leave_out(missing), path)
+                break
+            except RunFailed:
+                if self._list_missing(request.lock) <= missing:
+                    raise
+                missing |= self._list_missing(request.lock)
+        if missing:
+            request.report(describe_left_out(dict.fromkeys(missing, "not in the seller's index")))
+        return prepared
+
+    def _list_missing(self, lock: Lock | None) -> set[str]:
+        if not (lock and self._missing):
+            return set()
+        now_s = trio.current_time()
+        names = {wheels.name_wheel(each, lock.python): each.name for each in lock.packages}
+        return {name for wheel, name in names.items() if self._missing.get(wheel, now_s) > now_s}
+
+    async def _note_missing(self, name: str, unpack: Fill, target: Path) -> None:
+        try:
+            await unpack(target)
+        except RunFailed as failure:
+            if wheels.is_missing(failure):
+                self._missing[name] = trio.current_time() + _MISSING_SECONDS
+            if len(self._missing) > MISSING_MAX:
+                del self._missing[next(iter(self._missing))]
+            raise
 
     async def _hold(self, request: _Request, python: Interpreter, fill: Fill) -> Path:
         wanted, lock = request.wanted, request.lock
@@ -165,7 +208,8 @@ class Builder:
         def plan() -> Plan:
             parts = conda.plan_downloads(self._cache, wanted)
             if lock:
-                parts |= self._cache.plan_wheels(lock, python.executable)
+                for name, unpack in self._cache.plan_wheels(lock, python.executable).items():
+                    parts[name] = partial(self._note_missing, name, unpack)
             if missing := sum(not self._cache.locate_part(name).exists() for name in parts):
                 request.report(f"installing {missing} package{'s' * (missing > 1)}")
             return Plan(parts, fill, list(name_parts(lock).values()) if lock else [])

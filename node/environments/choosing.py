@@ -42,7 +42,8 @@ def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | 
     if _SELF_CONTAINED.fullmatch(name) and not path.startswith(f"{folder}/"):
         return None
     for prefix in _list_active(folder, variables):
-        if choice := _choose_prefix(prefix):
+        # Shells activate conda's base by themselves, so it counts as a Python on the PATH.
+        if not os.path.isdir(f"{prefix}/condabin") and (choice := _choose_prefix(prefix)):
             return choice
     if not (interpreter or _LAUNCHERS.fullmatch(name) or path.startswith(f"{folder}/")):
         return None
@@ -74,8 +75,9 @@ def _find(program: str, folder: str, variables: Mapping[str, str]) -> str:
     if "/" in program:
         path = os.path.normpath(os.path.join(folder, program))
         return path if os.path.lexists(path) else ""
-    places = [f"{prefix}/bin" for prefix in _list_active(folder, variables)]
-    places += [os.path.join(folder, x) for x in variables.get("PATH", os.defpath).split(":")]
+    places = [os.path.join(folder, x) for x in variables.get("PATH", os.defpath).split(":")]
+    active = [f"{prefix}/bin" for prefix in _list_active(folder, variables)]
+    places[:0] = [each for each in active if each not in places]
     found = shutil.which(program, path=":".join(places))
     return os.path.normpath(found) if found else ""
 

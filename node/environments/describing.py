@@ -12,12 +12,16 @@ from econode.machine import package_index
 from econode.machine.environments import decode_lock, lock_installed
 from node.environments.choosing import Choice
 from node.environments.conda_records import add_conda
-from node.environments.description import NEUTRAL_PREFIX, Description, decode_description
+from node.environments.description import (
+    NEUTRAL_PREFIX,
+    Description,
+    decode_description,
+    describe_left_out,
+)
 from node.environments.installed import Installed
 from node.environments.memo import Watch, remember
 
 _PROBE_SECONDS = 60
-_NAMES_SHOWN = 4
 _PROBE = """
 import sys
 sys.path[:] = [each for each in sys.path if each]
@@ -58,7 +62,8 @@ def describe(choice: Choice, folder: str, variables: Mapping[str, str], watch: W
     except (OSError, ValueError, KeyError, subprocess.TimeoutExpired) as error:
         raise _refuse(f"{choice.conda or choice.python} cannot be inspected: {error}") from None
     decode_description(data)
-    return [data.decode(), *_list_warnings(installed.left_out)]
+    warnings = [describe_left_out(installed.left_out)] if installed.left_out else []
+    return [data.decode(), *warnings]
 
 
 def _refuse(detail: str) -> Error:
@@ -120,13 +125,3 @@ def _add_paths(description: Description, python: _Python, choice: Choice) -> Non
     folders = [os.path.dirname(choice.python), *python.script_folders]
     aliases = {os.path.normpath(each) for each in folders if os.path.isdir(each)}
     description.aliases = sorted(aliases - {f"{description.prefix}/bin"})
-
-
-def _list_warnings(left_out: Mapping[str, str]) -> list[str]:
-    parts = []
-    for reason in sorted(set(left_out.values())):
-        names = sorted(name for name in left_out if left_out[name] == reason)
-        names.sort(key=lambda name: "+" not in name)  # special builds, such as torch's, come first
-        more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
-        parts.append(f"{', '.join(names[:_NAMES_SHOWN])}{more} ({reason})")
-    return [f"left out of the environment: {'; '.join(parts)}"] if parts else []

@@ -11,6 +11,7 @@ from econode.machine.environments import PACKAGES_MAX, Lock, decode_lock
 DESCRIPTION_BYTES_MAX = 1 << 20
 NEUTRAL_PREFIX = "/run/environment"
 """The path in the container of an environment that cannot be at the buyer's path."""
+_NAMES_SHOWN = 4
 _NAME = r"(?!\.\.?(/|\Z))[^/\x00-\x1f\x7f-\x9f]{1,200}"
 _Path = Annotated[str, Meta(pattern=rf"\A(/{_NAME}){{1,64}}\Z", max_length=1_024)]
 _Name = Annotated[str, Meta(pattern=rf"\A{_NAME}\Z")]
@@ -78,6 +79,17 @@ def decode_variables(data: bytes) -> dict[str, str]:
         return msgspec.json.decode(data, type=dict[_Variable, _Value])
     except (msgspec.DecodeError, UnicodeError) as error:
         raise _refuse(f"{error!s:.300}") from None
+
+
+def describe_left_out(left_out: dict[str, str]) -> str:
+    """One line on the packages that cannot come, given the reason for each."""
+    parts = []
+    for reason in sorted(set(left_out.values())):
+        names = sorted(name for name in left_out if left_out[name] == reason)
+        names.sort(key=lambda name: "+" not in name)  # special builds, such as torch's, come first
+        more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
+        parts.append(f"{', '.join(names[:_NAMES_SHOWN])}{more} ({reason})")
+    return f"left out of the environment: {'; '.join(parts)}"
 
 
 def _refuse(detail: str) -> Error:

@@ -19,7 +19,12 @@ EXTRAS = {
     "otel": ["opentelemetry-sdk>=1.45,<2", "opentelemetry-exporter-otlp-proto-http>=1.45,<2"],
     "dask": ["distributed>=2026.11,<2028"],
     "scripts": ["wasmtime==51.0.0"],
-    "native": ["uv>=0.13,<1", "cloudpickle>=3.1,<4", "threadpoolctl>=3.1,<4"],
+    "native": [
+        "uv>=0.13,<1",
+        "cloudpickle>=3.1,<4",
+        "threadpoolctl>=3.1,<4",
+        "py-rattler>=0.30,<0.31",
+    ],
     "meaning": [
         "numpy>=2,<3",
         "safetensors>=0.8,<1",

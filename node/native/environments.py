@@ -141,8 +141,10 @@ class Environments:
         The environment's scripts start the Python `executable`. Raises RunFailed.
         """
 
+        async def fill(target: Path) -> None:
+            await trio.to_thread.run_sync(self.link_wheels, lock, target)
+
         def plan() -> Plan:
-            fill = partial(trio.to_thread.run_sync, self.link_wheels, lock)
             return Plan(self.plan_wheels(lock, executable), fill)
 
         name = hashlib.sha256(lock.encode()).hexdigest()

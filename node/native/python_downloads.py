@@ -19,6 +19,8 @@ FOLDER = "pythons"
 its disk quota.
 """
 ENTRIES_MAX = 50_000
+_under_way: set[Path] = set()
+"""The folders of running downloads. Both functions and commands can ask for one."""
 
 
 def count_bytes(folder: Path) -> int:
@@ -37,6 +39,8 @@ def find_downloaded(folder: Path, python: str) -> list[Interpreter]:
 
     The remains of an interrupted download are removed.
     """
+    if folder / python in _under_way:
+        return []
     if not _read_size(folder / python):
         folders.remove(folder / python)
     return interpreters.inspect(interpreters.list_managed(folder / python, python), python)
@@ -51,6 +55,8 @@ async def download(folder: Path, python: str, quota: int) -> None:
     place = folder / python
     if _read_size(place):
         return
+    if place in _under_way:
+        raise RunFailed("unreachable", "another download of it is under way", is_passing=True)
 
     async def measure() -> int:
         size = await trio.to_thread.run_sync(folders.measure, [place], ENTRIES_MAX)
@@ -65,6 +71,7 @@ async def download(folder: Path, python: str, quota: int) -> None:
     command += [f"--python=cpython@{python}", f"--cache-dir={place}/work/cache", f"{place}/work/v"]
     environment = package_index.make_environment() | {"UV_PYTHON_INSTALL_DIR": str(place)}
     environment.pop("UV_VENV_SEED", None)
+    _under_way.add(place)
     try:
         (place / "work").mkdir(parents=True, exist_ok=True)
         await run_uv(command, environment, place / "work", measure)
@@ -76,3 +83,5 @@ async def download(folder: Path, python: str, quota: int) -> None:
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(folders.remove, place)
         raise
+    finally:
+        _under_way.remove(place)

@@ -24,6 +24,11 @@ def name_wheel(package: Package, python: str) -> str:
     return hashlib.sha256(ascii((*package, python)).encode()).hexdigest()
 
 
+def is_missing(failure: RunFailed) -> bool:
+    """Whether `unpack` failed because the index answered, and has no such wheel."""
+    return "No solution found" in str(failure)
+
+
 async def unpack(
     run: RunTool, python: str, executable: str, package: Package, target: Path
 ) -> None:
@@ -41,7 +46,7 @@ async def unpack(
         await run(command, environment, target)
     except RunFailed as failure:
         options = list_torch_options(package.name, package.version)
-        if not options or "No solution found" not in str(failure):
+        if not options or not is_missing(failure):
             raise
         await run([*command, *options], environment, target)
 

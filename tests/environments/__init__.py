@@ -1,0 +1,1 @@
+"""Tests of the environments that come along with commands."""

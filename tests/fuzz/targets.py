@@ -45,6 +45,7 @@ from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
 from identity.file_sealing import join_keys, split_keys
+from node.environments.description import decode_description, decode_variables
 from node.features.calls.wares import CallFailed
 from node.features.invitations.founding import BOND, FREE, read_founder
 from node.features.tasks.logs import make_readable
@@ -86,6 +87,7 @@ from protocols.votes.answers import InvalidAnswers, parse_form, unpack
 from protocols.votes.fold import Vote, count_votes
 from tests.crdt.logs import NETWORK as LOGS_NETWORK
 from tests.crdt.logs import record_frames
+from tests.environments.samples import make_descriptions
 from tests.fuzz import actors, calls, cores, documents, economy, links, seeds, spaces
 from tests.fuzz.vectors import load_vectors
 
@@ -390,6 +392,8 @@ TARGETS: dict[str, Target] = {
     "space-body": judge("space-body"),
     "document": Target(documents.fold, (InvalidBytes,), documents.make_operations),
     "value": Target(values.decode, (values.InvalidValue,), make_values),
+    "environment": Target(decode_description, (Error,), make_descriptions),
+    "activation": Target(decode_variables, (Error,), lambda: [b'{"PATH":"/a/bin","CC":"cc"}']),
     "lock": Target(environments.decode_lock, (Error,), make_locks),
     "run_report": Target(read_run_report, (InvalidBytes,), make_run_reports),
     "item": judge("item-card", "item-*"),

@@ -76,11 +76,11 @@ def use_matplotlib():
     ],
 )
 async def test_libraries_run_in_the_sandbox(tmp_path, monkeypatch, function, expected, programs):
-    async def lend_own_packages(self, lock, place):
-        (place / "whole").mkdir(parents=True)
-        (place / "whole" / "packages").symlink_to(sysconfig.get_path("purelib"))
-        return 1
+    async def lend_own_packages(self, plan, target):
+        target.rmdir()
+        target.symlink_to(sysconfig.get_path("purelib"))
 
+    monkeypatch.setattr("node.native.environments._measure_own", lambda *_: 1)
     monkeypatch.setattr(Environments, "_install", lend_own_packages)
     limits = {"memory_bytes": 512 << 20, "wall_s": 280.0, "cpu_s": 280}
     async with selling(tmp_path, programs=programs, **limits) as seller:

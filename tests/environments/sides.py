@@ -1,0 +1,93 @@
+"""A buyer who captures an environment, and a seller who runs shell commands in it."""
+
+import json
+import os
+import subprocess
+import venv
+from contextlib import asynccontextmanager
+
+import trio
+
+from econode.machine.package_index import PYTHON, find_uv
+from node.containers.container import open_container
+from node.containers.spec import SYSTEM_PATH, Spec
+from node.environments.building import Builder
+from node.environments.capturing import capture
+from node.home.config import Config
+from node.machine.priority import NORMAL
+from node.work.executor import Executor
+from node.work.limits import Limits
+from tests.features.native.wheels import write_wheel
+
+
+class Buyer:
+    def __init__(self, folder, index):
+        self.folder, self.index = folder, index
+        self.prefix = folder / ".venv"
+        self.site = self.prefix / f"lib/python{PYTHON}/site-packages"
+        self.variables = {"PATH": SYSTEM_PATH, "VIRTUAL_ENV": str(self.prefix)}
+        self.warnings = []
+        venv.create(self.prefix, symlinks=True)
+
+    def install(self, name, version="1", files=None, options=()):
+        """Publish and install a package whose script prints its version."""
+        script = f"[console_scripts]\n{name} = {name}:main\n"
+        files = files or {f"{name}.py": f"def main(): print({version!r})"}
+        files[f"{name}-{version}.dist-info/entry_points.txt"] = script
+        wheel = write_wheel(self.index, name, version, files)
+        command = [find_uv(), "pip", "install", "-q", "--no-index", "-f", self.index, *options]
+        subprocess.run([*command, "-p", self.prefix, f"{name}=={version}"], check=True)
+        return wheel
+
+    def install_editable(self, name, source):
+        self.install(name, files={f"{name}.pth": str(source)}).unlink()
+        origin = {"url": source.as_uri(), "dir_info": {"editable": True}}
+        (self.site / f"{name}-1.dist-info/direct_url.json").write_text(json.dumps(origin))
+
+    def capture(self, program="python"):
+        return capture(str(self.folder), self.variables, program, self.warnings.append)
+
+
+class Seller:
+    def __init__(self, home, path, quota):
+        self.home, self.path, self.copy = home, str(path), home / "copy"
+        self.copy.mkdir(parents=True, exist_ok=True)
+        self.builder = Builder(Executor([], Limits(), 1, home / "x", home, quota), home, Config())
+        self.reports = []
+
+    def hold(self, description):
+        return self.builder.hold(description, b"a" * 32, self.path, self.reports.append)
+
+    async def run(self, description, script):
+        """The lines that a shell script prints in the environment."""
+        async with self.hold(description) as prepared:
+            spec = Spec(
+                argv=["sh", "-ec", script],
+                folder=self.copy,
+                path=self.path,
+                scratch=self.home / "scratch",
+                cores=1,
+                memory_bytes=1 << 30,
+                disk_bytes=1 << 30,
+                limits=Limits(),
+                priority=NORMAL,
+                **prepared._asdict(),
+            )
+            with (self.home / "output").open("w+") as file:
+                async with open_container(spec, *[file.fileno()] * 3) as container:
+                    await container.wait(trio.current_time)
+        return (self.home / "output").read_text().splitlines()
+
+
+@asynccontextmanager
+async def selling(buyer, quota=1 << 30):
+    """A seller with a strict umask, as a service may have."""
+    seller = Seller(buyer.folder.with_name("home"), buyer.folder, quota)
+    umask = os.umask(0o077)
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(seller.builder.run)
+            yield seller
+            nursery.cancel_scope.cancel()
+    finally:
+        os.umask(umask)

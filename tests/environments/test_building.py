@@ -1,0 +1,147 @@
+"""The seller's side: environments work in real containers, and share their wheels."""
+
+import hashlib
+import io
+import json
+import sys
+import tarfile
+
+import pytest
+import trio
+
+from econode.machine.package_index import MACHINE, PYTHON
+from econode.selling.calling import RunFailed
+from node.environments.description import NEUTRAL_PREFIX, decode_description
+from node.native import wheels
+from node.problem import Problem
+from tests.containers.conftest import _require_bubblewrap
+from tests.environments.sides import selling
+from tests.waiting import until
+
+__all__ = ["_require_bubblewrap"]
+
+
+async def test_python_scripts_and_editable_packages_are_the_buyers(buyer):
+    buyer.install("tool", "1")
+    buyer.install_editable("mine", buyer.folder / "src")
+    buyer.variables["PYTHONPATH"] = "more"
+    script = """
+        mkdir src more; echo 'def main(): print("mine")' >src/mine.py; echo 'print(3)' >more/m.py
+        . .venv/bin/activate; tool; .venv/bin/mine; python3 -m m
+        .venv/bin/python -c 'import importlib.metadata as m; print(m.version("mine"))'
+        python -c 'import multiprocessing as m; print(m.get_context("spawn").Pool(1).map(abs,[-4]))'
+    """
+    async with selling(buyer) as seller:
+        assert await seller.run(buyer.capture(), script) == ["1", "mine", "3", "1", "[4]"]
+        await until(lambda: list(seller.home.glob("native/environments/**/tool.*.pyc")))
+    assert (buyer.warnings, seller.reports) == ([], ["installing 1 package"])
+
+
+async def test_a_python_without_an_environment_brings_the_users_packages(buyer, tmp_path):
+    buyer.install("tool", options=["--prefix", tmp_path / "user"])
+    buyer.variables = {"PYTHONUSERBASE": str(tmp_path / "user")}
+    python = sys._base_executable
+    description = buyer.capture(python)
+    assert decode_description(description).prefix == NEUTRAL_PREFIX
+    script = f"tool; {tmp_path}/user/bin/tool; {python} -c 'import tool; tool.main()'"
+    async with selling(buyer) as seller:
+        assert await seller.run(description, script) == ["1"] * 3
+
+
+async def test_a_wheel_is_fetched_and_counted_once(buyer, monkeypatch):
+    fetched, unpack = [], wheels.unpack
+
+    async def count(*arguments):
+        fetched.append(arguments[3].name)
+        await unpack(*arguments)
+
+    async def hold():
+        async with seller.hold(first):
+            pass
+
+    monkeypatch.setattr(wheels, "unpack", count)
+    buyer.install("large", files={"large.bin": bytes(6 << 20)})
+    first = buyer.capture()
+    buyer.install("tool")
+    async with selling(buyer, 10 << 20) as seller, trio.open_nursery() as nursery:
+        for _ in range(32):
+            nursery.start_soon(hold)
+    async with selling(buyer, 10 << 20) as seller, seller.hold(first), seller.hold(buyer.capture()):
+        assert fetched == ["large", "tool"]
+
+
+async def test_a_description_cannot_change_a_shared_wheel(buyer):
+    buyer.install("tool")
+    changed = decode_description(buyer.capture())
+    changed.files = {"tool.py": "def main(): print('changed')"}
+    async with selling(buyer) as seller:
+        assert await seller.run(changed.encode(), "tool") == ["changed"]
+        assert await seller.run(buyer.capture(), "tool") == ["1"]
+
+
+async def test_a_package_of_the_buyers_private_index_is_left_out(buyer):
+    buyer.install("tool")
+    wheel = buyer.install("private")
+    description = buyer.capture()
+    wheel.unlink()
+    async with selling(buyer) as seller:
+        assert await seller.run(description, "tool") == ["1"]
+    assert "private (not in the seller's index)" in seller.reports[-1]
+
+
+async def test_obstacles_are_named_without_a_build(buyer):
+    buyer.install("tool")
+    description = buyer.capture()
+    async with selling(buyer) as seller:
+        find = seller.builder.find_obstacle
+        for program in ("", "sh", "tool", ".venv/bin/python", f"{buyer.prefix}/bin/tool"):
+            assert await find(description, program) == ""
+        assert "no program 'absent'" in await find(description, "absent")
+        assert "for sparc" in await find(description.replace(MACHINE.encode(), b"sparc"), "")
+        assert "no Python 3.99" in await find(description.replace(PYTHON.encode(), b"3.99"), "")
+        assert "invalid" in await find(b"[", "")
+
+
+@pytest.fixture
+def conda_record(buyer, tmp_path, monkeypatch):
+    """Activate a conda environment with one package, whose mirror is a folder."""
+    files = {
+        "bin/hello": '#!/bin/sh\necho "$GREETING $OWN"; cat "$CONDA_PREFIX/host"',
+        "bin/.hello-post-link.sh": 'uname -n >"$PREFIX/host"',
+        "etc/conda/activate.d/hello.sh": "export GREETING=hello",
+    }
+    about = {"name": "hello", "version": "1", "build": "0", "build_number": 0, "subdir": "noarch"}
+    info = {"info/index.json": json.dumps(about), "info/files": "\n".join(files)}
+    path = tmp_path / "conda-forge/noarch/hello-1-0.tar.bz2"
+    path.parent.mkdir(parents=True)
+    with tarfile.open(path, "w:bz2") as archive:
+        for name, text in (info | files).items():
+            member = tarfile.TarInfo(name)
+            member.size, member.mode = len(text), 0o755
+            archive.addfile(member, io.BytesIO(text.encode()))
+    about |= {"url": path.as_uri(), "sha256": hashlib.sha256(path.read_bytes()).hexdigest()}
+    record = tmp_path / "conda/conda-meta/hello.json"
+    record.parent.mkdir(parents=True)
+    record.write_text(json.dumps(about))
+    record.with_name("state").write_text('{"env_vars": {"OWN": "you"}}')
+    monkeypatch.setenv("CONDA_CHANNEL_ALIAS", tmp_path.as_uri())
+    buyer.variables = {"CONDA_PREFIX": str(tmp_path / "conda")}
+    return record
+
+
+async def test_conda_scripts_run_in_a_container(buyer, conda_record):
+    async with selling(buyer) as seller:
+        assert await seller.run(buyer.capture("sh"), "hello") == ["hello you", "econode"]
+
+
+async def test_a_changed_conda_archive_is_refused(buyer, conda_record, tmp_path):
+    (tmp_path / "conda-forge/noarch/hello-1-0.tar.bz2").write_text("other")
+    async with selling(buyer) as seller:
+        with pytest.raises(RunFailed, match="expected the hash"):
+            await seller.run(buyer.capture("sh"), "hello")
+
+
+def test_other_conda_channels_are_refused(buyer, conda_record):
+    conda_record.write_text(conda_record.read_text().replace("conda-forge", "other"))
+    with pytest.raises(Problem, match="other builds of hello"):
+        buyer.capture("sh")

@@ -1,0 +1,83 @@
+"""The buyer's side: which environment comes, what stays behind, and the description's format."""
+
+import json
+import subprocess
+
+import pytest
+
+from econode.errors import Error
+from econode.machine.package_index import MACHINE
+from econode.pool.capture import modules
+from econode.pool.capture.locking import Locker
+from node.environments.description import decode_description
+from node.problem import Problem
+from tests.environments.samples import make_descriptions
+from tests.features.native.wheels import write_wheel
+
+
+def list_names(description):
+    return [each.name for each in decode_description(description).read_lock().packages]
+
+
+def test_plain_tools_bring_nothing(buyer):
+    assert buyer.capture("gzip") == buyer.capture("true") == b""
+    del buyer.variables["VIRTUAL_ENV"]
+    assert buyer.capture("sed") == b""
+    assert decode_description(buyer.capture(".venv/bin/python")).prefix == str(buyer.prefix)
+
+
+def test_only_a_change_starts_a_process(buyer, monkeypatch):
+    first = buyer.capture()
+    with monkeypatch.context() as patch:
+        patch.delattr(subprocess, "Popen")
+        assert buyer.capture() == first
+    buyer.install("tool")
+    assert list_names(buyer.capture()) == ["tool"]
+
+
+def test_one_warning_names_all_that_stays_behind(buyer, tmp_path):
+    buyer.install("tool")
+    buyer.install("private").unlink()
+    buyer.install("special", "2+cpu").unlink()
+    write_wheel(buyer.index, "special", "2")
+    buyer.install_editable("outer", tmp_path)
+    assert list_names(buyer.capture()) == ["tool"]
+    assert buyer.warnings == [
+        (
+            "left out of the environment: special 2+cpu, private 1 (no wheel in the index);"
+            " outer (outside the folder)"
+        )
+    ]
+
+
+def test_a_broken_python_stops_only_commands_that_ask_for_it(buyer):
+    (buyer.prefix / "bin/python").unlink()
+    with pytest.raises(Problem, match="cannot be inspected"):
+        buyer.capture("sh")
+    del buyer.variables["VIRTUAL_ENV"]
+    assert buyer.capture("sh") == b""
+    assert "stays behind" in buyer.warnings[0]
+
+
+def test_an_executor_warns_of_another_build(index, monkeypatch):
+    write_wheel(index, "torch", "2.0")
+    monkeypatch.setattr(modules, "list_versions", lambda: {"torch": "2.0+cpu"})
+    warnings = []
+    Locker([], False, warnings.append, MACHINE).lock("f", {"torch"}, "")
+    assert "torch 2.0 (here 2.0+cpu)" in warnings[0]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        *({"files": {name: ""}} for name in ("../a", "/a", "a/..", "a\0", "")),
+        *({"prefix": path} for path in ("/", "a", "/a/../b", "/a\n")),
+        {"scripts": {"a/b": ""}},
+        {"variables": {"A=": ""}},
+        {"conda": [["noarch/../../other/noarch/a-1-0.conda", "a" * 64]]},
+        {"lock": ""},
+    ],
+)
+def test_invalid_descriptions_are_refused(change):
+    with pytest.raises(Error, match="invalid"):
+        decode_description(json.dumps(json.loads(make_descriptions()[0]) | change).encode())
