@@ -235,7 +235,7 @@ class Builder:
             prefixes.write_virtual(top / "prefix", wanted, python)
             prefixes.make_readable(top)
 
-        top = await self._hold(request, python, partial(trio.to_thread.run_sync, write))
+        top = await self._hold(request, python, lambda top: trio.to_thread.run_sync(write, top))
         await self._compiler.request(top, top / site, lock, python.executable)
         mounts = [Mount(top / "prefix", wanted.prefix), *pythons.list_mounts(python, top / "empty")]
         _add_aliases(mounts, top / "prefix/bin", wanted, path)
