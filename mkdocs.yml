@@ -42,6 +42,7 @@ nav:
       - Quick start: repository/README.md
       - install.md
       - pool.md
+      - exec.md
       - models.md
       - agents-memory.md
       - selling.md
@@ -72,6 +73,7 @@ nav:
           - reference/tolerance.md
           - reference/files.md
           - reference/native.md
+          - reference/environments.md
           - reference/container.md
           - reference/offers.md
       - Memory:

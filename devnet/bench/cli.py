@@ -36,6 +36,31 @@ _Repeated = Annotated[
 _Measured = Annotated[int, typer.Option(min=1, max=100, help="How often each is measured.")]
 
 
+@app.command("exec")
+def commands(
+    rounds: _Measured = 3,
+    sizes: Annotated[
+        bool,
+        typer.Option("--sizes", help="Also 50,000 files, and one of 5 GB; needs 20 GB of disk."),
+    ] = False,
+    directory: DirectoryOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Measure `econode exec` beside rsync and ssh, at 20 Mbit/s and 40 ms.
+
+    It needs root on Linux, ip, nft, rsync and OpenSSH with its server.
+
+    \b
+    Example:
+      econode bench exec --rounds 1
+    """
+    from devnet.bench.commands import measure
+    from devnet.bench.report import render
+
+    report = measure(rounds, sizes, directory)
+    show(report, json, lambda: render(report))
+
+
 @app.command("limits")
 def limits(
     seconds: Annotated[

@@ -1,9 +1,11 @@
 """The machines of the benchmark scenario `overnight`, and the accidents that happen to them."""
 
+import os
 import re
 import signal
 import sys
 import time
+import venv
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import chdir, suppress
@@ -69,6 +71,9 @@ class Night:
         environment = {
             "ECONODE_HOME": str(folder / name),
             "ECONODE_CACHE": str(folder / f"{name}-cache"),
+            "VIRTUAL_ENV": str(self._make_environment()),
+            "CONDA_PREFIX": "",
+            "PATH": f"{self._make_environment()}/bin:{os.defpath}",
         }
         log = folder / f"program-{len(self._programs)}.log"
         program = NodeProcess(name, [sys.executable, *arguments], log, environment)
@@ -76,6 +81,19 @@ class Night:
         with self._site.enter(name), chdir(self.find_project(name)):
             program.start()
         return program
+
+    def _make_environment(self) -> Path:
+        """The owners' active environment, which needs no package index."""
+        folder = self.lab.folder / "environment"
+        if not folder.exists():
+            venv.create(folder, symlinks=True)
+        return folder
+
+    def type(self, name: str, *words: str, seconds_max: float = 600) -> str:
+        """Run `econode` in an owner's project folder, and return all its output."""
+        return self.finish(
+            self.start(name, "-m", "econode_command", "node.cli", *words), seconds_max
+        )
 
     def finish(self, program: NodeProcess, seconds_max: float) -> str:
         """Wait for a program, and return its output. Raises Problem if it fails."""
@@ -90,7 +108,11 @@ class Night:
         deadline_s = time.monotonic() + seconds
         while not is_done() and time.monotonic() < deadline_s:
             with suppress(OSError):  # a sandbox has just ended
-                marks = (self.lab.folder / BOB / "native" / "runs").rglob("start-*")
+                home = self.lab.folder / BOB
+                marks = [
+                    *home.glob("native/runs/**/start-*"),
+                    *home.glob("commands/*/checkouts/*/start-*"),
+                ]
                 self._marks.update(path.name for path in marks)
             time.sleep(_POLL_S)
 

@@ -4,6 +4,8 @@ sleeps.
 Results must equal those at home, nothing may start twice at the seller, and balances must add up.
 """
 
+import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -36,12 +38,32 @@ with econode.Executor() as pool:
     results = list(pool.map(work, [name] * count, range(count), [seconds] * count))
 assert results == [number * number for number in range(count)], results
 """
+_SCRIPT = """
+import multiprocessing, pathlib, sys, tempfile, time
+
+def count(path):
+    time.sleep(float(sys.argv[2]))
+    pathlib.Path("counts", path.name).write_text(str(len(path.read_text().split())))
+    return path.stat().st_size
+
+if __name__ == "__main__":
+    pathlib.Path("counts").mkdir(exist_ok=True)
+    with tempfile.NamedTemporaryFile(prefix=f"start-{sys.argv[1]}-", dir="."):
+        with multiprocessing.Pool() as pool:
+            print("bytes:", sum(pool.map(count, sorted(pathlib.Path("texts").iterdir()))))
+"""
+_FILES = 2_000
 
 
 def run_overnight(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
     """With `full`, all are behind routers, and the calls take half an hour. Raises Problem."""
     require()
-    steps = {"long calls": _map_long_calls, "on account": _buy_without_founder}
+    steps = {
+        "long calls": _map_long_calls,
+        "detached": _detach,
+        "changed input": _run_again,
+        "on account": _buy_without_founder,
+    }
     with tempfile.TemporaryDirectory(prefix="econode-jobs-", dir=directory) as name:
         folder = Path(name).resolve()
         opened: AbstractContextManager[Site] = nullcontext(Loopback(NAMES))
@@ -97,12 +119,57 @@ def _map_long_calls(night: Night, full: bool) -> tuple[str, float, list[str]]:
     return ANN, seconds, faults
 
 
+def _write_project(folder: Path) -> None:
+    (folder / "count.py").write_text(_SCRIPT)
+    (folder / "texts").mkdir()
+    for number in range(_FILES):
+        (folder / "texts" / f"{number}.txt").write_text(f"word{number} " * (number % 97))
+
+
+def _compare_with_home(folder: Path, output: str) -> list[str]:
+    def read_counts(top: Path) -> dict[str, bytes]:
+        return {path.name: path.read_bytes() for path in top.glob("counts/*")}
+
+    with tempfile.TemporaryDirectory() as copy:
+        Path(copy, "texts").symlink_to(folder / "texts")
+        command = [sys.executable, str(folder / "count.py"), "home", "0"]
+        line = subprocess.run(command, cwd=copy, capture_output=True, text=True, check=True).stdout
+        are_equal = line in output and read_counts(Path(copy)) == read_counts(folder)
+    return [] if are_equal else [f"the results differ from those at home: {output[-500:]}"]
+
+
+def _make_command(name: str, seconds: float) -> list[str]:
+    return ["--", "python", "count.py", name, str(seconds * WORKERS / _FILES)]
+
+
+def _detach(night: Night, full: bool) -> tuple[str, float, list[str]]:
+    seconds = 120 if full else 4
+    _write_project(folder := night.find_project(ANN))
+    job = night.type(ANN, "exec", "--yes", "--detach", *_make_command("first", seconds)).split()[-1]
+    night.switch_off(ANN)
+    night.watch(1.2 * seconds)
+    night.owners.switch_on(ANN)
+    night.lab.wait_trading(ANN)
+    output = night.type(ANN, "job", "logs", job, "--follow") + night.type(ANN, "job", "fetch", job)
+    return ANN, seconds, _list_repeats(night, "first") + _compare_with_home(folder, output)
+
+
+def _run_again(night: Night, full: bool) -> tuple[str, float, list[str]]:
+    folder = night.find_project(ANN)
+    (folder / "texts" / "7.txt").write_text("three new words")
+    output = night.type(ANN, "exec", *_make_command("second", 2))
+    return ANN, 2, _list_repeats(night, "second") + _compare_with_home(folder, output)
+
+
 def _buy_without_founder(night: Night, full: bool) -> tuple[str, float, list[str]]:
     seconds = 30 if full else 4
     night.switch_off(ANN)
     (night.find_project(CY) / "calls.py").write_text(_MAP)
     night.finish(night.start(CY, "calls.py", "cy", "12", str(seconds)), 6 * seconds + _WAIT_S)
     faults = _list_repeats(night, "cy")
+    _write_project(folder := night.find_project(CY))
+    output = night.type(CY, "exec", "--yes", *_make_command("third", 2))
+    faults += _list_repeats(night, "third") + _compare_with_home(folder, output)
     if not night.ask(CY, "/v1/status")["prepaid"]["owes"]:
         faults.append("Cy owes nothing for the work")
     night.owners.switch_on(ANN)

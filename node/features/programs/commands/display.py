@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping
 from node.commands.common import hint, make_printable
 from node.folders.delivery import CHANGED_HERE, Report
 from node.folders.scanning import RESULTS
-from node.schemas.needs import tell_count, tell_size
+from node.schemas.needs import tell_count
 from node.text.terminal import TerminalFilter
 from protocols.programs.manifest import Kind
 from protocols.programs.messages import STDERR, STDOUT
@@ -102,7 +102,7 @@ class Meter:
     def __init__(self, display: Display | None, verb: str, total: int = 0) -> None:
         self._display = display
         self._verb = verb
-        self._of_total = f" of {tell_size(total)}" if total else ""
+        self._of_total = f" of {tell_bytes(total)}" if total else ""
         self._done = self._shown = 0
         if display is not None:
             display.restart_progress()
@@ -111,7 +111,14 @@ class Meter:
         self._done += size
         if self._display is not None and self._done > self._shown + (256 << 10):
             self._shown = self._done
-            self._display.show_progress(f"{self._verb} {tell_size(self._done)}{self._of_total}")
+            self._display.show_progress(f"{self._verb} {tell_bytes(self._done)}{self._of_total}")
+
+
+def tell_bytes(size: int) -> str:
+    for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if size >= factor:
+            return f"{size / factor:.1f} {unit}"
+    return tell_count(size, "byte")
 
 
 def _write_all(stream: int, data: bytes) -> None:

@@ -3,6 +3,7 @@
 import os
 import secrets
 import shlex
+import threading
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
@@ -22,7 +23,7 @@ from node.features.jobs.schemas import (
     JobShown,
 )
 from node.features.programs import routes
-from node.features.programs.commands.display import Meter, describe_reasons
+from node.features.programs.commands.display import Meter, describe_reasons, tell_bytes
 from node.features.programs.commands.link import Link, Seller
 from node.features.programs.commands.options import Options
 from node.features.programs.schemas import CommandBid
@@ -35,7 +36,7 @@ from node.text.quantities import Unclear
 from protocols.programs.manifest import Kind, count_bytes, list_parents
 from protocols.programs.messages import Done, Order, Probe
 
-_PROBE_SECONDS = 15.0
+_PROBE_SECONDS, _NOTICE_SECONDS = 15.0, 2.0
 _ELF_MACHINES = {b">\0": "x86_64", b"\xb7\0": "aarch64", b"(\0": "arm", b"\x03\0": "i386"}
 _MACH_O = (b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 
@@ -43,7 +44,7 @@ _MACH_O = (b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 def describe_size(scan: Scan) -> str:
     files = [entry for entry in scan.entries.values() if entry.kind is Kind.FILE]
     size = count_bytes(b"".join(entry.content for entry in files))
-    return f"{tell_count(len(files), 'file')}, {tell_size(size)}"
+    return f"{tell_count(len(files), 'file')}, {tell_bytes(size)}"
 
 
 def describe_cost(job: JobShown) -> str:
@@ -61,15 +62,22 @@ class Launch:
         self._first_bids: Future[list[CommandBid]] | None = Future()
         start_thread(self._ask_early, self._first_bids)
         self.scan = self.rescan()
-        self._environment = capture(
-            project.folder, os.environ | options.variables, options.argv[0], self.display.say
-        )
+        self._environment = self._capture_environment()
         self._trusted = link.call(TRUSTED).peers
         self._attempt = secrets.token_hex(16)
         name = make_printable(shlex.join(options.argv))[:NAME_CHARS_MAX]
         order = JobOrder(self._attempt, name, "exec", total=total, budget=options.budget)
         link.job = link.call(job_routes.OPEN, order).id
         self.job = shorten(link.job)
+
+    def _capture_environment(self) -> bytes:
+        notice = threading.Timer(_NOTICE_SECONDS, self.display.say, ["listing your packages, once"])
+        notice.start()
+        try:
+            variables = os.environ | self.options.variables
+            return capture(self.project.folder, variables, self.options.argv[0], self.display.say)
+        finally:
+            notice.cancel()
 
     def rescan(self) -> Scan:
         return self.project.scan(Meter(self.display, "reading").add)
