@@ -65,19 +65,23 @@ class Checkout:
         self._owner = owner
         self._entries: Entries = {}
         self._stamps: dict[bytes, Stamp] = {}
-        self._debris: list[bytes] = []
         self.size = 0
+        self.skipped = 0
+        """The paths that the last `collect` has left out, as too long or too many."""
 
     def count_missing_bytes(self, wanted: Entries) -> int:
         new = [entry for path, entry in wanted.items() if self._entries.get(path) != entry]
         return manifest.count_bytes(b"".join(entry.recipe for entry in new)) + 4_096 * len(new)
+
+    def measure(self) -> None:
+        """Find the size of a folder whose command has ended without a `collect`."""
+        self.size = folders.measure([self.folder], manifest.ENTRIES_MAX)[0]
 
     def prepare(self, wanted: Entries) -> None:
         """Make the folder hold exactly these entries, which `check_tree` has accepted."""
         if not self.folder.exists():
             self._make_folder(self._prefix)
         stale = {path for path, entry in self._entries.items() if wanted.get(path) != entry}
-        stale.update(self._debris)
         for path in sorted(stale, reverse=True):
             self._remove(path)
         new = [
@@ -93,7 +97,6 @@ class Checkout:
             else:
                 os.symlink(entry.content, target)
         self._entries = wanted
-        self._debris = []
         self.size = sum(stamp[1] for stamp in self._stamps.values())
 
     def _make_folder(self, path: bytes) -> None:
@@ -128,10 +131,13 @@ class Checkout:
             if changes:
                 self._store.note_use(recipe)
                 self._store.sync()
+        self.skipped = walk.skipped
         if is_over:
             self._entries = walk.entries
             self._stamps = walk.stamps
-            self._debris = walk.debris
+            for path in walk.debris:
+                self._remove(path)
+                walk.entries.pop(path, None)
             self.size = sum(stamp[1] for stamp in walk.stamps.values())
         return recipe
 
@@ -157,6 +163,7 @@ class _Walk:
         self.entries: dict[bytes, Entry] = {}
         self.stamps: dict[bytes, Stamp] = {}
         self.debris: list[bytes] = []
+        self.skipped = 0
         self.unstored: dict[bytes, bytes] = {}
         self._unstored_bytes = 0
 
@@ -179,7 +186,8 @@ class _Walk:
         elif path in self._mounted or (name in chunking.CACHES and path not in self._known):
             self.debris.append(path)
         elif len(self.entries) >= manifest.ENTRIES_MAX or not manifest.is_valid_path(path):
-            raise OSError(0, "the command has left too many files, or too long a path")
+            self.debris.append(path)
+            self.skipped += 1
         elif stat.S_ISDIR(status.st_mode):
             self.entries[path] = Entry(path, Kind.FOLDER)
             self.visit_folder(folder, name, path + b"/")

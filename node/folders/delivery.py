@@ -77,6 +77,7 @@ class Delivery:
     ) -> None:
         self._project = project
         self._history = project.history
+        self._part = part
         self._outputs = tuple(outputs)
         self._is_trusted = is_trusted
         self._aside = os.fsencode(os.path.join(RESULTS, job, part, ""))
@@ -90,19 +91,34 @@ class Delivery:
     ) -> Report:
         """`base` is the folder as it was sent. Raises Problem or OSError."""
         placed = self._history.read(self._placed_topic)
-        # An earlier fetch may have brought files that the command has deleted since.
-        gone = placed.keys() - base.keys() - {entry.path for entry in changes}
-        changes = [*changes, *(Entry(path, Kind.DELETED) for path in gone)]
-        due = [entry for entry in changes if self._admit(entry) and self._differs(entry)]
+        # An earlier fetch may have brought changes that the command has undone since.
+        undone = placed.keys() - {entry.path for entry in changes}
+        changes = [*changes, *(base.get(path, Entry(path, Kind.DELETED)) for path in undone)]
+        self._drop_aside()
+        # What is not downloaded tells the seller what is here, so only its own files count.
+        known = {entry.path for entry in changes if entry.path in base or entry.path in placed}
+        admitted = filter(self._admit, changes)
+        due = [x for x in admitted if (x.recipe and x.path not in known) or self._differs(x)]
         if not due:
             return self._report
         try:
-            staged = self._stage([entry for entry in due if entry.kind is Kind.FILE], download)
+            staged = self._stage(
+                [entry for entry in due if entry.kind is Kind.FILE], known, download
+            )
             with _PLACING:
                 self._place_all(due, staged, base, placed)
         finally:
             shutil.rmtree(self._staging, ignore_errors=True)
         return self._report
+
+    def _drop_aside(self) -> None:
+        """Withdraw what an earlier fetch of a single command has set aside. The files stay."""
+        if not self._part:
+            self._history.forget(self._aside_topic)
+
+    def close(self) -> None:
+        """Note that the run's last changes have been delivered."""
+        self._history.forget(self._placed_topic)
 
     def accept(self) -> Report:
         """Apply what was set aside for the job. Raises OSError."""
@@ -189,15 +205,14 @@ class Delivery:
         if obstacle := self._find_obstacle(entry):
             return obstacle
         present = self._read_present(entry.path)
-        if present is None or _identify(present) not in {*expected, _identify(entry)}:
+        if present is None or _identify(present) not in expected:
             return CHANGED_HERE
         if self._is_trusted:
             return ""
         kind = self._classify(entry, staged)
         if FileKind.CODE in (kind, self._classify(present, self._project.prefix + entry.path)):
             return CODE
-        is_new = present.kind is Kind.DELETED or present.kind is entry.kind is Kind.FOLDER
-        if not is_new:
+        if present.kind is not Kind.DELETED:
             return "" if self._may_replace(present) else YOURS
         return "" if kind is FileKind.DATA or entry.path.startswith(self._outputs) else UNKNOWN
 
@@ -212,7 +227,9 @@ class Delivery:
 
     # --- writing ----------------------------------------------------------------------------------
 
-    def _stage(self, files: list[Entry], download: Download) -> dict[bytes, bytes]:
+    def _stage(
+        self, files: list[Entry], known: set[bytes], download: Download
+    ) -> dict[bytes, bytes]:
         """Download files, apart from the chunks that their present versions have."""
         shutil.rmtree(self._staging, ignore_errors=True)
         recipe = b"".join(entry.content for entry in files)
@@ -221,7 +238,7 @@ class Delivery:
             detail = f"the command's files need {size:,} bytes, and the disk has {free:,} free"
             raise Problem("no-room", detail, where=self._project.folder)
         os.mkdir(self._staging, 0o700)
-        present = filter(None, (self._read_present(entry.path) for entry in files))
+        present = filter(None, (self._read_present(x.path) for x in files if x.path in known))
         local = LocalChunks(self._project, present)
         keys = manifest.split_keys(recipe)
         remote = download([key for key in keys if key not in local.places])
@@ -252,6 +269,8 @@ class Delivery:
         aside: dict[bytes, bytes] = {}
         try:
             for entry in sorted(due, key=_order):
+                if not self._differs(entry):
+                    continue
                 source = staged.get(entry.path, b"")
                 expected = {_identify(base.get(entry.path)), placed.get(entry.path)}
                 if reason := self._judge(entry, source, expected):

@@ -30,8 +30,8 @@ _SETTLED_NS = 50_000_000
 """A file that has changed within this time could change again and keep its stamp."""
 _SECOND_NS = 1_000_000_000
 
-_Known = tuple[Stamp, bytes, bool]
-"""A file's stamp, its recipe, and whether it may hold a secret."""
+_Known = tuple[Stamp, bytes, bool, bytes]
+"""A file's stamp, its recipe, and whether it may hold a secret, by which variables' digest."""
 
 
 class FileChanged(Problem):
@@ -61,7 +61,8 @@ class Project:
         self._secrets = Secrets(os.environ, named)
         self._known: dict[bytes, _Known] = {}
         self._has_news = False
-        self._version = repr((get_version(), sorted(named))).encode()
+        self._secrets_digest = self._secrets.compute_digest()
+        self._version = get_version().encode()
         with suppress(msgspec.DecodeError):  # all files are then read again
             stored = self.history.get("index", self._version) or b""
             self._known = msgspec.msgpack.decode(stored, type=dict[bytes, _Known])
@@ -137,19 +138,19 @@ class Project:
         from pathspec import GitIgnoreSpec  # slow to import
 
         try:
-            spec = GitIgnoreSpec.from_lines(os.fsdecode(recode(path.read_bytes())).splitlines())
+            lines = list(filter(None, os.fsdecode(recode(path.read_bytes())).splitlines()))
+            spec = GitIgnoreSpec.from_lines(lines)
         except (OSError, ValueError) as error:
             remedy = "write one pattern on each line, as in .gitignore"
             raise Problem("invalid-file", str(error), where=str(path), remedy=remedy) from None
 
         def match(path: bytes) -> bool | None:
             found = spec.check_file(os.fsdecode(path))
-            parent = os.path.dirname(path.rstrip(b"/"))
-            if found.include is False and parent:
-                # Including a folder must not include the secrets in it.
-                is_inherited = spec.check_file(os.fsdecode(parent) + "/").index == found.index
-                return None if is_inherited else False
-            return found.include
+            if found.include is not False or found.index is None:
+                return found.include
+            # Only a line that spells out its name sends a hidden file or a secret.
+            named = lines[found.index].removeprefix("!").strip().rstrip("/").rpartition("/")[2]
+            return False if os.fsencode(named) == os.path.basename(path.rstrip(b"/")) else None
 
         return match
 
@@ -187,8 +188,16 @@ class Project:
         known = self._known.get(path)
         if known is None or known[0] != make_stamp(status):
             known = self._hash(path, status, on_read)
+        elif known[3] != self._secrets_digest:
+            with open(self.prefix + path, "rb") as file:
+                has_secret = self._holds_secret(path, file.read(_SEARCHED_BYTES))
+            known = self._known[path] = known[0], known[1], has_secret, self._secrets_digest
+            self._has_news = True
         mode = status.st_mode & 0o777
         return Entry(path, Kind.FILE, known[1], mode, max(0, status.st_mtime_ns)), known[2]
+
+    def _holds_secret(self, path: bytes, head: bytes) -> bool:
+        return bool(_judge_name(os.path.basename(path))) or holds_key(head, self._secrets)
 
     def _hash(self, path: bytes, status: os.stat_result, on_read: Callable[[int], None]) -> _Known:
         has_fine_times = status.st_ctime_ns % _SECOND_NS
@@ -205,8 +214,12 @@ class Project:
                     head += chunk
         finally:
             os.close(descriptor)
-        has_secret = bool(_judge_name(os.path.basename(path))) or holds_key(head, self._secrets)
-        known = make_stamp(status), bytes(recipe), has_secret
+        known = (
+            make_stamp(status),
+            bytes(recipe),
+            self._holds_secret(path, head),
+            self._secrets_digest,
+        )
         if is_settled:
             self._known[path] = known
             self._has_news = True

@@ -18,7 +18,9 @@ from identity.errors import InvalidSchema
 CHUNK_BYTES_MAX = 256 << 10
 MANIFEST_BYTES_MAX = 96 << 20
 ENTRIES_MAX = 1_000_000
+_MANIFEST_CHUNKS_MAX = 16_384
 DEPTH_MAX = 100
+_TARGET_BYTES_MAX = 4_096
 _PATH_BYTES_MAX, _NAME_BYTES_MAX = 3_000, 255
 _KEY = struct.Struct(">20sI")
 KEY_BYTES = _KEY.size
@@ -83,6 +85,8 @@ def is_valid_path(path: bytes) -> bool:
 
 def check_size(recipe: bytes) -> None:
     """Raise InvalidSchema unless a manifest with this recipe is small enough to read."""
+    if len(recipe) > KEY_BYTES * _MANIFEST_CHUNKS_MAX:
+        raise InvalidSchema(f"expected a manifest of at most {_MANIFEST_CHUNKS_MAX} chunks")
     if (size := count_bytes(recipe)) > MANIFEST_BYTES_MAX:
         raise InvalidSchema(
             f"expected a manifest of at most {MANIFEST_BYTES_MAX} bytes, got {size}"
@@ -108,7 +112,7 @@ def decode_manifest(data: bytes) -> list[Entry]:
             raise InvalidSchema(f"expected sorted relative paths, got {entry.path[:80]!r}")
         previous = entry.path
         count_bytes(entry.recipe)
-        is_target = 0 < len(entry.content) <= _PATH_BYTES_MAX and b"\0" not in entry.content
+        is_target = 0 < len(entry.content) <= _TARGET_BYTES_MAX and b"\0" not in entry.content
         if entry.kind is Kind.LINK and not is_target:
             raise InvalidSchema(f"the link {entry.path[:80]!r} has no valid target")
         if entry.kind is not Kind.DELETED and not leaves.isdisjoint(list_parents(entry.path)):

@@ -5,6 +5,7 @@ password or an API key by accident. A variable counts as secret if its name sugg
 looks random, or it holds a URL with a password.
 """
 
+import hashlib
 import os
 import re
 from collections.abc import Collection, Mapping
@@ -32,6 +33,10 @@ class Secrets:
             for secret in _list_secrets(name, value):
                 if not any(secret in each for each in allowed):
                     self._names.setdefault(os.fsencode(secret), name)
+
+    def compute_digest(self) -> bytes:
+        """Changes with the secrets, and is too short to reveal them."""
+        return hashlib.sha256(b"\0".join(sorted(self._names))).digest()[:3]
 
     def find(self, data: bytes) -> str:
         """The name of a variable whose secret occurs in the data; empty if there is none."""

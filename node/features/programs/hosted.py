@@ -1,6 +1,7 @@
 """One command at its seller: its record, log and input, in a folder that outlives the node."""
 
 import os
+import threading
 from collections.abc import Callable
 from pathlib import Path
 
@@ -47,6 +48,7 @@ class HostedCommand:
         self.is_over = record.outcome is not None
         """Whether the outcome is ready for the buyer."""
         self.collecting = trio.Lock()
+        self._saving = threading.Lock()
         self.news = trio.Event()
         self._phase = "it starts"
         self._log = folder / "log"
@@ -70,8 +72,8 @@ class HostedCommand:
         self.news = trio.Event()
 
     def save(self) -> None:
-        self.folder.mkdir(parents=True, exist_ok=True)
-        write_atomic(self.folder / "record", msgspec.msgpack.encode(self.record), mode=0o600)
+        with self._saving:
+            write_atomic(self.folder / "record", msgspec.msgpack.encode(self.record), mode=0o600)
 
     def append_log(self, stream: int, data: bytes) -> None:
         with self._log.open("ab") as log:

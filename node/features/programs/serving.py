@@ -143,8 +143,9 @@ class CommandServer:
                 if not command.is_interrupted:
                     command.is_interrupted = True
                     command.container.send_signal(signal.SIGINT)
-            case Fetched():
-                command.record.is_fetched = command.is_over
+            case Fetched() if command.is_over and not command.record.is_fetched:
+                command.record.is_fetched = True
+                await _to_thread(command.save)
         return Done()
 
     async def _poll(self, buyer: bytes, command: HostedCommand, poll: Poll) -> Progress:

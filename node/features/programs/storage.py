@@ -25,7 +25,7 @@ from node.machine.clock import read_clock_ms
 from node.native import folders
 from node.place import NodeContext
 from protocols.programs.manifest import Entry, count_bytes, make_key
-from protocols.programs.messages import Outcome
+from protocols.programs.messages import STDERR, Outcome
 
 FOLDER = "commands"
 COMMANDS_MAX = 10_000
@@ -67,6 +67,8 @@ class Space:
                 continue
             if record.checkout:
                 command.checkout = self._open_checkout(record.checkout)
+                with suppress(OSError):  # `collect` reports it
+                    command.checkout.measure()
             if record.outcome is None:
                 command.is_over = True
                 record.outcome = Outcome(failure=_LOST)
@@ -100,6 +102,15 @@ class Space:
         entries = {each.path: each for recipe in manifests for each in self.read_manifest(recipe)}
         check_tree(entries)
         return entries
+
+    def tidy_after(self, command: HostedCommand) -> None:
+        """Account for an ended command whose changes were not collected. Blocks."""
+        command.save()
+        if command.checkout is not None and command.record.checkout:
+            command.checkout.measure()
+        elif command.checkout is not None:  # it was never complete
+            folders.remove(command.checkout.folder)
+            command.checkout = None
 
     def take_checkout(self, path: bytes) -> Checkout:
         for at in reversed(range(len(self.idle))):
@@ -148,7 +159,8 @@ class Space:
         needed = set(self.offered if time.time() < self.used_s + _SWEEP_SECONDS else ())
         for record in records:
             changes = record.outcome.changes if record.outcome else None
-            needed.update(record.manifests if changes is None else [changes])
+            needed.update([changes] if changes else ())
+            needed.update(() if record.is_fetched else record.manifests)
         self._largest = b"", []
         await _to_thread(self.store.evict, time.time() - unused_s, needed)
 
@@ -161,6 +173,7 @@ class CommandStorage:
         self._folder = node.home.path / FOLDER
         self.spaces: dict[bytes, Space] = {}
         self._trouble = ""
+        self._cleared_s = 0.0
 
     async def load(self) -> None:
         for folder in self._folder.glob("[0-9a-f]" * 64):
@@ -203,15 +216,28 @@ class CommandStorage:
         free = shutil.disk_usage(self._folder).free - _RESERVE_BYTES
         return max(0, min(quota // 2 - used[space], quota - sum(used.values()), free))
 
-    async def make_room(self, space: Space, size: int) -> None:
-        """Delete cached files, this buyer's first, until `size` more bytes fit."""
-        could_fit = size <= self._node.config.storage.command_bytes_max // 2
+    async def clear_for_outputs(self, space: Space) -> int:
+        """Delete cached files if they take most of the room, and return the room."""
+        cached = sum(each.count_bytes() for each in self.spaces.values())
+        if self.count_room(space) < cached and time.time() > self._cleared_s + _RECENT_SECONDS:
+            self._cleared_s = time.time()
+            await self._evict_until(space, cached)
+        return self.count_room(space)
+
+    async def _evict_until(self, space: Space, size: int) -> None:
         others = sorted(self.spaces.values(), key=lambda each: (each is not space, each.used_s))
-        for each in others if could_fit else ():
+        for each in others:
             if size <= self.count_room(space):
                 return
             await each.drop_commands(fetched_too=True)
             await self._evict(each, _RECENT_SECONDS)
+
+    async def make_room(self, space: Space, size: int) -> None:
+        """Delete cached files, this buyer's first, until `size` more bytes fit."""
+        if size <= self.count_room(space):
+            return
+        if size <= self._node.config.storage.command_bytes_max // 2:
+            await self._evict_until(space, size)
         if size > (room := self.count_room(space)):
             remedy = (
                 "send less, or have its owner free the disk or raise [storage] command_bytes_max"
@@ -228,16 +254,18 @@ class CommandStorage:
                 return b""
             is_over = record.outcome is not None
             base = await _to_thread(space.read_entries, record.manifests)
-            turn = command.turn
+            room = await self.clear_for_outputs(space) + checkout.size
             try:
-                if turn and not is_over:
-                    turn.set_frozen("collecting", True)
-                room = self.count_room(space) + checkout.size
+                if command.container is not None:  # its cores stay reserved, so the bill runs on
+                    command.container.set_frozen(True)
                 changes = await _to_thread(checkout.collect, base, record.mounted, room, is_over)
             finally:
-                if turn:
-                    turn.set_frozen("collecting", False)
+                if command.container is not None and command.turn is not None:
+                    command.container.set_frozen(command.turn.is_frozen)
             if is_over:
+                if checkout.skipped:
+                    told = f"econode: {checkout.skipped} paths are too long or too many to return\n"
+                    command.append_log(STDERR, told.encode())
                 await self._release(space, command, changes)
             return changes
 

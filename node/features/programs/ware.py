@@ -38,7 +38,7 @@ from node.work.guests import Visit
 from protocols.calls.rates import Rates
 from protocols.calls.timed import TimeMeter
 from protocols.programs import messages
-from protocols.programs.manifest import count_bytes
+from protocols.programs.manifest import Entry, count_bytes
 from protocols.programs.messages import WARE, Order, Outcome
 
 SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100
@@ -69,6 +69,11 @@ class _Sale:
     grants: Grants
     space: Space
     command: HostedCommand
+
+
+def _list_large(space: Space, order: Order) -> list[Entry]:
+    common = space.read_manifest(order.manifests[0])
+    return [each for each in common if count_bytes(each.recipe) >= SHARED_BYTES_MIN]
 
 
 class _Commands:
@@ -221,7 +226,8 @@ class CommandSales:
                 (command.folder / "input").unlink(missing_ok=True)
                 command.input_bytes = 0
                 if command.record.outcome.changes is None:
-                    command.save()
+                    with trio.CancelScope(shield=True):
+                        await _to_thread(sale.space.tidy_after, command)
 
     async def _run(self, sale: _Sale) -> Outcome:
         order, command = sale.order, sale.command
@@ -246,12 +252,7 @@ class CommandSales:
         space, order = sale.space, sale.order
         async with space.turn:
             entries = dict(await _to_thread(space.read_entries, order.manifests))
-            common = (
-                await _to_thread(space.read_manifest, order.manifests[0])
-                if order.is_one_of_many
-                else []
-            )
-            large = [each for each in common if count_bytes(each.recipe) >= SHARED_BYTES_MIN]
+            large = await _to_thread(_list_large, space, order) if order.is_one_of_many else []
             mounts = []
             for entry in large[:SHARED_FILES_MAX]:
                 if not space.locate_shared(entry).exists():
@@ -260,9 +261,12 @@ class CommandSales:
                 target = os.fsdecode(order.path + b"/" + entry.path)
                 mounts.append(Mount(space.locate_shared(entry), target))
                 del entries[entry.path]
-            check_tree(entries)
+            if mounts:
+                await _to_thread(check_tree, entries)
             checkout = sale.command.checkout = space.take_checkout(order.path)
-            await self._storage.make_room(space, checkout.count_missing_bytes(entries))
+            await self._storage.make_room(
+                space, await _to_thread(checkout.count_missing_bytes, entries)
+            )
             await _to_thread(checkout.prepare, entries)
         return mounts
 
@@ -278,6 +282,7 @@ class CommandSales:
         command.record.checkout = command.checkout.folder.name
         await _to_thread(command.save)
         given = {os.fsdecode(name): os.fsdecode(value) for name, value in order.variables.items()}
+        room = await self._storage.clear_for_outputs(sale.space)
         limits = self._executor.get_limits(WARE)
         return Spec(
             argv=[os.fsdecode(word) for word in order.argv],
@@ -288,7 +293,7 @@ class CommandSales:
             mounts=mounts,
             cores=sale.needs.cores,
             memory_bytes=sale.needs.memory_bytes or limits.memory_bytes,
-            disk_bytes=self._storage.count_room(sale.space) // 2,  # results are stored once more
+            disk_bytes=room // 2,  # results are stored once more
             limits=replace(limits, wall_s=min(limits.wall_s, sale.limit_s)),
             priority=self._executor.guests.priority,
             has_network=sale.grants.has_network,

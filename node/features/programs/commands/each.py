@@ -6,6 +6,7 @@ machine that runs it.
 
 import hashlib
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -31,7 +32,7 @@ from node.folders.delivery import CHANGED_HERE, Report
 from node.folders.scanning import FileChanged
 from node.problem import Problem
 from node.schemas.needs import tell_count
-from protocols.programs.manifest import Entry, list_parents
+from protocols.programs.manifest import Entry, Kind, list_parents
 from protocols.programs.messages import BATCH_BYTES, STDERR, STDOUT
 
 _REPORT_SECONDS = 1.0
@@ -89,8 +90,15 @@ class Each:
 
     def _divide_folder(self) -> None:
         # A file that the command names, such as its script, may match the pattern too.
-        named = {os.fsencode(os.path.normpath(word)) for word in self._options.argv}
+        argv = self._options.argv
+        words = [*argv, *re.findall(r"""[^\s=,;:<>|&()'"]+""", " ".join(argv))]
         entries = self._launch.scan.entries
+        links = (path for path, entry in entries.items() if entry.kind is Kind.LINK)
+        named = {os.fsencode(os.path.normpath(word)) for word in words}
+        named.update(os.path.relpath(os.path.realpath(path)) for path in links)
+        named -= {
+            path for path, entry in entries.items() if entry.kind is Kind.FOLDER
+        } - self._paths
         for path in entries:
             lineage = [path, *list_parents(path)]
             owners = self._paths.intersection(lineage)
@@ -112,8 +120,17 @@ class Each:
                 item.failure = ""
 
     def _identify(self, item: Item) -> bytes:
-        content = self._launch.project.read_entry(item.path).content if item.path else b""
-        return hashlib.sha256(content).digest()
+        """A digest that changes with the input's file, or with any file in its folder."""
+        digest = hashlib.sha256()
+        paths = [os.fsencode(item.text)] if item.path or item.stays_home else []
+        paths += [
+            os.path.join(top, name) for x in paths for top, _, names in os.walk(x) for name in names
+        ]
+        for path in sorted(paths):
+            with suppress(OSError):  # it is gone, which also shows in the digest
+                status = os.stat(path)
+                digest.update(repr((path, status.st_size, status.st_mtime_ns)).encode())
+        return digest.digest()
 
     def run(self) -> int:
         """Returns the exit code. Raises Problem."""
@@ -293,6 +310,8 @@ class Each:
                 )
             except FileChanged as changed:
                 del common[changed.path]  # a run on this machine writes it, so it is an output
+                told = f"{os.fsdecode(changed.path)} is being written here, so partners lack it"
+                self._display.say_once(told)
             except Problem as problem:
                 self._display.say(problem.detail)
                 return
@@ -323,12 +342,19 @@ class Each:
             command.cancel()
         assert outcome is not None
         if outcome.exit_code is None:
+            command.release()
             raise command.find_problem() or Problem(
                 "run-failed", f"{seller.name}: {outcome.failure}"
             )
         delivery = launch.make_delivery(seller, str(item.number))
-        with partner.transfers:
-            report = command.fetch(outcome, ChainMap(own, partner.common), delivery, None)
+        try:
+            with partner.transfers:
+                report = command.fetch(outcome, ChainMap(own, partner.common), delivery, None)
+        except OSError as error:  # further results would be paid for, and lost as well
+            detail = f"the files of {item.text} cannot be written: {error}"
+            self._fault = Problem("undelivered", detail, remedy="correct that, and add --resume")
+            self._list.stop()
+            raise
         with self._display.lock:
             self._report.add(report)
         if outcome.exit_code:

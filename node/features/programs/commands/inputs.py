@@ -12,7 +12,7 @@ from node.folders.scanning import RESULTS
 from node.problem import Problem
 
 _PLACEHOLDER = re.compile(r"(?<!\$)\{(|\.|/|//|/\.|#)\}")
-_IN_SCRIPT = re.compile(rf"""{_PLACEHOLDER.pattern}|\\.|['"]""", re.DOTALL)
+_IN_SCRIPT = re.compile(rf"""{_PLACEHOLDER.pattern}|\\.|\$\(|['"`()]""", re.DOTALL)
 _VARIABLES = {
     "": "ECONODE_INPUT",
     ".": "ECONODE_INPUT_ROOT",
@@ -22,6 +22,7 @@ _VARIABLES = {
     "#": "ECONODE_INPUT_NUMBER",
 }
 _SHELLS = ("sh", "bash", "dash", "zsh", "ksh")
+_SHELL_OPTIONS = re.compile(r"(-[a-z]*[oO] \w+ |--?[a-z]+ )*-[a-z]*c[a-z]*")
 _QUOTE_IT = "put a pattern in quotes, as in --each '*.csv'"
 
 
@@ -67,25 +68,29 @@ def fill(argv: Sequence[str], text: str, number: int) -> tuple[list[str], dict[s
 
 
 def _is_script(before: Sequence[str]) -> bool:
-    has_shell = any(os.path.basename(word) in _SHELLS for word in before)
-    return has_shell and re.fullmatch(r"-[a-z]*c[a-z]*", before[-1]) is not None
+    """Whether these words end in a shell with only options, one of which is -c."""
+    shells = [at for at, word in enumerate(before) if os.path.basename(word) in _SHELLS]
+    options = " ".join(before[shells[-1] + 1 :]) if shells else ""
+    return _SHELL_OPTIONS.fullmatch(options) is not None
 
 
 def _refer_to_variables(script: str) -> str:
     """A shell never runs a variable's value, whatever quotes and dollars it holds."""
     if script == "{}":
         return 'eval "$ECONODE_INPUT"'  # each input is itself a command
-    quote = ""
+    closers = [""]  # the character that ends each open quote or substitution
 
     def rewrite(found: re.Match[str]) -> str:
-        nonlocal quote
+        token, closer = found[0], closers[-1]
         if found[1] is not None:
             reference = f"${{{_VARIABLES[found[1]]}}}"
-            return reference if quote == '"' else f'{quote}"{reference}"{quote}'
-        if found[0] == quote or (quote == "'" and found[0] == "\\'"):
-            quote = ""
-        elif not quote and found[0] in "'\"":
-            quote = found[0]
+            return {'"': reference, "'": f"'\"{reference}\"'"}.get(closer, f'"{reference}"')
+        if token == closer or (closer == "'" and token == "\\'"):
+            closers.pop()
+        elif closer != "'" and token in ("$(", "`"):
+            closers.append(")" if token == "$(" else token)
+        elif closer not in ("'", '"') and token in ("'", '"', "("):
+            closers.append(")" if token == "(" else token)
         return found[0]
 
     return _IN_SCRIPT.sub(rewrite, script)

@@ -114,5 +114,9 @@ class RemoteCommand:
         changes = transfer.download_manifest(seller, recipe)
         report = delivery.deliver(base, changes, partial(transfer.download, seller, display))
         if outcome is not None:
-            seller.link.send(seller.peer, messages.encode(Fetched(self.run)))
+            delivery.close()
+            self.release()
         return report
+
+    def release(self) -> None:
+        self.seller.link.send(self.seller.peer, messages.encode(Fetched(self.run)))
