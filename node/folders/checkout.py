@@ -75,7 +75,10 @@ class Checkout:
 
     def measure(self) -> None:
         """Find the size of a folder whose command has ended without a `collect`."""
-        self.size = folders.measure([self.folder], manifest.ENTRIES_MAX)[0]
+        try:
+            self.size = folders.measure([self.folder], manifest.ENTRIES_MAX)
+        except folders.Unmeasurable as error:
+            raise OSError(0, f"the command has left {error}") from None
 
     def prepare(self, wanted: Entries) -> None:
         """Make the folder hold exactly these entries, which `check_tree` has accepted."""
