@@ -139,8 +139,8 @@ class Billing:
         follower = run.follower
         if follower is None or follower.has_ending or follower.charged > run.paid or run.failed:
             return
-        run_ms = run.count_units()[1]
-        due = max(0, run.compute_price() - follower.charged)
+        inputs, run_ms = run.count_units()  # once, since the stopwatch runs on
+        due = max(0, run.rates.compute_price(inputs, run_ms) - run.discount - follower.charged)
         is_resting = run.frozen or (
             run.ended_ms and (follower.offset is None or self.withholds(run))
         )

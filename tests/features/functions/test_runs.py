@@ -166,6 +166,14 @@ def test_a_budget_is_the_ceiling(tmp_path, budget, error):
     assert story.worked < budget * MICRO + SECOND
 
 
+def test_a_charge_is_consistent_although_time_passes_while_it_is_made(tmp_path):
+    async def act(story):
+        turn, readings = story.turns[0], count(step=10)
+        turn.read_ms = lambda: round(1_000 * turn.used_s) - 5_000 + next(readings) % 4_000
+
+    assert during_run(tmp_path, act).starts[1] == 1
+
+
 def test_frozen_time_is_free(tmp_path):
     async def act(story):
         story.turns[0].set_frozen("pause", True)
