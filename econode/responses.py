@@ -360,6 +360,15 @@ class JobMachine(TypedDict):
     spans: list[list[Any]]
 
 
+class JobCommand(TypedDict):
+    """Where the single command of `econode exec` runs. `run` is its id at the `seller`."""
+
+    seller: str
+    run: str
+    folder: str
+    exit_code: int | None
+
+
 class JobShown(TypedDict):
     """The progress and the cost of a job: the tasks of one `map`, submission, graph or Executor.
 
@@ -371,7 +380,7 @@ class JobShown(TypedDict):
 
     id: str
     name: str
-    kind: Literal["executor", "graph", "map", "submit"]
+    kind: Literal["exec", "executor", "graph", "map", "submit"]
     state: Literal["cancelled", "done", "failed", "running", "stopped"]
     total: int | None
     done: int
@@ -388,6 +397,7 @@ class JobShown(TypedDict):
     waits: str
     machines: list[JobMachine]
     notes: list[str]
+    command: JobCommand | None
 
 
 class JobPage(TypedDict):
@@ -724,11 +734,13 @@ class SellerOutlook(TypedDict):
 
 
 class RunsAt(TypedDict):
-    """This node's runs at one seller: those under way or unfetched, and how many are `frozen`."""
+    """This node's runs at one seller: those under way, how many of them are `frozen`, and the
+    `finished` ones whose results wait there."""
 
     peer: str
     runs: int
     frozen: int
+    finished: int
     connected: bool
 
 
@@ -742,6 +754,7 @@ class Prepaid(TypedDict):
     committee_unreachable: bool
     outlook: list[SellerOutlook] | None
     runs: list[RunsAt]
+    selling: int
     owes: int
     is_owed: int
 

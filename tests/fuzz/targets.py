@@ -81,6 +81,7 @@ from protocols.light_formed import FormedProof, decode_formed_proof, encode_form
 from protocols.light_state import decode_state, verify_state
 from protocols.messages import VIEW_CHANGE_BYTES_MAX
 from protocols.presence import read_presence
+from protocols.programs.manifest import decode_manifest
 from protocols.requests import parse_request
 from protocols.task_logs import RunReport, decode_report
 from protocols.votes.answers import InvalidAnswers, parse_form, unpack
@@ -88,7 +89,7 @@ from protocols.votes.fold import Vote, count_votes
 from tests.crdt.logs import NETWORK as LOGS_NETWORK
 from tests.crdt.logs import record_frames
 from tests.environments.samples import make_descriptions
-from tests.fuzz import actors, calls, cores, documents, economy, links, seeds, spaces
+from tests.fuzz import actors, calls, cores, documents, economy, links, programs, seeds, spaces
 from tests.fuzz.vectors import load_vectors
 
 Kinds = tuple[type[Exception], ...]
@@ -367,6 +368,8 @@ TARGETS: dict[str, Target] = {
     "briefed_task": Target(load_task, (InvalidBytes,), economy.list_briefed_tasks),
     "file_message": Target(file_messages.decode_file_message, (InvalidBytes,), make_file_messages),
     "call_message": Target(decode_call_message, (InvalidBytes,), calls.make_messages),
+    "manifest": Target(decode_manifest, (InvalidBytes,), programs.make_manifests),
+    "command_message": Target(programs.read_message, (InvalidBytes,), programs.make_messages),
     "call_record": Target(calls.read_record, (InvalidBytes,), calls.make_records),
     "call_socket": Target(calls.read_response, (httpx.TransportError,), calls.make_responses),
     "model_call": Target(calls.meter_call, (InvalidBytes,), calls.make_calls),

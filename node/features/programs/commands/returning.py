@@ -84,8 +84,9 @@ def fetch(prefix: str, accepts: bool, home: Path | None) -> int:
         project = _open_project(job)
         with closing(project.history), explain_delivery(name):
             report, state = Report(), "accepted"
-            is_delivered = job.command is None or project.history.get(f"job {name}", b"base") == b""
-            if not (accepts and is_delivered and project.history.read(f"job {name} aside")):
+            is_delivered = project.history.get(f"job {name}", b"base") == b""
+            has_aside = is_delivered and project.history.read(f"job {name} aside")
+            if not (accepts and (job.command is None or has_aside)):
                 report, state = _fetch(link, job, project)
             if accepts:
                 report.set_aside.clear()

@@ -1,0 +1,276 @@
+"""`econode exec` on a network that `up` and `join` have made."""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import venv
+from contextlib import closing
+from pathlib import Path
+from subprocess import PIPE
+
+import pytest
+
+import econode
+from devnet.bench.jobs.lab import Lab
+from econode.client.transport import finish
+from econode.machine.machine_size import read_memory_bytes
+from node.containers.bubblewrap import NOT_INSTALLED
+from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.programs.samples import SAMPLES
+from tests.features.programs.test_folders import read_tree
+from tests.waiting import wait_until
+
+ECONODE = str(Path(sys.executable).with_name("econode"))
+GATED = "echo begun | tee -a starts.txt; until [ -e gate ]; do sleep .1; done; rm gate; echo ended"
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    size = {"ECONODE_AGENT_WORKERS": "4", "ECONODE_AGENT_CORES": "4"}
+    with closing(Lab(tmp_path_factory.mktemp("pair"), ["buyer", "seller"], size)) as lab:
+        lab.pair()
+        venv.create(lab.folder / "environment", symlinks=True)
+        lab.peer_ids = {name: lab.type(name, "id")["peer_id"] for name in lab.names}
+        yield lab
+        assert lab.count_burned() == 0
+
+
+class User:
+    def __init__(self, lab, folder):
+        self.lab, self.folder, self.processes = lab, folder, []
+        self.variables = {
+            "ECONODE_HOME": str(lab.folder / "buyer"),
+            "ECONODE_CACHE": str(lab.folder / "cache"),
+            "VIRTUAL_ENV": str(lab.folder / "environment"),
+            "PATH": f"{lab.folder}/environment/bin:{os.defpath}",
+        }
+
+    def start(self, *words, **streams):
+        streams = {"stdin": PIPE, "stdout": PIPE, "stderr": PIPE} | streams
+        process = subprocess.Popen(
+            [ECONODE, *words], cwd=self.folder, env=self.variables, **streams
+        )
+        self.processes.append(process)
+        return process
+
+    def type(self, *words, given=b"", code=0):
+        out, errors = (process := self.start(*words)).communicate(given, 120)
+        assert process.returncode == code, errors.decode()
+        return out.decode(errors="surrogateescape"), errors.decode()
+
+    def sh(self, script, *options, **more):
+        return self.type("exec", "-y", *options, "--", "sh", "-c", script, **more)
+
+    def begin(self, script=GATED):
+        process = self.start("exec", "-y", "sh", "-c", script)
+        assert process.stdout.readline() == b"begun\n"
+        return process
+
+    def open_gate(self):
+        marks = self.lab.folder.glob("seller/commands/*/checkouts/*/starts.txt")
+        max(marks, key=lambda path: path.stat().st_ctime).with_name("gate").touch()
+
+    def read_job(self):
+        with self.lab.connect("buyer") as node:
+            return node.jobs.list(limit=1)["jobs"][0]
+
+    def wait_idle(self):
+        def is_idle(node):
+            return [x["free_cores"] for x in node.ask("GET", "/v1/commands/bids")["bids"]] == [4]
+
+        self.lab.wait("buyer", is_idle, "see the seller idle")
+
+
+@pytest.fixture
+def user(lab, tmp_path):
+    (tmp_path / "project").mkdir()
+    user = User(lab, tmp_path / "project")
+    user.wait_idle()
+    yield user
+    for process in user.processes:
+        with process:
+            process.kill()
+
+
+def test_streams_files_and_the_exit_code_pass_through(user):
+    data = os.urandom(3_000_000)
+    script = "cat; echo $PWD $X $(nproc) >&2; echo 1 | tee a.csv > b.py; exit 3"
+    out, errors = user.sh(script, "--env", "X=y", "--cores", "2", given=data, code=3)
+    assert os.fsencode(out) == data
+    assert f"\n{user.folder} y 2\n" in errors
+    assert (list(read_tree(user.folder)), "wrote a.csv" in errors) == (["a.csv"], True)
+    job = user.read_job()
+    assert (job["state"], job["command"]["exit_code"], job["held"]) == ("failed", 3, 0)
+    assert job["machines"][0]["paid"] == pytest.approx(2 * job["machines"][0]["run_ms"] / 10_000)
+    user.type("job", "fetch", job["id"][:6], "--accept")
+    assert sorted(os.listdir(user.folder)) == ["a.csv", "b.py"]
+
+
+@pytest.mark.parametrize(
+    ("words", "cause"),
+    [
+        ("true", "--yes agrees"),
+        ("-y no-such-program", "no-such-program"),
+        ("-y ./foreign", "built for i386"),
+        ("-y --cores 9 true", "only 4 cores"),
+    ],
+)
+def test_a_known_obstacle_is_named_before_the_folder_is_sent(user, words, cause):
+    content = b"\x7fELF".ljust(18) + b"\x03\0" + os.urandom(16)
+    (user.folder / "foreign").write_bytes(content)
+    assert cause in user.type("exec", *words.split(), code=125)[1]
+    stores = user.lab.folder.glob("seller/commands/*/chunks*")
+    assert not any(content in path.read_bytes() for path in stores)
+
+
+def test_a_terminal_gets_colours_and_no_other_sequences(user):
+    outer, inner = os.openpty()
+    script = r"[ -t 1 ] && printf '\033[31mred\033]52;c;AA\007\033[6n'"
+    assert user.start("exec", "-y", "sh", "-c", script, stdout=inner).wait(60) == 0
+    assert os.read(outer, 99) == b"\x1b[31mred\x1b[0m"
+    os.close(outer)
+    os.close(inner)
+
+
+def test_ctrl_c_reaches_the_program_and_a_second_one_kills_it(user):
+    process = user.begin(f"trap 'echo saved | tee state.txt' INT; {GATED}")
+    process.send_signal(signal.SIGINT)
+    assert process.stdout.readline() == b"saved\n"
+    process.send_signal(signal.SIGINT)
+    assert (process.wait(60), (user.folder / "state.txt").exists()) == (130, True)
+
+
+def test_a_command_waits_for_cores_and_a_killed_one_frees_them(user):
+    first, second = user.begin(), user.start("exec", "true")
+    assert b"busy" in second.stderr.readline()
+    first.kill()
+    assert second.wait(60) == 0
+
+
+def test_a_budget_stops_the_command_and_its_files_come(user):
+    assert "raise the budget" in user.sh(GATED, "--budget", "1", code=125)[1]
+    assert (user.read_job()["paid"], os.listdir(user.folder)) == (1, ["starts.txt"])
+
+
+def test_a_command_outlasts_a_pause_and_a_kill_of_its_own_node(lab, user):
+    process = user.begin()
+    lab.type("seller", "share", "pause")
+    lab.wait("buyer", lambda node: node.tabs()["prepaid"]["runs"][0]["frozen"], "see it frozen")
+    lab.nodes["buyer"].kill()
+    lab.start("buyer")
+    lab.type("seller", "share", "resume")
+    user.open_gate()
+    assert (process.communicate(timeout=90)[0], process.returncode) == (b"ended\n", 0)
+    assert (user.folder / "starts.txt").read_text() == "begun\n"
+
+
+def test_a_detached_commands_files_come_while_it_runs_and_after_a_crash(lab, user):
+    def has_logged(word):
+        return lambda node: word in node.ask("GET", f"/v1/jobs/{job}/log")["text"]
+
+    job = user.sh(f"{GATED}; tee last.txt; sleep 999", "--detach", given=b"input")[0].strip()
+    lab.wait("buyer", has_logged("begun"), "get the log")
+    assert "still running" in user.type("job", "fetch", job)[1]
+    assert os.listdir(user.folder) == ["starts.txt"]
+    token = lab.type("buyer", "token", "new", "other", "--may", "trade", "--spend", "9")["secret"]
+    with lab.connect("buyer") as node:
+        url = finish(node._caller._look()).url
+    with econode.connect(url=url, token=token) as other, pytest.raises(econode.Refused):
+        other.ask("GET", f"/v1/jobs/{job}/log")
+    user.open_gate()
+    lab.wait("buyer", has_logged("input"), "get the log")
+    lab.nodes["seller"].kill()
+    lab.start("seller")
+    assert user.type("job", "logs", job, "-f", code=1)[0] == "begun\nended\ninput"
+    user.type("job", "fetch", job)
+    assert (user.folder / "last.txt").read_text() == "input"
+    wait_until(lambda: user.read_job()["state"] == "failed", "the job's end", 60)
+
+
+def test_a_cancelled_job_frees_the_seller(user):
+    user.type("job", "cancel", user.sh(GATED, "--detach")[0].strip())
+    user.wait_idle()
+    assert user.read_job()["state"] == "cancelled"
+
+
+def test_each_spreads_lists_failures_and_resumes(user):
+    names = ["bad", "a b", "$(c)", "-d", "e'\"", *"fghi"]
+    for name in names:
+        (user.folder / f"{name}.in").write_text(name)
+    # The runs at home wait until a partner's result has arrived.
+    script = """[ -z "$ECONODE_HOME" ] || until ls ./*.txt >/dev/null 2>&1; do sleep .1; done
+    echo {/.}; grep -qv bad {} && cp {} {.}.txt; code=$?; echo {/.}; exit $code"""
+    options = "--each", "*.in", "--memory", f"{read_memory_bytes() // 4}B"
+    out, errors = user.sh(script, *options, code=1)
+    lines = out.splitlines()
+    assert (lines[::2], sorted(lines[1::2])) == (lines[1::2], sorted(names))
+    assert all(part in errors for part in ("failed: bad.in: exit code 1", "8 of 9", " here"))
+    user.type("job", "fetch", user.read_job()["id"], "--accept")  # odd names are set aside
+    (user.folder / "bad.in").write_text("good")
+    assert user.sh(script, *options, "--resume")[0] == "bad\nbad\n"
+    assert all(x.with_suffix(".txt").read_text() == x.read_text() for x in user.folder.glob("*.in"))
+
+
+def test_grants_hold_until_they_are_revoked(lab, user, tmp_path):
+    (models := tmp_path / "models").mkdir()
+    (models / "weights").write_text("begun\n")
+    buyer = lab.peer_ids["buyer"]
+    rights = lab.type("seller", "peers", "--grant", buyer, "--free", "--read", f"m={models}")
+    assert [each["right"] for each in rights["rights"]] == ["free", "read"]
+    process = user.begin("! touch /shared/m/x && cat /shared/m/weights; sleep 999")
+    assert lab.type("seller", "peers", "--revoke", buyer) == {"rights": []}
+    assert b"withdrawn" in process.communicate(timeout=60)[1]
+    assert (process.returncode, user.read_job()["paid"]) == (125, 0)
+    user.sh("test -e /shared/m", code=1)
+
+
+@pytest.fixture(scope="class")
+def trusted(lab):
+    lab.type("buyer", "peers", "--trust", lab.peer_ids["seller"])
+    yield
+    lab.type("buyer", "peers", "--untrust", lab.peer_ids["seller"])
+
+
+@pytest.mark.usefixtures("trusted")
+class TestTrusted:
+    @pytest.mark.parametrize("name", SAMPLES)
+    def test_a_program_equals_its_run_at_home(self, user, tmp_path, name):
+        command, files = SAMPLES[name]
+        needed = [command.split()[0], *["cc"] * ("Makefile" in files)]
+        if not all(shutil.which(each, path=user.variables["PATH"]) for each in needed):
+            pytest.skip("this system lacks the program")
+        for path, text in files.items():
+            (user.folder / path).write_text(text)
+        home = shutil.copytree(user.folder, tmp_path / "home")
+        done = subprocess.run(command.split(), cwd=home, env=user.variables, stdout=PIPE, text=True)
+        assert done.returncode in (0, 7)
+        assert user.type("exec", "-y", *command.split(), code=done.returncode)[0] == done.stdout
+        assert read_tree(user.folder) == read_tree(home)
+
+
+def test_a_seller_that_shared_before_runs_no_command_until_it_agrees(lab, user):
+    config = lab.folder / "seller" / "config.toml"
+    config.write_text(config.read_text().replace('commands = "on"', ""))
+    lab.type("seller", "share", "on")
+    assert "econode share" in user.sh("true", code=125)[1]
+    lab.type("seller", "share", "--commands")
+    user.sh("true")
+
+
+def test_both_owners_learn_that_containers_do_not_work(lab, user, tmp_path):
+    lab.nodes["seller"].kill()
+    hiding = "import shutil; find = shutil.which\n"
+    hiding += "shutil.which = lambda name, **more: None if name == 'bwrap' else find(name, **more)"
+    (tmp_path / "sitecustomize.py").write_text(hiding)
+    lab.environment["PYTHONPATH"] = str(tmp_path)
+    lab.start("seller")
+
+    def has_remedy(text):
+        return NOT_INSTALLED in text
+
+    lab.wait(
+        "seller", lambda x: any(map(has_remedy, x.ask("GET", "/v1/status")["warnings"])), "warn"
+    )
+    wait_until(lambda: has_remedy(user.sh("true", code=125)[1]), "the remedy", 60)

@@ -1,0 +1,44 @@
+"""A seller's quota takes caches first, and never a result that was not fetched."""
+
+import os
+from types import SimpleNamespace
+
+import pytest
+
+from node.features.programs import storage
+from node.features.programs.hosted import HostedCommand, Record
+from node.folders.chunking import cut_bytes
+from node.home.config import Config, Storage
+from node.machine.clock import read_clock_ms
+from protocols.programs.manifest import Entry, Kind, encode_manifest
+from protocols.programs.messages import Outcome
+
+MB = 1_000_000
+
+
+def store_folder(space):
+    content, chunks = cut_bytes(os.urandom(3 * MB))
+    recipe, parts = cut_bytes(encode_manifest([Entry(b"a", Kind.FILE, content)]))
+    space.store.put(chunks | parts)
+    space.store.note_use(recipe)
+    return recipe, list(chunks)
+
+
+async def test_the_quota(tmp_path, monkeypatch):
+    monkeypatch.setattr(storage, "_RECENT_SECONDS", -1)
+    config = Config(storage=Storage(command_bytes_max=20 * MB))
+    disk = storage.CommandStorage(
+        SimpleNamespace(home=SimpleNamespace(path=tmp_path), config=config)
+    )
+    space, other = disk.open_space(b"a" * 32), disk.open_space(b"b" * 32)
+    (_, cached), (changes, result) = store_folder(space), store_folder(space)
+    record = Record(b"job", b"/p", (), outcome=Outcome(0, "", changes), ended_ms=read_clock_ms())
+    space.commands[b"run"] = HostedCommand(tmp_path / "run", record)
+    assert all(other.store.flag_lacking(cached))
+    await disk.make_room(space, 5 * MB)
+    with pytest.raises(OSError, match="command_bytes_max"):
+        await disk.make_room(space, 9 * MB)
+    assert all(space.store.flag_lacking(cached))
+    assert not any(space.store.flag_lacking(result))
+    record.is_fetched = True
+    await disk.make_room(space, 9 * MB)

@@ -1,0 +1,30 @@
+"""Seeds and readers for the decoders of `econode exec`."""
+
+import msgspec
+import zstandard
+
+from protocols.programs import messages
+from protocols.programs.manifest import Entry, Kind, encode_manifest, make_key
+
+
+def make_manifests():
+    entries = [Entry(b"a", Kind.FOLDER), Entry(b"a/b", Kind.FILE, make_key(b"x"), 0o644, 1)]
+    return [encode_manifest([*entries, Entry(b"c", Kind.LINK, b"a"), Entry(b"d", Kind.DELETED)])]
+
+
+def read_message(data):
+    """A frame as it is, or else the content of one."""
+    frame = data if data.startswith(zstandard.FRAME_HEADER) else zstandard.compress(data)
+    message = messages.decode(frame, messages.Request | messages.Response)
+    list(messages.split_log(getattr(message, "log", b"")))
+
+
+def make_messages():
+    log = messages.LOG_HEAD.pack(1, 2) + b"hi"
+    made = (
+        messages.Probe(b"python", b"/p", "", b""),
+        messages.Chunks([b"x"]),
+        messages.Input(bytes(16), 0, b"x", True, False),
+        messages.Progress(True, "", log, messages.Outcome(0, "", b"")),
+    )
+    return [*map(messages.encode, made), *map(msgspec.msgpack.encode, made)]
