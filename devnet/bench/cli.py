@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
+from devnet.bench.exec_command import commands
 from devnet.bench.jobs.command import jobs
 from devnet.bench.owner_command import owner
 from devnet.bench.work.scale_command import scale
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 app = make_app("Benchmark this machine and the node. docs/performance.md explains each figure.")
 app.command("jobs")(jobs)
 app.command("owner")(owner)
+app.command("exec")(commands)
 app.command("scale")(scale)
 
 DirectoryOption = Annotated[
@@ -34,31 +36,6 @@ _Repeated = Annotated[
     int, typer.Option(min=1, max=100, help="How often each measurement is repeated.")
 ]
 _Measured = Annotated[int, typer.Option(min=1, max=100, help="How often each is measured.")]
-
-
-@app.command("exec")
-def commands(
-    rounds: _Measured = 3,
-    sizes: Annotated[
-        bool,
-        typer.Option("--sizes", help="Also 50,000 files, and one of 5 GB; needs 20 GB of disk."),
-    ] = False,
-    directory: DirectoryOption = None,
-    json: JsonOption = False,
-) -> None:
-    """Measure `econode exec` beside rsync and ssh, at 20 Mbit/s and 40 ms.
-
-    It needs root on Linux, ip, nft, rsync and OpenSSH with its server.
-
-    \b
-    Example:
-      econode bench exec --rounds 1
-    """
-    from devnet.bench.commands import measure
-    from devnet.bench.report import render
-
-    report = measure(rounds, sizes, directory)
-    show(report, json, lambda: render(report))
 
 
 @app.command("limits")

@@ -15,6 +15,9 @@ CACHES = frozenset({b"__pycache__", b".pytest_cache", b".mypy_cache", b".ruff_ca
 READ_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 _CHUNK_BYTES_MIN = 8 << 10
 _CUTTER = FastCDC(32 << 10, min_size=_CHUNK_BYTES_MIN, max_size=CHUNK_BYTES_MAX)
+_COARSE_CUTTER = FastCDC(192 << 10, min_size=160 << 10, max_size=CHUNK_BYTES_MAX)
+_COARSE_BYTES = 1 << 30
+"""Larger files get larger chunks, since each key takes memory on both sides."""
 _READ_BYTES = 2 << 20
 _BATCH_KEYS = 8_192
 
@@ -38,12 +41,13 @@ def cut_bytes(data: bytes) -> tuple[bytes, dict[bytes, bytes]]:
 
 
 def _cut(read: Callable[[int], bytes], size: int) -> Iterator[bytes]:
+    cutter = _COARSE_CUTTER if size > _COARSE_BYTES else _CUTTER
     rest = b""
     while size > 0 and (more := read(min(size, _READ_BYTES))):
         size -= len(more)
         rest += more
         if len(rest) > _CHUNK_BYTES_MIN:
-            *whole, rest = (bytes(chunk.data) for chunk in _CUTTER.cut_buf(rest))
+            *whole, rest = (bytes(chunk.data) for chunk in cutter.cut_buf(rest))
             yield from whole
     if rest:
         yield rest

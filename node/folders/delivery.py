@@ -29,7 +29,7 @@ from node.problem import Problem
 from protocols.programs import manifest
 from protocols.programs.manifest import Entry, Kind
 
-CHANGED_HERE = "it has also changed here"
+CHANGED_HERE = "it has also changed here, or was not sent"
 CODE = "a program might run it as code"
 UNKNOWN = "it is of no known kind of data"
 YOURS = "it would replace or delete a file of yours"
@@ -274,7 +274,9 @@ class Delivery:
                 source = staged.get(entry.path, b"")
                 expected = {_identify(base.get(entry.path)), placed.get(entry.path)}
                 if reason := self._judge(entry, source, expected):
-                    aside[self._set_aside(entry, source, reason)] = msgspec.msgpack.encode(entry)
+                    path = self._set_aside(entry, source, reason)
+                    if not (self._part and reason == CHANGED_HERE):  # it would undo other runs
+                        aside[path] = msgspec.msgpack.encode(entry)
                 else:
                     self._apply(entry, source, may_execute=self._is_trusted)
                     delivered[entry.path] = _identify(entry)

@@ -259,8 +259,8 @@ def _list_folder(path: bytes) -> set[bytes]:
 
 
 def _judge_name(name: bytes) -> str:
+    if name in (b".venv", b"node_modules"):
+        return "it is an environment"
     if name.startswith(b"."):
         return "it is hidden"
-    if name == b"node_modules":
-        return "it is an environment"
     return SECRET if is_private(os.fsdecode(name)) else ""

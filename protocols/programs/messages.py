@@ -33,7 +33,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """A command, to be run in the union of the `manifests` at the buyer's `path`.
 
     `terminals` are the streams that go to a terminal of `size` rows and columns. A command that
-    `is_one_of_many` shares its large files with the others, read-only.
+    `is_one_of_many` shares its large files with the others, read-only. With `is_merged`, standard
+    error goes into standard output, which keeps their order.
     """
 
     job: bytes
@@ -45,6 +46,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     has_input: bool = False
     terminals: tuple[Literal[1, 2], ...] = ()
     size: tuple[_Side, _Side] = (0, 0)
+    is_merged: bool = False
     is_one_of_many: bool = False
 
 

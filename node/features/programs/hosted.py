@@ -16,6 +16,7 @@ from protocols.programs.messages import BATCH_BYTES, LOG_HEAD, Input, Outcome, s
 
 INPUT_AHEAD_BYTES_MAX = 2 << 20
 """The standard input that is taken before the command reads it, unless it is spooled."""
+_FROZEN = "it is frozen at no cost: the owner has paused sharing, or the credits have run out"
 _TAIL_BYTES = 64 << 10
 
 
@@ -61,7 +62,7 @@ class HostedCommand:
     def phase(self) -> str:
         if self.record.outcome is not None:
             return ""
-        return "it is frozen, at no cost" if self.turn and self.turn.is_frozen else self._phase
+        return _FROZEN if self.turn and self.turn.is_frozen else self._phase
 
     def set_phase(self, phase: str) -> None:
         self._phase = phase

@@ -36,8 +36,8 @@ class Streams:
         self._outputs: dict[int, int] = {}
         for stream in (STDOUT, STDERR):
             is_terminal = stream in order.terminals
-            if is_terminal and stream == STDERR and STDOUT in order.terminals:
-                self.inner.append(self.inner[STDOUT])  # one terminal keeps their order
+            if stream == STDERR and order.is_merged:
+                self.inner.append(self.inner[STDOUT])
                 break
             outer, inner = os.openpty() if is_terminal else os.pipe()
             held.callback(os.close, outer)

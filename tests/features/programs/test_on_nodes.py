@@ -113,6 +113,7 @@ def test_streams_files_and_the_exit_code_pass_through(user):
     [
         ("true", "--yes agrees"),
         ("-y no-such-program", "no-such-program"),
+        ("-y A=1 env", "--env"),
         ("-y ./foreign", "built for i386"),
         ("-y --cores 9 true", "only 4 cores"),
     ],
@@ -132,6 +133,12 @@ def test_a_terminal_gets_colours_and_no_other_sequences(user):
     assert os.read(outer, 99) == b"\x1b[31mred\x1b[0m"
     os.close(outer)
     os.close(inner)
+
+
+def test_two_streams_into_one_pipe_keep_their_order(user):
+    script = "for n in 1 2 3; do printf o$n; printf e$n >&2; done"
+    process = user.start("exec", "-y", "sh", "-c", script, stderr=subprocess.STDOUT)
+    assert b"o1e1o2e2o3e3" in process.communicate(timeout=60)[0]
 
 
 def test_ctrl_c_reaches_the_program_and_a_second_one_kills_it(user):
@@ -200,8 +207,8 @@ def test_each_spreads_lists_failures_and_resumes(user):
     for name in names:
         (user.folder / f"{name}.in").write_text(name)
     # The runs at home wait until a partner's result has arrived.
-    script = """[ -z "$ECONODE_HOME" ] || until ls ./*.txt >/dev/null 2>&1; do sleep .1; done
-    echo {/.}; grep -qv bad {} && cp {} {.}.txt; code=$?; echo {/.}; exit $code"""
+    script = """[ -d /run/container ] || until ls ./*.txt >/dev/null 2>&1; do sleep .1; done
+    echo {/.}$ECONODE_HOME; grep -qv bad {} && cp {} {.}.txt; code=$?; echo {/.}; exit $code"""
     options = "--each", "*.in", "--memory", f"{read_memory_bytes() // 4}B"
     out, errors = user.sh(script, *options, code=1)
     lines = out.splitlines()

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 
 from node.commands.common import hint, make_printable
-from node.folders.delivery import CHANGED_HERE, Report
+from node.folders.delivery import CHANGED_HERE, CODE, UNKNOWN, YOURS, Report
 from node.folders.scanning import RESULTS
 from node.schemas.needs import tell_count
 from node.text.terminal import TerminalFilter
@@ -88,12 +88,14 @@ class Display:
         if report.refused:
             self.say(f"not delivered: {describe_reasons(report.refused)}")
         if report.set_aside:
-            remedy = f"To apply all that: econode job fetch {job} --accept"
-            if set(report.set_aside.values()) != {CHANGED_HERE}:
-                remedy = f"Next time, see --outputs and `econode peers --trust`. {remedy}"
-            self.say(
-                f"set aside in {RESULTS}/{job}: {describe_reasons(report.set_aside)}. {remedy}"
-            )
+            reasons = set(report.set_aside.values())
+            text = f"set aside in {RESULTS}/{job}: {describe_reasons(report.set_aside)}."
+            if not reasons.isdisjoint((UNKNOWN, YOURS)):
+                text += " Any data arrives in a folder that --outputs names."
+            if CODE in reasons:
+                text += " Code and pickles arrive after `econode peers --trust`."
+            over = ", over your own versions" * (CHANGED_HERE in reasons)
+            self.say(f"{text} To apply them{over}: econode job fetch {job} --accept")
 
 
 class Meter:

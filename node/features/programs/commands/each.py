@@ -41,6 +41,17 @@ _AWAY_SECONDS_MIN = 20.0
 least this long."""
 _TRANSFERS_AT_ONCE = 4
 _STOP_SECONDS = 5.0
+_NEEDED = (
+    "PATH",
+    "HOME",
+    "USER",
+    "TMPDIR",
+    "TZ",
+    "VIRTUAL_ENV",
+    "PYTHONPATH",
+    "PYENV_VERSION",
+    "LD_LIBRARY_PATH",
+)
 
 _Output = Mapping[int, IO[bytes]]
 _Run = Callable[[Item, _Output], str]
@@ -55,6 +66,15 @@ class _Partner:
     transfers: threading.Semaphore = field(
         default_factory=partial(threading.Semaphore, _TRANSFERS_AT_ONCE)
     )
+
+
+def _list_own_variables() -> dict[str, str]:
+    """The variables that a run here needs. Others would make it differ from a partner's."""
+    prefix = os.environ.get("CONDA_PREFIX") or "\0"
+    needed = {
+        name: value for name, value in os.environ.items() if name in _NEEDED or prefix in value
+    }
+    return needed | {"LANG": "C.UTF-8"}
 
 
 class Each:
@@ -77,6 +97,7 @@ class Each:
         self._places = Counter[str]()
         self._report = Report()
         self._processes: set[subprocess.Popen[bytes]] = set()
+        self._own_variables = _list_own_variables()
         self._fault: BaseException | None = None
 
     def _make_item(self, number: int, text: str) -> Item:
@@ -242,7 +263,7 @@ class Each:
             line += f"; partners: {describe_changes(self._report)}"
         self._display.say(line + "; --resume runs only the failed inputs" * bool(failed))
         self._display.tell_leftovers(self._report, self._launch.job)
-        return int(bool(failed))
+        return int(bool(failed or self._report.set_aside))
 
     # --- workers ----------------------------------------------------------------------------------
 
@@ -291,7 +312,7 @@ class Each:
                 stdin=subprocess.DEVNULL,
                 stdout=output[STDOUT],
                 stderr=output[STDERR],
-                env=os.environ | variables | self._options.variables,
+                env=self._own_variables | variables | self._options.variables,
                 start_new_session=True,
             )
             self._processes.add(process)

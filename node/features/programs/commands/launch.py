@@ -101,9 +101,10 @@ class Launch:
         first, self._first_bids = self._first_bids, None
         known = self.project.history.read("sellers")
 
-        def rank(bid: CommandBid) -> tuple[bool, bool, float]:
+        def rank(bid: CommandBid) -> tuple[bool, bool, bool, float]:
             cores = self.options.cores or max(1, bid.free_cores)
-            return bid.free_cores < cores, bid.peer.encode() not in known, bid.rank / cores
+            is_new = bid.peer.encode() not in known
+            return bid.free_cores < cores, bid.rate > 0, is_new, bid.rank / cores
 
         return sorted(first.result() if first else self._ask_bids(), key=rank)
 
@@ -199,12 +200,26 @@ class Launch:
         )
 
 
-def explain_no_seller(problems: Sequence[Problem]) -> Problem:
+def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem:
     if problems:
         reasons = "; ".join(problem.detail for problem in problems)
-        return Problem("no-seller", f"no partner can run this command. {reasons}")
+        return Problem(
+            "no-seller",
+            f"no partner can run this command. {reasons}",
+            remedy=_guess_mistake(program),
+        )
     remedy = "a partner begins by `econode share on`, or ends a pause by `econode share resume`"
     return Problem("no-seller", "no partner shares its machine now", remedy=remedy)
+
+
+def _guess_mistake(program: str) -> str:
+    if os.path.exists(program):
+        return ""
+    if " " in program:
+        return "for a line of shell, write: -- sh -c 'LINE'"
+    if "=" in program:
+        return "give variables by --env NAME=VALUE"
+    return f"{program} is not in your folder either" if program.startswith(".") else ""
 
 
 def _is_named(bid: CommandBid, text: str) -> bool:

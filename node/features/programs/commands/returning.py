@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
+from econode.machine.cache_folder import find_cache
 from node.commands.common import shorten
 from node.commands.naming import name_end
 from node.features.jobs.routes import SHOW
@@ -51,7 +52,8 @@ def explain_delivery(job: str) -> Iterator[None]:
 def _find_command(link: Link, job: JobShown) -> RemoteCommand:
     """The job's command, once its seller has responded."""
     if job.command is None:
-        detail = f"job {shorten(job.id)} has begun no single command at a partner"
+        detail = f"job {shorten(job.id)} has no log or files at a partner; "
+        detail += "only an `exec` without --each has"
         raise Problem("not-found", detail, remedy="see `econode job list`")
     link.job = job.id
     seller = Seller(link, job.command.seller, name_end(job.command.seller))
@@ -93,6 +95,8 @@ def fetch(prefix: str, accepts: bool, home: Path | None) -> int:
                 report.add(Delivery(project, name).accept())
     where = "" if project.folder == os.getcwd() else f" in {project.folder}"
     display.say(f"{state}; {describe_changes(report)}{where}")
+    if accepts and report.applied:
+        display.say(f"any earlier versions stay in {find_cache() / 'replaced'} for a week")
     display.tell_leftovers(report, name)
     return 0
 

@@ -19,7 +19,7 @@ from node.features.programs.schemas import CommandBid
 from node.folders.scanning import FileChanged
 from node.problem import Problem
 from node.schemas.needs import tell_count
-from protocols.programs.messages import BATCH_BYTES, Done, Input, Interrupt, Order
+from protocols.programs.messages import BATCH_BYTES, STDOUT, Done, Input, Interrupt, Order
 
 _BID_SECONDS, _BIDS_BEFORE_QUEUEING = 2.0, 30
 _SCANS_MAX = 3
@@ -34,9 +34,10 @@ def run_single(launch: Launch) -> int:
         launch.confirm([bid])
         seller = launch.reach(bid)
         cores = launch.options.cores or bid.free_cores or bid.cores
+        verb = "runs" if bid.free_cores >= cores else "will run"
         price = f"{3_600 * bid.rate * cores:,.0f} credits an hour" if bid.rate else "free"
         launch.display.say(
-            f"job {launch.job} runs at {seller.name} on {tell_count(cores, 'core')}, for {price}"
+            f"job {launch.job} {verb} at {seller.name} on {tell_count(cores, 'core')}, for {price}"
         )
         order = _make_order(launch, _upload(launch, seller))
     except (Problem, OSError, KeyboardInterrupt) as error:
@@ -64,11 +65,12 @@ def _choose(launch: Launch) -> CommandBid:
             busy.append(bid)
         if not busy:
             break
-        launch.display.say_once("all partners are busy; the command waits for free cores")
+        who = f"{launch.reach(busy[0]).name} is" if len(busy) == 1 else "all partners are"
+        launch.display.say_once(f"{who} busy; the command waits for free cores")
         if len(busy) == 1 or round_number >= _BIDS_BEFORE_QUEUEING:
             return busy[0]
         time.sleep(_BID_SECONDS)
-    raise explain_no_seller(problems)
+    raise explain_no_seller(problems, launch.options.argv[0])
 
 
 def _upload(launch: Launch, seller: Seller) -> bytes:
@@ -95,6 +97,7 @@ def _make_order(launch: Launch, manifest: bytes) -> Order:
         manifests=(manifest,),
         has_input=_has_input(launch),
         terminals=tuple(terminals),
+        is_merged=not options.is_detached and os.path.sameopenfile(1, 2),
         size=(min(rows, 1_000), min(columns, 1_000)),
     )
 
@@ -113,11 +116,20 @@ def _has_input(launch: Launch) -> bool:
     return is_ready
 
 
+def _is_in_background() -> bool:
+    with suppress(OSError):
+        return os.tcgetpgrp(0) != os.getpgrp()
+    return False
+
+
 def _read_input() -> bytes:
     """Wait for input, and take all that is ready, up to one message."""
     data = b""
-    with suppress(OSError):  # a background job cannot read its terminal
+    with suppress(OSError):  # the terminal has gone
         while len(data) < BATCH_BYTES and select.select([0], [], [], 0.002 if data else None)[0]:
+            if _is_in_background():  # a read would stop this process
+                time.sleep(_PIPE_SECONDS)
+                continue
             more = os.read(0, BATCH_BYTES - len(data))
             data += more
             if not more or os.isatty(0):
@@ -152,7 +164,7 @@ def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
     launch.display.say(
         f"this machine may be off now. Later: `econode job logs {job}`, `econode job fetch {job}`"
     )
-    print(job)
+    launch.display.write(STDOUT, f"{job}\n".encode())
     return 0
 
 
