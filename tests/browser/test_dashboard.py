@@ -36,7 +36,7 @@ def test_every_view_says_what_the_api_says_while_a_job_runs(network, scene, open
     assert rows.count() == len(stake)
     for row in rows.all():
         cells = row.locator("td").all_inner_texts()
-        assert cells[3].replace(",", "") == str(stake[cells[0].strip("…")].bonded)
+        assert cells[4].replace(",", "") == str(stake[cells[0].strip("…")].bonded)
 
 
 def test_the_network_is_drawn_with_links_committees_and_the_leader(network, scene, open_page):

@@ -1,16 +1,18 @@
 """A seller's quota takes caches first, and never a result that was not fetched."""
 
 import os
+import random
 from types import SimpleNamespace
 
 import pytest
 
 from node.features.programs import storage
 from node.features.programs.hosted import HostedCommand, Record
+from node.folders import chunking
 from node.folders.chunking import cut_bytes
 from node.home.config import Config, Storage
 from node.machine.clock import read_clock_ms
-from protocols.programs.manifest import Entry, Kind, encode_manifest
+from protocols.programs.manifest import CHUNK_BYTES_MAX, Entry, Kind, encode_manifest
 from protocols.programs.messages import Outcome
 
 MB = 1_000_000
@@ -22,6 +24,17 @@ def store_folder(space):
     space.store.put(chunks | parts)
     space.store.note_use(recipe)
     return recipe, list(chunks)
+
+
+def test_a_huge_file_has_few_chunks_and_an_insertion_changes_few(monkeypatch):
+    monkeypatch.setattr(chunking, "_COARSE_BYTES", MB)
+    data = random.Random(1).randbytes(20 * MB)
+    _, chunks = cut_bytes(data)
+    assert b"".join(chunks.values()) == data
+    assert max(map(len, chunks.values())) <= CHUNK_BYTES_MAX
+    assert len(chunks) < 130
+    _, changed = cut_bytes(data[:MB] + b"inserted" + data[MB:])
+    assert len(changed.keys() - chunks.keys()) < 10
 
 
 async def test_the_quota(tmp_path, monkeypatch):
