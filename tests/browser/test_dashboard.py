@@ -58,6 +58,7 @@ def test_the_network_is_drawn_with_links_committees_and_the_leader(network, scen
     assert read_figure(page, "members") == "4, survives 1"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("size", [DESK, PHONE], ids=["desk", "phone"])
 def test_500_peers_fit_the_picture_and_their_list_has_pages(scene, open_page, size):
     def add_peers(route):
@@ -125,7 +126,7 @@ def test_stake_falls_when_a_bond_burns(network, scene, open_page):
     assert "slashed 10,000" in row.inner_text()
 
 
-@pytest.mark.parametrize("scheme", ["light", "dark"])
+@pytest.mark.parametrize("scheme", ["light", pytest.param("dark", marks=pytest.mark.full)])
 def test_it_fits_a_phone(open_page, scene, scheme):
     page = open_page(PHONE, color_scheme=scheme)
     routes = [f"task/{scene.task}", f"auction/{scene.sold}", f"variable/{scene.variable}"]
@@ -140,6 +141,7 @@ def test_it_fits_a_phone(open_page, scene, scheme):
         assert page.evaluate(overflow) <= 0, f"{route} is wider than the screen"
 
 
+@pytest.mark.full
 def test_every_view_in_the_dark(open_page, scene):
     page = open_page(DESK, color_scheme="dark")
     for name in VIEWS:
