@@ -4,9 +4,9 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
-from node.home.folder import Home
 
 from devnet.bench.jobs.lab import Lab
+from node.home.folder import Home
 from tests.browser.conftest import require_browser
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.features.programs.test_on_nodes import User

@@ -407,6 +407,10 @@ class Network:
         lane.reset()
         lane.paused_s = time.monotonic() + LOOK_SECONDS
         if way is not None and not (serving or self._leave_to_packs(lane.program)):
+            if way.type == COMMITTEE_AWAY and self._direct.partners.has_able:
+                await self._direct.partners.look(
+                    is_due=True
+                )  # the warning names each seller's cause
             self._note_no_way(lane, way)
         return None
 

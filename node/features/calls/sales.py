@@ -113,6 +113,11 @@ class SoldRun:
     def count_unpaid(self) -> int:
         return max(0, self.compute_price() - self.paid)
 
+    def fills_window(self) -> bool:
+        # After a broken session, a result can be paid in full without a last bill.
+        is_settled = self.limit_ms and self.ended_ms is not None and not self.count_unpaid()
+        return self.is_in_window and not is_settled
+
 
 @dataclass(slots=True, eq=False)
 class Customer:

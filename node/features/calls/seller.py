@@ -412,7 +412,7 @@ class Seller:
         window = max(session.windows.get(capability, 0), choose_window(ware.jobs))
         session.windows[capability] = window
         runs = run.customer.runs.values()
-        unpaid = [each for each in runs if each.is_in_window and each.capability == capability]
+        unpaid = [each for each in runs if each.fills_window() and each.capability == capability]
         running = sum(each.ended_ms is None for each in unpaid)
         if not self._accepts_rates(run, ware, data) or running > window:
             self._wire.send(buyer, self._quote(buyer, capability))

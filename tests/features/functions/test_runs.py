@@ -16,6 +16,7 @@ from node.home.config import Calls, Config
 from node.problem import Problem
 from protocols.calls import accounts, messages
 from protocols.calls.rates import MICRO, round_up
+from protocols.calls.selling import choose_window
 from protocols.economy.tabs.rules import TERM_MS
 from tests.features.calls.test_cheats import play, rewrite
 from tests.features.calls.test_worlds import repeatable  # noqa: F401
@@ -315,6 +316,22 @@ def test_a_program_that_ends_cancels_its_run_unless_it_is_kept(tmp_path, is_kept
         if is_kept:
             await story.buy()
             assert (story.starts[1], story.read_signed("alice")) == (1, paid)
+
+    play(tmp_path, tell)
+
+
+def test_a_result_that_came_just_before_a_crash_leaves_the_whole_window(tmp_path):
+    async def tell(sim, _):
+        story = Story(sim, 3)
+        rewrite(sim, (messages.Pay, messages.Release), lambda _: None)
+        await story.buy(99)
+        await story.crash("alice", 1)
+        sim.tamper = lambda frame: frame
+        await pass_time(5)
+        assert len(list(story.seller.list_runs())) == 1
+        async with trio.open_nursery() as nursery:
+            for number in range(choose_window(story.jobs)):
+                nursery.start_soon(story.buy, number)
 
     play(tmp_path, tell)
 

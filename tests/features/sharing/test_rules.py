@@ -265,6 +265,7 @@ def test_a_block_reaches_the_invited_only_if_asked(tmp_path):
     me, ann, passing, bob, cy, new = (PrivateKey(bytes([n]) * 32) for n in range(6))
     node = SimpleNamespace(key=me, config=Config(), home=SimpleNamespace(path=tmp_path))
     node.main = MagicMock()  # its ledger has every account
+    node.services = MagicMock()
     blocking, named = Blocking(node), (compute_peer_id(ann.public),)
     pairs = ((me, ann), (passing, ann), (bob, passing))
     blocking._payers = {x.public: y.public for x, y in pairs} | {ann.public: None, cy.public: None}

@@ -1,0 +1,54 @@
+"""A node of the release before runs and one of today's buy direct calls from each other."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+import econode
+from tests.features.native.seller import needs_landlock
+from tests.system.network import Network, make_environment, wait_until
+from tests.system.releases import unpack_release
+
+pytestmark = needs_landlock
+BUYER = """\
+import sys, econode
+with econode.Executor(local=0, node=econode.connect(sys.argv[1])) as pool:
+    print(sum(pool.map(abs, range(-20, 0))))
+"""
+
+
+@pytest.fixture
+def network(tmp_path):
+    (folder := tmp_path / "homes").mkdir()
+    network = Network(folder, 2, semantics=7)
+    for node in network.nodes:
+        listen = json.dumps(network.list_listen(node))
+        settings = f"[network]\nlisten = {listen}\n[agent]\nprice_per_run_second = 0.1\n"
+        node.home.config_path.write_text(settings)
+    network.nodes[1].root = unpack_release("b6d4dc9e", tmp_path)
+    try:
+        network.start()
+        yield network
+    finally:
+        network.end()
+
+
+def run_python(node, *words):
+    """Runs with the node's own release."""
+    environment = make_environment(node.root)
+    command = [sys.executable, *words, node.home.path]
+    return subprocess.check_output(command, cwd=node.root, env=environment, text=True)
+
+
+def test_each_release_buys_from_the_other(network):
+    for seller in network.nodes:
+        run_python(seller, "-m", "node.cli", "share", "on", "--home")
+    for buyer in network.nodes:
+        with econode.connect(buyer.home.path) as node:
+            wait_until(lambda: node.plan("native")["asks"], "an offer")
+            assert run_python(buyer, "-c", BUYER) == "210\n"
+            (job,) = node.ask("GET", "/v1/jobs")["jobs"]
+        assert job["tasks"] == 0
+        assert sum(each["calls"] for each in job["machines"] if each["seller"]) >= 20
