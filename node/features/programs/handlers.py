@@ -12,7 +12,9 @@ from node.features.programs.bids import Bids
 from node.features.programs.buying import CommandPurchases
 from node.schemas.peer_ids import read_peer_id
 
-_Seller = Annotated[str | None, Query(max_length=64, description="The only PeerId to ask.")]
+_Seller = Annotated[
+    str | None, Query(min_length=1, max_length=64, description="The only PeerId to ask.")
+]
 
 
 class CommandHandlers(Handlers):

@@ -294,23 +294,20 @@ def test_a_kill_in_mid_stream_costs_that_call_alone(network, sell, victim):
     with connect(buyer, name) as client:
         assert [chat(client, name, max_tokens=9).usage.cost for _ in range(5)] == [6] * 5
         before = wait_agreed(network)
-        server.script.tokens, server.script.token_ms = 500, 100
+        server.script.tokens, server.script.token_ms = 500, 200
         stream = chat(client, name, stream=True, max_tokens=500)
         next(stream)
         killed.kill()
+        killed.start()  # until the next session, the other side takes it for an outage
         with pytest.raises((openai.APIError, httpx.HTTPError)):
             list(stream)
-    wait_until(lambda: server.counts.cut == 1, "the model is stopped")
-    buyer.end()
-    seller.end()
-    buyer.start()
-    seller.start()
     network.wait_linked()
     assert wait_agreed(network) == before
-    server.script.tokens, server.script.token_ms = None, 0
+    server.script.tokens = None
     with connect(buyer, name) as client:
         chat(client.with_options(max_retries=5), name, max_tokens=9)
     assert wait_agreed(network) == before + 6_000_000
+    wait_until(lambda: server.counts.cut == 1, "the model is stopped")
 
 
 CHEATS = {
@@ -352,12 +349,14 @@ def test_a_seller_that_bills_above_the_bytes_gets_nothing(network, sell, tmp_pat
 
 def test_a_buyer_that_stops_signing_gets_two_windows(network, sell, tmp_path):
     server, answers = sell(1, "--jobs", "1"), []
-    with (
-        cheating(network, network.nodes[2], "buyer", tmp_path),
-        connect(network.nodes[2], server.name) as client,
-        pytest.raises(openai.APIError, match="left calls unpaid"),
-    ):
-        answers.extend(chat(client, server.name) for _ in range(100))
+    cheat = network.nodes[2]
+    with cheating(network, cheat, "buyer", tmp_path):
+        for why in ("more calls are unpaid", "more calls are unpaid", "left calls unpaid"):
+            if answers:  # a new session has a new window
+                cheat.end()
+                cheat.start()
+            with connect(cheat, server.name) as client, pytest.raises(openai.APIError, match=why):
+                answers.extend(chat(client, server.name) for _ in range(100))
     assert len(answers) == 2 * WINDOW_MIN
 
 

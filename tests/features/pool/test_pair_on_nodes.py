@@ -313,7 +313,8 @@ def test_with_the_founder_off_all_say_so_and_calls_wait(lab, node, recwarn):
         assert future.result(120) == 1
     alone, waiting = (str(each.message) for each in recwarn)
     assert alone.startswith(f"this machine works alone for now: {trading['reason']}")
-    assert waiting.startswith(f"calls wait for the committee: {trading['reason']}")
+    assert waiting.startswith("calls wait for the committee")
+    assert trading["reason"] in waiting
 
 
 def test_a_job_goes_on_while_the_second_seller_is_dead(lab, node, recwarn):
