@@ -355,6 +355,7 @@ def test_a_buyer_that_stops_signing_gets_two_windows(network, sell, tmp_path):
             if answers:  # a new session has a new window
                 cheat.end()
                 cheat.start()
+                network.wait_linked()
             with connect(cheat, server.name) as client, pytest.raises(openai.APIError, match=why):
                 answers.extend(chat(client, server.name) for _ in range(100))
     assert len(answers) == 2 * WINDOW_MIN
