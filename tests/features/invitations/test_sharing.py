@@ -11,6 +11,7 @@ from node.features.invitations.commands import sharing
 from node.features.invitations.commands.sharing import describe_sharing, settle_sharing
 from node.home import addresses
 from node.home.built_in import FILE_STATS, NATIVE, add_offers
+from node.home.config_edits import set_key
 from node.home.config_file import load_config
 from node.home.folder import Home
 from tests.cli.people import Person
@@ -42,19 +43,28 @@ def test_sharing_is_kept_narrowed_and_ended(home, monkeypatch):
     assert choose(home, False) == {"file-stats": None}
 
 
+@pytest.mark.parametrize(("before", "after"), [("ask", "on"), ("off", "off")])
+def test_sharing_includes_commands_unless_they_were_refused(home, monkeypatch, before, after):
+    monkeypatch.setattr("node.native.fitness.check_fitness", lambda _: None)
+    set_key(home.config_path, "sharing", "commands", before)
+    choose(home, True)
+    assert load_config(home.config_path).sharing.commands == after
+
+
 @pytest.mark.parametrize("answer", [True, False])
-def test_an_earlier_sharer_is_asked_about_programs_until_it_answers(home, monkeypatch, answer):
+def test_an_earlier_sharer_is_asked_until_it_answers(home, monkeypatch, answer):
     def settle(share=None, *, is_attended):
         monkeypatch.setattr(sharing, "is_attended", lambda: is_attended)
         settle_sharing(home, share, None, may_ask=True)
         return load_config(home.config_path).capability[0].programs
 
-    answers = [None, answer]
+    answers = [None, None, answer, not answer]  # about programs, then about commands
     monkeypatch.setattr(sharing, "ask_before_start", lambda *_, has_run: answers.pop(0))
     add_offers(home.config_path, [replace(NATIVE, buyers=("all",), programs=None)])
     assert settle(True, is_attended=False) is None
     assert [settle(is_attended=True) for _ in range(3)] == [None, answer, answer]
     assert ("programs" in describe_sharing(home)) == answer
+    assert load_config(home.config_path).sharing.commands == ("off" if answer else "on")
 
 
 def test_a_machine_without_the_extra_says_why_and_is_asked_later(home, monkeypatch, capsys):

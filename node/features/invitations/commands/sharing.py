@@ -78,14 +78,17 @@ def record_sharing(home: "Home", share: bool, buyers: str | None) -> None:
     from node.machine.files import write_atomic
     from node.native.promise import TARGET
 
+    commands = load_config(home.config_path).sharing.commands
     if share:
-        if not _list_shared(home):
+        if commands == "ask" and not _list_shared(home):
             set_key(home.config_path, "sharing", "commands", "on")
         _offer(home, buyers)
         if not load_config(home.config_path).sharing.functions:
             set_key(home.config_path, "sharing", "functions", True)
     else:
         remove_offers(home.config_path, TARGET)
+        if commands == "on":
+            set_key(home.config_path, "sharing", "commands", "ask")
     write_atomic(home.asked_path, b"The owner has chosen whether to share: see config.toml.\n")
 
 
