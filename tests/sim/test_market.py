@@ -162,7 +162,13 @@ def list_attacks():
             yield name
 
 
-@pytest.mark.parametrize("name", list(list_attacks()))
+QUICK_ATTACKS = "lying_executor", "lying_verifier", "shill_bid", "junk_delivery", "stingy_buyer"
+
+
+@pytest.mark.parametrize(
+    "name",
+    [x if x in QUICK_ATTACKS else pytest.param(x, marks=pytest.mark.full) for x in list_attacks()],
+)
 @pytest.mark.networks
 def test_an_attack_does_not_pay(name):
     """One world of each attack, beside the same one with the attackers honest."""

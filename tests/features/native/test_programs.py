@@ -112,7 +112,7 @@ async def test_no_process_starts_where_signals_cannot_be_confined(tmp_path, monk
     listen = (
         "import os, sys; from node.native import confinement as c, system_calls as s;"
         "c.call_libc('', 'prctl', 38, 1, 0, 0, 0);"
-        "os.set_inheritable(c._add_filter(s._pack([s._answer(s._ALLOW)]), 8), True);"
+        "os.set_inheritable(c._add_filter(s.pack_steps([s.answer(s._ALLOW)]), 8), True);"
         "os.execv(sys.argv[1], sys.argv[1:])"
     )
     first = f"import sys; sys.path.insert(0, {str(Path(child.__file__).parents[2])!r});{listen}"
