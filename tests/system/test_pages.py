@@ -129,7 +129,7 @@ def follow(page, town, tmp_path):
 def test_two_owners_follow_the_first_tutorial_and_the_readme(tmp_path):
     up, join, write, analyse = list_run(ROOT / "docs" / "pool.md")
     *begin, squares, serve, token, chat = list_run(ROOT / "README.md")
-    assert begin == [up, join]
+    assert begin == [up, join, "econode exec -- python train.py"]  # see tests/features/programs
 
     def start(command, until):
         _, log = desk.start(command)
