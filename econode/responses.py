@@ -720,7 +720,7 @@ class KnownSeller(TypedDict):
 
 
 class SellerOutlook(TypedDict):
-    """What one seller can do for this node while the committee is unreachable.
+    """One seller's availability to this node while the committee is unreachable.
 
     It works for `prepaid` credits and `on_account` more, which keep all its `slots` busy for
     `seconds` if it sells run time. If it does nothing now, `obstacle` says why."""

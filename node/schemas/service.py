@@ -88,7 +88,7 @@ class Trusted(Answer, frozen=True):
 
 
 class SellerOutlook(Answer, frozen=True):
-    """What one seller can do for this node while the committee is unreachable.
+    """One seller's availability to this node while the committee is unreachable.
 
     It works for `prepaid` credits and `on_account` more, which keep all its `slots` busy for
     `seconds` if it sells run time. If it does nothing now, `obstacle` says why.

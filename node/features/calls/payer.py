@@ -39,7 +39,7 @@ class Payer:
         return any(x.job is self.job or (has_limit and x.asker == self.asker) for x in spenders)
 
     def find_objection(self) -> Problem | None:
-        """Why the run must end: its job was cancelled, or its token is no longer valid."""
+        """Return an error if the run's job was cancelled or its token has become invalid."""
         if self.job is not None and self.job.record.is_cancelled:
             return Problem("job-cancelled", "the job was cancelled", status=409)
         try:

@@ -66,7 +66,7 @@ class Channel:
         raise Problem("seller-away", "the seller cannot be reached", status=502)
 
     def note_wanted(self, peer: bytes, size: int) -> None:
-        """Exempt useful data from the limit on the rate of a peer that is no member."""
+        """Exempt useful data from the rate limit for peers outside the committee."""
         self._streams.note_wanted(peer, size, 1)
 
     async def wait_room(self, buyer: bytes) -> None:

@@ -1,4 +1,4 @@
-"""What a single command and `--each` both need: the job, the folder, and its sellers."""
+"""Sets up the job, the folder and the sellers, for a single command and for `--each`."""
 
 import os
 import secrets
