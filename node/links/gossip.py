@@ -139,6 +139,32 @@ class GuardedPubsub(Pubsub):
         self.forward_drops = 0
         self._limits: defaultdict[ID, _Limits] = defaultdict(_Limits)
 
+    async def _handle_new_peer(self, peer_id: ID) -> None:
+        """Greet a peer, and repeat that if this node has subscribed to a topic meanwhile."""
+        topics = set(self.topic_ids)
+        await super()._handle_new_peer(peer_id)
+        if topics != set(self.topic_ids) and peer_id in self.peer_queues:
+            self.peer_queues[peer_id].push(self.get_hello_packet())
+
+    async def handle_dead_peer_queue(self) -> None:
+        """Greet a peer again if the connection that carried this node's gossip to it has closed.
+
+        libp2p ignores a closed connection while another is open. So a peer that reconnects before
+        its old connection is seen to end would never learn this node's topics.
+        """
+        async with self.dead_peer_receive_channel:
+            self.event_handle_dead_peer_queue_started.set()
+            async for peer_id in self.dead_peer_receive_channel:
+                stream = self.peers.get(peer_id)
+                connections = self.host.get_network().get_connections(peer_id)
+                if stream is None or stream.muxed_conn not in (x.muxed_conn for x in connections):
+                    self._handle_dead_peer(peer_id)
+
+    def _forget_all_subscriptions(self, peer_id: ID) -> None:
+        # A peer that is still connected will not announce its topics again.
+        if not self._peer_is_connected(peer_id):
+            super()._forget_all_subscriptions(peer_id)
+
     async def continuously_read_stream(self, stream: Any) -> None:
         peer_id = stream.muxed_conn.peer_id
         try:

@@ -63,6 +63,42 @@ async def test_old_news_is_not_kept():
             assert router.equivocation_detection == {}
 
 
+async def test_gossip_goes_both_ways_when_a_new_connection_overlaps_the_old_one():
+    steady, before, after = make(1), make(2), make(2)
+    pubsub = steady._gossip.pubsub
+    async with running(steady, after):
+        await steady.subscribe("news")
+        await after.subscribe("news")
+        await after.subscribe("only after")
+        async with running(before):
+            before.set_peers([address_of(steady)])
+            await until(lambda: pubsub.peers)
+            after.set_peers([address_of(steady)])
+            await until(lambda: "only after" in pubsub.peer_topics)
+        await until(lambda: all(each._gossip.router.mesh["news"] for each in (steady, after)))
+        for sender, receiver in ((steady, after), (after, steady)):
+            sender.publish("news", b"again")
+            assert [each.data for each in await collect(receiver, 1)] == [b"again"]
+
+
+async def test_a_subscription_during_the_greeting_is_announced():
+    one, other = make(1), make(2)
+    pubsub = one._gossip.pubsub
+    outdated = [pubsub.get_hello_packet()]
+    current = pubsub.get_hello_packet
+    open_stream = pubsub.host.new_stream
+
+    async def subscribe_meanwhile(*arguments):
+        await one.subscribe("news")
+        return await open_stream(*arguments)
+
+    pubsub.host.new_stream = subscribe_meanwhile
+    pubsub.get_hello_packet = lambda: outdated.pop() if outdated else current()
+    async with running(one, other):
+        one.set_peers([address_of(other)])
+        await until(lambda: "news" in other._gossip.pubsub.peer_topics)
+
+
 async def test_a_node_restarted_with_its_key_that_publishes_fast_is_heard():
     listener, before, after = make(1), make(2), make(2)
     async with running(listener):
