@@ -7,25 +7,33 @@ the call is expected to need.
 The listing is the input's file called `LISTING_NAME`. It is `LABEL` and a JSON list, sorted by
 path, of `[path, size, time of the last change in nanoseconds]`. A folder has the size -1.
 
-If an entry's content is sent, it is another file of the input, named `name_content(path)`. The
-other entries come without content. A call that opens one of them ends with the result `MISSING`,
-and the buyer sends the call again with those files. The module needs only the standard library.
+If an entry's content is sent, it is another file of the input, named `name_content(path)`, or part
+of a bundle. A bundle is a file called `BUNDLE_NAME`. For each of its files it has the length of the
+path (16 bits), the size (64 bits), the path and the content. A file called `EXECUTABLES_NAME` has
+the paths of the executable files, one on each line. Sellers of release 0.3.0 ignore both.
+
+The other entries come without content. A call that opens one of them gets the result `MISSING`, and
+the buyer sends the call again with those files. The module needs only the standard library.
 """
 
 import hashlib
 import json
+import struct
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import BinaryIO, NamedTuple
 
 from econode.formats.file_list import InvalidFileList, check_name
 
 LABEL = b"econode/listing/1\n"
+NAME_PREFIX = ".econode-"
 LISTING_NAME = ".econode-listing"
-ENTRIES_MAX, FOLDERS_MAX = 40_000, 2_000
+BUNDLE_NAME, EXECUTABLES_NAME = ".econode-bundle", ".econode-executables"
+ENTRIES_MAX, FOLDERS_MAX = 100_000, 2_000
 PATH_BYTES_MAX = 1_024
 LISTING_BYTES_MAX = 16 << 20
 FILE_BYTES_MAX = 64 << 30
 _SHARED_FOLDER = ".shared"
+_MEMBER = struct.Struct(">HQ")
 
 
 class Entry(NamedTuple):
@@ -39,7 +47,7 @@ Listing = Mapping[str, Entry]
 
 
 def name_content(path: str) -> str:
-    return f".econode-{hashlib.sha256(path.encode()).hexdigest()[:32]}"
+    return NAME_PREFIX + hashlib.sha256(path.encode()).hexdigest()[:32]
 
 
 def is_listable(path: str) -> bool:
@@ -49,6 +57,34 @@ def is_listable(path: str) -> bool:
     except InvalidFileList:
         return False
     return len(path.encode()) <= PATH_BYTES_MAX and _SHARED_FOLDER not in parts
+
+
+def encode_member_header(path: str, size: int) -> bytes:
+    """The bytes that precede a file's content in a bundle."""
+    return _MEMBER.pack(len(path.encode()), size) + path.encode()
+
+
+def index_bundle(bundle: BinaryIO, bundle_bytes: int) -> dict[str, tuple[int, int]]:
+    """The offset and the size of each file in an untrusted bundle. Raises InvalidFileList."""
+    index: dict[str, tuple[int, int]] = {}
+    path_bytes = 0
+    while header := bundle.read(_MEMBER.size):
+        try:
+            length, size = _MEMBER.unpack(header)
+            offset = bundle.tell() + length
+            path = bundle.read(length).decode()
+        except (struct.error, UnicodeError):
+            raise InvalidFileList(
+                f"the header of a bundle's file {len(index)} is damaged"
+            ) from None
+        if offset + size > bundle_bytes or path in index:
+            raise InvalidFileList(f"a bundle's file {path!r:.100} is cut off, or repeated")
+        path_bytes += length
+        if len(index) == ENTRIES_MAX or path_bytes > LISTING_BYTES_MAX:
+            raise InvalidFileList("a bundle has more files than a listing can name")
+        index[path] = offset, size
+        bundle.seek(offset + size)
+    return index
 
 
 def encode_listing(listing: Listing) -> bytes:

@@ -12,7 +12,6 @@ import os
 import sys
 import threading
 import time
-from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
@@ -21,6 +20,7 @@ from typing import Any, NamedTuple
 
 from econode.formats.file_list import NamedFile
 from econode.formats.folder_listing import Listing
+from econode.pool.capture.offer_listing import Listed
 from econode.pool.capture.packages import Packages, StoredLock
 from econode.pool.local.shared_copies import SharedCopy
 from econode.pool.scheduling.model import Item, Placement, Workload
@@ -43,7 +43,7 @@ class Source(NamedTuple):
 class Context(NamedTuple):
     """The program's folder, `sys.path` and environment when a call was submitted.
 
-    These values are never sent to a seller.
+    Only the folder's path is sent to sellers.
     """
 
     folder: str
@@ -107,8 +107,8 @@ class Reads:
     submitted_s: float = field(default_factory=time.monotonic)
     missed: frozenset[str] = frozenset()
     misses: int = 0
-    listing: Listing = field(default_factory=dict)
-    sent: Sequence[str] = ()
+    listed: Listed = Listed({})  # noqa: RUF009 (a tuple)
+    sent: frozenset[str] = frozenset()
     """The files of `listing` whose content is included in the call's input."""
     mentioned: tuple[str, ...] = ()
     """The files that the cache key covers: `named`, and those within longer texts or patterns."""
@@ -116,6 +116,10 @@ class Reads:
     """The packages with which the call was last sent."""
     is_uploaded: bool = False
     submitted_ns: int = field(default_factory=time.time_ns)
+
+    @property
+    def listing(self) -> Listing:
+        return self.listed.entries
 
     def is_older(self, path: str | Path) -> bool:
         """Whether a file exists, and has not changed since the call was submitted."""
@@ -141,8 +145,13 @@ class Program(Workload):
     """The number of sellers' results that have reached the program."""
     raises: set[str] = field(default_factory=set)
     """The names of the exception classes that a call raised both in a sandbox and locally."""
-    missed: Counter[str] = field(default_factory=Counter)
-    """For each offered file, the number of calls that opened it before its content was sent."""
+    missed: set[str] = field(default_factory=set)
+    """The offered files that a call has opened before their content was sent."""
+    common: tuple[str, ...] = ()
+    """The first few files that were missed twice. All further calls get them."""
+    read_last: frozenset[str] = frozenset()
+    read_twice: frozenset[str] = frozenset()
+    needs_single_files: bool = False
     absent_modules: set[str] = field(default_factory=set)
     """Optional modules that this machine lacks too. Each reply lists them again."""
     packages: Packages | None = None

@@ -173,6 +173,7 @@ class Executor(concurrent.futures.Executor):
             self._market = Market(caller := client._caller, terms, may_sample=checks != "all")
             self._own, absence = finish(setup.count_workers(self._market, needs, local))
             trust = [*trust, *finish(self._market.list_trusted())]
+            self._rules = self._rules._replace(trusted=frozenset(trust))
             requirements = setup.read_packages(packages)
             kept = Cache(find_cache() / "results", checks, tolerance, avoid) if cache else None
             if kept is not None:
@@ -182,7 +183,9 @@ class Executor(concurrent.futures.Executor):
         store = Store(partial(client.files.put, sealed=sealed), self._scratch)
         seeks_files, is_checked = cache or bool(self._rules.roots), checks != "none"
         options = Options(requirements, sorted(env), bool(trust), is_checked, seeks_files, pool)
-        options = options._replace(machine=self._market.machine, has_cache=cache)
+        options = options._replace(
+            machine=self._market.machine, has_cache=cache, names_folder=self._takes_files
+        )
         policy = self._make_policy(needs, checks, cache)
         self._dispatcher = Dispatcher(policy, lambda x, y: not compare_deliveries(x, y, tolerance))
         self._prepare_calls(options, store, kept, trust, folder)

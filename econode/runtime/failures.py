@@ -17,6 +17,8 @@ from types import FrameType
 READ, UPDATE, WRITE, START = "read", "update", "write", "start"
 """Failures that name a path or a program. `UPDATE` is a missing file that the call created, but
 whose earlier content it would have kept, as by appending."""
+TEMPORARY = "temporary"
+"""A write into a container's /tmp or /dev/shm. It becomes `WRITE` if the file outlasts the call."""
 IMPORT, OPTIONAL = "import", "optional"
 """Failures that name a module. `OPTIONAL` is one that a library tried during its own import."""
 NOT_FOUND, OVERFLOW, BLIND = "not-found", "overflow", "blind"
@@ -108,15 +110,21 @@ class Failures:
     def list_all(self, folder: str) -> list[Failure]:
         """List the failures of the call that has just ended in the working `folder`."""
         self.receive()
-        found = [each for each in list(self._found) if self._matters(folder, *each)]
+        found = [
+            (WRITE if kind == TEMPORARY else kind, name)
+            for kind, name in list(self._found)
+            if self._matters(folder, kind, name)
+        ]
         # A library may have added a finder after this one, as `six` does.
         imports = [each for each in list(self._imports) if each[1] not in sys.modules]
         return imports + found
 
     def _matters(self, folder: str, kind: str, name: str) -> bool:
-        if kind not in (READ, UPDATE, WRITE):
+        if kind not in (READ, UPDATE, WRITE, TEMPORARY):
             return True
         path = os.path.normpath(os.path.join(folder, name))
+        if kind == TEMPORARY and not os.path.isfile(path):
+            return False
         if path.startswith(f"{folder}/"):
             return kind != WRITE or not os.path.lexists(path)  # a later attempt may have succeeded
         return path not in self._excused

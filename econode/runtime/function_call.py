@@ -13,7 +13,8 @@ The result is a list of the files that the function returned. Its body is a valu
 A function that comes from `econode.Executor` is a `Runner`, which has its own format of arguments
 (`econode.runtime.job`). A `Runner` may also return `(PICKLED, why the value cannot travel safely,
 its pickle or None)`. The buyer may send only the names of its files, without their content. If a
-call opens such files, the seller's node returns `(MISSING, paths)` (`folder_listing.py`). The
+call opens such files, the seller's node returns `(MISSING, paths)` (`folder_listing.py`). With
+`SUSPENDED` in its place, the call goes on where it was if it is sent again with those files. The
 module needs only the standard library.
 """
 
@@ -28,6 +29,7 @@ from typing import Any
 
 from econode import values
 from econode.formats.file_list import FILES_MAX, NamedFile, check_name
+from econode.runtime.sandbox import SANDBOX, read_folder
 
 CAPABILITY = "native"
 ACCEPTED_CAPABILITY = "native-accepted"
@@ -36,6 +38,7 @@ seller."""
 TOLERANCE = 1e-9
 """The default relative difference that is allowed between the floats of two runs of a call."""
 RETURNED, RAISED, PICKLED, MISSING = "returned", "raised", "pickled", "missing"
+SUSPENDED = "suspended"
 SHARED_FOLDER = ".shared"
 TEXT_CHARS_MAX = 20_000
 NO_GPUS = "the sandbox of native functions has no GPUs"
@@ -109,6 +112,11 @@ class Attachments:
     def check_mere(self, path: PurePath) -> None:
         """Check a path that is returned without its file. Raises Unsendable if the path refers to
         this machine, and so would lead elsewhere on the buyer's machine."""
+        is_buyers = SANDBOX.buyers_folder and path.is_relative_to(SANDBOX.buyers_folder)
+        is_in_place = str(self.folder) == SANDBOX.buyers_folder
+        is_clear = is_in_place or not path.is_relative_to(self.folder)
+        if is_buyers and is_clear and SHARED_FOLDER not in path.parts:
+            return
         is_ours = path.is_absolute() or SHARED_FOLDER in path.parts
         if (is_ours and os.path.lexists(path)) or path.is_relative_to(self.folder):
             raise values.Unsendable(
@@ -125,6 +133,7 @@ class Function:
 
     def __init__(self, pickled: bytes) -> None:
         self._pickled = pickled
+        self._buyers_folder = read_folder(pickled)
         self._runner: Runner | None = None
 
     def call(self, arguments: bytes) -> tuple[bytes, list[Path]]:
@@ -134,6 +143,7 @@ class Function:
         folder. An exception of the function becomes the result. Only MemoryError and Shortage are
         raised.
         """
+        SANDBOX.buyers_folder = self._buyers_folder
         try:
             function = self._runner or pickle.loads(self._pickled)
             if isinstance(function, Runner):

@@ -28,6 +28,8 @@ from econode.runtime.function_call import Attachments, Runner, describe_failure
 from econode.runtime.loading import load
 from econode.runtime.output import OUTPUT
 from econode.runtime.own_modules import MODULES, Source, Variable
+from econode.runtime.sandbox import SANDBOX
+from econode.runtime.script_state import ScriptChanged, ScriptState
 from econode.runtime.seeds import SEEDS
 from econode.runtime.settings import Settings
 from econode.runtime.surroundings import OTHER, SURROUNDINGS, WRITE
@@ -45,12 +47,13 @@ class Parcel(NamedTuple):
 
 @dataclass(slots=True)
 class _Process:
-    """The state of this process: the job that it serves, the number of calls since it last imported
-    the buyer's modules, and whether the initializer's effects are in place."""
+    """The state of this process: the job that it serves, and the number of calls since it last
+    imported the buyer's modules."""
 
     job: "Job | None" = None
     calls: int = 0
-    is_prepared: bool = False
+    script: ScriptState | None = None
+    """None while each call gets new copies of the script's parts."""
     folder: str = "."
     """The folder that the initializer changed into, relative to a call's working folder."""
 
@@ -97,9 +100,7 @@ class Job(Runner):
             try:
                 with _watch(self.own, folder, notes):
                     MODULES.apply(variables)
-                    self._prepare(settings)
-                    called, (args, kwargs) = load(function.data), load(given.data)
-                    MODULES.restore_classes()
+                    called, (args, kwargs) = self._load(settings, function, given)
                     lasting = _count_lasting()
                     OUTPUT.take_logs(settings.log_levels)
                     with OUTPUT.unmute():
@@ -119,9 +120,10 @@ class Job(Runner):
                 head = values.describe(describe_failure(error))
                 notes["error"] = replies.describe_error(error, classes)
                 attach.clear()
-            if lasting == _count_lasting() and not self.initializer:
+            if lasting == _count_lasting() and not (self.initializer or _PROCESS.script):
                 for namespace in MODULES.namespaces.values():  # closes files, and frees memory
                     namespace.clear()
+                folder.look_again()
         notes["unloaded"] = not notes.pop("began", False)
         notes |= _take_notes(folder, attach, [] if "error" in notes else head)
         return replies.write_reply(head, notes, attach, self.is_checked), attach.files
@@ -134,25 +136,61 @@ class Job(Runner):
             _PROCESS.job, _PROCESS.calls = self, 0
             SURROUNDINGS.notes.clear()
             MODULES.forget()
+            _PROCESS.script = None
             for name in self.imports:
                 with suppress(Exception):  # a call that needs the module reports the error
                     importlib.import_module(name)
         _PROCESS.calls += 1
-        if not MODULES.begin(self.sources, variables):
-            _PROCESS.is_prepared = False
+        has_modules = MODULES.begin(self.sources, variables)
+        # Each call needs its own copies of global generators, and of modules' links to the script.
+        needs_copies = SEEDS.number or any(each.is_renewed for each in variables)
+        may_last = bool(SANDBOX.buyers_folder) and not needs_copies
+        if not (has_modules and may_last and _PROCESS.script):
+            _renew_script(may_last)
         return _count_lasting()
+
+    def _load(self, settings: Settings, function: Parcel, given: Parcel) -> tuple[Any, Any]:
+        """Unpickle the function and its arguments, after the initializer has run."""
+        try:
+            self._prepare(settings)
+            for may_last in (True, False):
+                if (script := _PROCESS.script) is None:
+                    break
+                with suppress(ScriptChanged):
+                    return script.load_function(function.data), script.load(given.data)
+                _renew_script(may_last)
+            return load(function.data), load(given.data)
+        except BaseException:  # a function may have been left half built
+            _PROCESS.script = None
+            raise
+        finally:
+            MODULES.restore_classes()
 
     def _prepare(self, settings: Settings) -> None:
         """Run the initializer, unless its effects are still in place."""
-        if self.initializer and not _PROCESS.is_prepared:
+        if self.initializer and MODULES.lasting is None:
             folder = os.getcwd()
-            with MODULES.keep_changes(self.initializer) as initializer, SEEDS.watch_initializer():
+            initializer = _load_initializer(self.initializer)
+            with MODULES.keep_changes(), SEEDS.watch_initializer():
                 settings.apply_to_libraries()
                 initializer()
-            _PROCESS.is_prepared, _PROCESS.folder = True, os.path.relpath(os.getcwd(), folder)
+            _PROCESS.folder = os.path.relpath(os.getcwd(), folder)
         elif self.initializer and _PROCESS.folder != ".":
             os.makedirs(_PROCESS.folder, exist_ok=True)
             os.chdir(_PROCESS.folder)
+
+
+def _renew_script(may_last: bool) -> None:
+    MODULES.renew_script()
+    _PROCESS.script = ScriptState() if may_last else None
+
+
+def _load_initializer(data: bytes) -> Any:
+    if _PROCESS.script is not None:
+        with suppress(ScriptChanged):
+            return _PROCESS.script.load(data)
+        _renew_script(may_last=False)
+    return load(data)
 
 
 @contextmanager
@@ -170,17 +208,22 @@ def _watch(own: tuple[str, ...], folder: WorkingFolder, notes: dict[str, Any]) -
 
 def _take_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -> dict[str, Any]:
     """Collect the notes on an ended call. `returned` is its encoded value; empty if it raised."""
+    is_still_writing = folder.is_still_writing()
     written, removed = folder.compare()
     read = [(WRITE, name) for name in removed[:1]]  # for buyers that do not know `removed`
     has_drawn = SEEDS.has_drawn()
     if has_drawn and SEEDS.is_seeded_by_initializer:
         read.append((OTHER, "the seed that its initializer sets"))
+    if is_still_writing:
+        read.append((OTHER, "a file that stays open for writing"))
     if _PROCESS.folder != ".":
         read.append((OTHER, "a folder that its initializer chooses"))
     read += SURROUNDINGS.notes
     SURROUNDINGS.forget({name.rstrip("/") for name in written})  # the buyer gets these files anyway
     left = folder.read_left(written, attach)
-    places = os.fsencode(folder.path), os.fsencode(tempfile.gettempdir() + "/")
+    places = [os.fsencode(tempfile.gettempdir() + "/")]
+    if str(folder.path) != SANDBOX.buyers_folder:
+        places.append(os.fsencode(folder.path))
     parts = map(bytes, filter(None, [*(split_tree(returned) if returned else ()), *left.values()]))
     if any(place in part for part in parts for place in places):
         read.insert(0, (OTHER, "absolute paths in its result or its files"))
@@ -189,6 +232,7 @@ def _take_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -> d
         "read": read,
         "drew": has_drawn,
         "left": left,
+        "touched": folder.list_read(),
         "removed": removed,
     }
 

@@ -13,7 +13,7 @@ import pickle
 import sys
 import threading
 import weakref
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -30,7 +30,20 @@ INHERITED: dict[str, Any] = {}
 buyer's local workers."""
 
 
+Hooks = Mapping[tuple[str, str], Callable[..., Any]]
+"""Replacements for the functions that a pickle names. Each gets the original as first argument."""
+
+
 class _Unpickler(pickle.Unpickler):
+    def __init__(self, file: Any, hooks: Hooks | None, buffers: Sequence[memoryview] = ()) -> None:
+        super().__init__(file, buffers=buffers)
+        self._hooks = hooks or {}
+
+    def find_class(self, module: str, name: str) -> Any:
+        found = super().find_class(module, name)
+        hook = self._hooks.get((module, name))
+        return found if hook is None else functools.partial(hook, found)
+
     def persistent_load(self, pid: Any) -> Any:
         """Return a set, which arrives as the persistent id itself.
 
@@ -40,11 +53,11 @@ class _Unpickler(pickle.Unpickler):
         return pid
 
 
-def load(data: bytes) -> Any:
-    return _Unpickler(io.BytesIO(data)).load()
+def load(data: bytes, hooks: Hooks | None = None) -> Any:
+    return _Unpickler(io.BytesIO(data), hooks).load()
 
 
-def load_file(path: str, spans: Sequence[tuple[int, int]]) -> Any:
+def load_file(path: str, spans: Sequence[tuple[int, int]], hooks: Hooks | None = None) -> Any:
     """Unpickle a shared value from its file.
 
     `spans` are the byte ranges of the value's large buffers in the file. They are mapped
@@ -53,12 +66,12 @@ def load_file(path: str, spans: Sequence[tuple[int, int]]) -> Any:
     """
     with open(find_shared(path), "rb") as file:
         if not spans:
-            return _Unpickler(file).load()
+            return _Unpickler(file, hooks).load()
         if len(_maps) > _MAPS_MAX:
             gc.collect()
         _maps.add(mapped := mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY))
         view = memoryview(mapped)
-        return _Unpickler(file, buffers=[view[start:end] for start, end in spans]).load()
+        return _Unpickler(file, hooks, [view[start:end] for start, end in spans]).load()
 
 
 def find_shared(place: str) -> Path:

@@ -4,9 +4,9 @@ Own modules are the user's source files, which an Executor sends along with a fu
 are imported from that source. Their global variables then get the values that they had when the
 buyer submitted the call, that is, one run of the function.
 
-The script is the buyer's `__main__`. In a sandbox each call gets a new `__main__`, except for the
-globals that an initializer has set. An initializer is the user's function that runs before a
-process's first call. A place is the address of a value within a module.
+The script is the buyer's `__main__`. A sandbox keeps it while `script_state.py` can. Else a call
+gets a new one, except for the globals that an initializer has set. An initializer is the user's
+function that runs before a process's first call. A place is a value's address within a module.
 """
 
 import gc
@@ -129,10 +129,7 @@ class OwnModules:
             return file.read()
 
     def begin(self, sources: Mapping[str, Source], variables: Sequence[Variable]) -> bool:
-        """Prepare for a call in a sandbox.
-
-        Returns whether an initializer's effects are still in place.
-        """
+        """Prepare for a call in a sandbox. Returns whether the modules have stayed imported."""
         if self not in sys.meta_path:
             sys.meta_path.insert(0, self)
         self.places = {place for each in variables for place in each.places}
@@ -140,25 +137,29 @@ class OwnModules:
             self.forget()
             self.sources = sources
             self.forget()  # on the buyer's machine the new modules may be imported already
+            return False
+        return True
+
+    def renew_script(self) -> None:
+        """Begin with an empty `__main__`, unless it holds an initializer's effects."""
         if self.lasting is not None:
-            return True
+            return
         # Otherwise cloudpickle would reuse the classes of earlier calls.
         if pickler := sys.modules.get("cloudpickle.cloudpickle"):
             pickler._DYNAMIC_CLASS_TRACKER_BY_ID.clear()
         sys.modules["__main__"] = ModuleType("__main__")
         self.namespaces = {"__main__": vars(sys.modules["__main__"])}
-        return False
 
     @contextmanager
-    def keep_changes(self, pickled: bytes) -> Iterator[Any]:
-        """Load and yield the initializer.
+    def keep_changes(self) -> Iterator[None]:
+        """Watch the block, which runs the initializer.
 
         The script's globals that the block binds or changes are kept for later calls, and override
         the copies that those calls bring.
         """
-        function, namespace = load(pickled), self.namespaces["__main__"]
+        namespace = self.namespaces["__main__"]
         before = {name: (value, _digest_data(value)) for name, value in namespace.items()}
-        yield function
+        yield
         self.lasting = {
             name: _list_data(value) if isinstance(value, type) else {}
             for name, value in namespace.items()

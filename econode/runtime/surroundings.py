@@ -28,6 +28,7 @@ from econode.runtime.commands import read_command
 from econode.runtime.failures import FAILURES, START, Failure
 from econode.runtime.function_call import SHARED_FOLDER
 from econode.runtime.output import OUTPUT
+from econode.runtime.sandbox import SANDBOX
 
 NOTES_MAX = 64
 VARIABLE, READ, LISTED, WRITE = "variable", "read", "listed", "write"
@@ -41,7 +42,8 @@ _WRITES = os.O_WRONLY | os.O_RDWR
 _CHANGES = {"os.remove": 1, "os.rename": 2, "os.truncate": 1, "os.chmod": 1, "os.rmdir": 1}
 """Audit events that change files, each with its number of path arguments."""
 _ATTRIBUTES = ("os.chmod", "os.utime")
-_NETWORK = ("socket.__new__", "socket.getaddrinfo")
+_NETWORK = ("socket.__new__", "socket.getaddrinfo", "socket.connect", "socket.sendto")
+_UNIX_FAMILY = 1
 _COMMANDS = ("subprocess.Popen", "os.system")
 _LISTS = ("os.listdir", "os.scandir")
 _TEMPORARY = ("tempfile.mkstemp", "tempfile.mkdtemp")
@@ -65,12 +67,12 @@ class Home(NamedTuple):
     """Predicates on paths, which are available only when a call runs on the buyer's machine.
 
     `is_own` says whether a path is one of the user's files, `is_offered` whether sellers may read
-    it, and `is_output` whether they may replace it.
+    it, and `is_replaceable` whether they may replace it.
     """
 
     is_own: Callable[[str], bool]
     is_offered: Callable[[str], bool]
-    is_output: Callable[[str], bool]
+    is_replaceable: Callable[[str], bool]
 
 
 class Surroundings:
@@ -298,7 +300,7 @@ class Surroundings:
             self._on_path(path, LISTED if os.path.isdir(path) else READ)
 
     def _on_attributes(self, event: str, args: tuple[Any, ...]) -> None:
-        """Note that the buyer's code changes a file's mode or times, which a sandbox ignores.
+        """Note that the buyer's code changes a file's mode or times, which do not travel.
 
         Copies by `shutil` make such changes too, but seldom rely on them, and are not noted.
         """
@@ -316,8 +318,7 @@ class Surroundings:
         if event in _TEMPORARY:
             self._made.add(os.path.basename(os.fsdecode(args[0])))
         elif event in _NETWORK:
-            is_lookup, is_pair = event.endswith("info"), event.endswith("new__") and args[1] == 1
-            if is_lookup or (not is_pair and self._is_own(_find_caller(sys.stdlib_module_names))):
+            if self._needs_network(event, args):
                 self._note(OTHER, "the network")
         elif event == "subprocess.Popen":
             self._on_command(args[1], args[2])
@@ -337,6 +338,15 @@ class Surroundings:
         elif event not in _ATTRIBUTES:
             self._on_path("." if args[0] is None else args[0], LISTED if event in _LISTS else READ)
 
+    def _needs_network(self, event: str, args: tuple[Any, ...]) -> bool:
+        proxy = "127.0.0.1", SANDBOX.proxy_port
+        if event == "socket.getaddrinfo":
+            return not SANDBOX.proxy_port or args[:2] != proxy
+        if SANDBOX.is_container:  # sockets work there, but lead nowhere else
+            return event != "socket.__new__" and type(args[1]) is tuple and args[1] != proxy
+        is_internet = event == "socket.__new__" and args[1] != _UNIX_FAMILY
+        return is_internet and self._is_own(_find_caller(sys.stdlib_module_names))
+
     def _on_open(self, given: Any, flags: int) -> None:
         if not isinstance(given, str | bytes | os.PathLike):
             return
@@ -347,7 +357,7 @@ class Surroundings:
         is_in_project = self._home is not None and path.startswith(self._folder)
         if is_in_project and flags & (os.O_TRUNC | os.O_EXCL) and not os.path.lexists(path):
             self.created.add(path)
-        if flags & os.O_TRUNC and self._home is not None and self._home.is_output(path):
+        if flags & os.O_TRUNC and self._home is not None and self._home.is_replaceable(path):
             self._written.add(path)  # a seller may replace this file, too
         if not flags & (os.O_TRUNC | os.O_EXCL):
             self._on_path(given, READ)

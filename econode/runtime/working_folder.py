@@ -4,38 +4,102 @@ A call is one run of a buyer's function. The files whose paths its result holds 
 travel separately. Other files that it wrote are "left", and travel inside the reply.
 """
 
+import fcntl
+import gc
 import os
+import stat
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 
 from econode.formats.file_list import FILES_MAX
 from econode.runtime.function_call import SHARED_FOLDER, Attachments
+from econode.runtime.sandbox import SANDBOX
 
 LEFT_BYTES_MAX, LEFT_FILES_MAX = 8 << 20, 1_024
 """Limits on the files that a call wrote and did not return, which are sent inside its reply."""
 
 Stamp = tuple[int, ...]
 _FOLDER: Stamp = ()
+_IGNORED = frozenset({SHARED_FOLDER, "__pycache__"})
+_DESCRIPTORS_MAX = 256
 
 
 class WorkingFolder:
-    """A snapshot of the working folder before a call. It may already hold files from the buyer."""
+    """Create it before a call, and use it afterwards. The folder may hold files from the buyer."""
 
     def __init__(self) -> None:
         self.path = Path.cwd()
-        self._before = dict(_scan(self.path))
+        self._snapshot = {} if SANDBOX.list_touched else dict(_scan(self.path))
+
+    @cached_property
+    def _stamps(self) -> tuple[dict[str, Stamp], dict[str, Stamp]]:
+        """The entries that may have changed: before the call, and now."""
+        if SANDBOX.list_touched is None:
+            return self._snapshot, dict(_scan(self.path))
+        before: dict[str, Stamp] = {}
+        now: dict[str, Stamp] = {}
+        for name, stamp in sorted(SANDBOX.list_touched().items()):
+            if not _IGNORED.isdisjoint(name.split("/")):
+                continue
+            if stamp is not None:
+                before[name if stamp else f"{name}/"] = tuple(stamp)
+            with suppress(FileNotFoundError, NotADirectoryError):
+                found = os.lstat(self.path / name)
+                if stat.S_ISREG(found.st_mode):
+                    now[name] = make_stamp(found)
+                elif stat.S_ISDIR(found.st_mode) and f"{name}/" not in now:
+                    now[f"{name}/"] = _FOLDER
+                    now.update(_scan(self.path, f"{name}/"))
+        return before, now
 
     def is_written(self, path: str) -> bool:
         """Whether the file at this absolute path is new or changed."""
-        return self._before.get(os.path.relpath(path, self.path)) != _stamp(os.lstat(path))
+        name = os.path.relpath(path, self.path)
+        before, now = self._stamps
+        return before.get(name) != now.get(name)
+
+    def look_again(self) -> None:
+        vars(self).pop("_stamps", None)
 
     def compare(self) -> tuple[list[str], list[str]]:
-        """Compare the folder with the snapshot. Returns the names of new or changed files and empty
-        folders, and the names of removed entries. A folder's name ends with a slash."""
-        now = dict(_scan(self.path))
-        written = {name for name, stamp in now.items() if self._before.get(name) != stamp}
+        """Return the names of new or changed files and empty folders, and the names of removed
+        entries. A folder's name ends with a slash."""
+        before, now = self._stamps
+        written = {name for name, stamp in now.items() if before.get(name) != stamp}
         written -= {f"{os.path.dirname(name.rstrip('/'))}/" for name in written}
-        return sorted(written), sorted(self._before.keys() - now.keys())
+        return sorted(written), sorted(before.keys() - now.keys())
+
+    def list_read(self) -> list[str]:
+        """The buyer's files that the call has opened, and left as they were."""
+        before, now = self._stamps
+        same = (name for name, stamp in before.items() if stamp and now.get(name) == stamp)
+        return list(same) if SANDBOX.list_touched else []
+
+    def is_still_writing(self) -> bool:
+        """Whether a file stays open for writing. Later calls' writes to it would be lost."""
+        before, now = self._stamps
+        inodes = {stamp[0]: before.get(name) != stamp for name, stamp in now.items() if stamp}
+        if not (inodes and self._is_writing(inodes)):
+            return False
+        gc.collect()
+        self.look_again()  # closing a file may have changed it
+        return self._is_writing(inodes)
+
+    def _is_writing(self, changed_by_inode: dict[int, bool]) -> bool:
+        device = self.path.stat().st_dev
+        for descriptor in range(_DESCRIPTORS_MAX):
+            try:
+                found = os.fstat(descriptor)
+            except OSError:
+                continue
+            if found.st_dev == device and found.st_ino in changed_by_inode:
+                access = fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE
+                # SQLite opens a database for writing even if it only reads.
+                if access == os.O_WRONLY or (access and changed_by_inode[found.st_ino]):
+                    return True
+        return False
 
     def read_left(self, written: list[str], attach: Attachments) -> dict[str, bytes | None]:
         """Read the written files and folders that the result does not name.
@@ -64,19 +128,21 @@ def list_files(folder: Path) -> list[Path]:
     return sorted(Path(name) for name, stamp in _scan(folder) if stamp != _FOLDER)
 
 
-def _scan(folder: Path) -> Iterator[tuple[str, Stamp]]:
-    waiting = [""]
+def _scan(folder: Path, below: str = "") -> Iterator[tuple[str, Stamp]]:
+    waiting = [below]
     while waiting:
         with os.scandir(folder / (above := waiting.pop())) as entries:
             for entry in entries:
-                if entry.name in (SHARED_FOLDER, "__pycache__"):
+                if entry.name in _IGNORED:
                     continue
                 if entry.is_dir(follow_symlinks=False):
                     waiting.append(f"{above}{entry.name}/")
                     yield waiting[-1], _FOLDER
                 elif entry.is_file(follow_symlinks=False):
-                    yield above + entry.name, _stamp(entry.stat())
+                    yield above + entry.name, make_stamp(entry.stat())
 
 
-def _stamp(found: os.stat_result) -> Stamp:
+def make_stamp(found: os.stat_result) -> Stamp:
+    if stat.S_ISDIR(found.st_mode):
+        return _FOLDER
     return found.st_ino, found.st_size, found.st_mtime_ns

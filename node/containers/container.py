@@ -50,6 +50,14 @@ class Container:
     def memory_bytes(self) -> int:
         return 0 if self._has_ended else self._usage.memory_bytes
 
+    @property
+    def cpu_s(self) -> float:
+        return self._usage.cpu_s
+
+    def kill(self) -> None:
+        if not self._has_ended:
+            self._processes.kill()
+
     def set_frozen(self, is_frozen: bool) -> None:
         """Stop or resume all processes."""
         if self._has_ended or is_frozen == self._is_frozen:
@@ -142,7 +150,9 @@ class Container:
         if self._frozen_at_cpu_s is None:
             self._frozen_at_cpu_s = self._usage.cpu_s
         if self._usage.cpu_s - self._frozen_at_cpu_s > _FROZEN_CPU_S * self._spec.cores:
-            raise RunFailed("crashed", "the command kept running while the seller had paused it")
+            raise RunFailed(
+                "crashed", f"{self._spec.subject} kept running while the seller had paused it"
+            )
 
     async def _watch_disk(self) -> None:
         await trio.sleep(_POLL_S)
@@ -169,7 +179,7 @@ def _prepare(spec: Spec, cpus: Sequence[int], cleanup: ExitStack) -> tuple[Layou
     spec.scratch.chmod(0o700)
     cleanup.callback(folders.remove, spec.scratch)
     layout = Layout(spec, cpus, cleanup)
-    return layout, Disk(spec, layout.temporary)
+    return layout, Disk(spec, [*layout.temporary, *(each.source for each in spec.caches)])
 
 
 def _set_priority(priority: Priority, init: int) -> None:
@@ -194,7 +204,9 @@ def _reap(init: int) -> None:
 async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> Container:
     if spec.cores < 1:
         raise RunFailed("crashed", f"expected at least 1 core, got {spec.cores}")
-    cpus = stack.enter_context(take_cpus(spec.cores, spec.priority.cpus))
+    cpus = spec.priority.cpus
+    if spec.is_pinned:
+        cpus = stack.enter_context(take_cpus(spec.cores, cpus))
     cleanup = ExitStack()
     stack.push_async_callback(_close_in_thread, cleanup)
     layout, disk = await trio.to_thread.run_sync(_prepare, spec, cpus, cleanup)

@@ -49,7 +49,7 @@ class Disk:
 
         def is_counted(found: os.stat_result) -> bool:
             trio.from_thread.check_cancelled()
-            if found.st_ino in linked:
+            if found.st_ino in linked or self._spec.is_given(found):
                 return True
             if found.st_nlink > 1:
                 linked.add(found.st_ino)
@@ -66,7 +66,7 @@ class Disk:
         try:
             size = self._walk(ENTRIES_MAX)
         except folders.Unmeasurable as error:
-            raise RunFailed("crashed", f"the command made {error}") from None
+            raise RunFailed("crashed", f"{self._spec.subject} made {error}") from None
         if self._first_bytes is None:
             written = min(self._changed_bytes, max(0, self._measure_loss()))
             self._first_bytes = size - written
@@ -88,5 +88,5 @@ class Disk:
             self._growth = self._measure_growth()
             self._lowest_loss = loss
         if self._growth + held > limit:
-            what = f"the command used too much disk space: {self._growth + held} bytes"
+            what = f"{self._spec.subject} used too much disk space: {self._growth + held} bytes"
             raise RunFailed("crashed", name_limit(what, "disk_bytes", limit))

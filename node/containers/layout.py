@@ -126,7 +126,7 @@ class Layout:
         for folder in self.temporary:
             folder.mkdir()
         writable = [Mount(folder, _TEMPORARY[folder.name]) for folder in self.temporary]
-        writable.append(Mount(spec.folder, spec.path))
+        writable += [Mount(spec.folder, spec.path), *spec.caches]
         for mount in writable:
             hand_over(mount.source)
         wanted = {mount.target: mount for mount in (*writable, *_list_mounts(spec))}

@@ -5,10 +5,11 @@ bubblewrap follows links while the host's files are still in its reach, so it mu
 
 import os
 import stat
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
 from pathlib import Path, PurePosixPath
 
+from econode.machine.folder_layout import open_below
 from econode.selling.calling import RunFailed
 from node.containers.spec import Mount, find_owner
 
@@ -49,22 +50,9 @@ def _name_kind(path: Path) -> str:
     return kinds.get(stat.S_IFMT(path.lstat().st_mode), "a special file")
 
 
-@contextmanager
-def _open_below(top: Path, names: Sequence[str]) -> Iterator[int]:
-    folder = os.open(top, os.O_PATH)
-    try:
-        for name in names:
-            above = folder
-            folder = os.open(name, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=above)
-            os.close(above)
-        yield folder
-    finally:
-        os.close(folder)
-
-
 def _remove_if_empty(top: Path, names: Sequence[str]) -> None:
     """Remove a mount point or one of its parents, unless the program has filled or moved it."""
-    with suppress(OSError), _open_below(top, names[:-1]) as folder:
+    with suppress(OSError), open_below(top, names[:-1]) as folder:
         found = os.lstat(names[-1], dir_fd=folder)
         if stat.S_ISDIR(found.st_mode):
             os.rmdir(names[-1], dir_fd=folder)

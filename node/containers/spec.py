@@ -1,7 +1,7 @@
 """Describes a container, and checks the paths and programs that a buyer may name."""
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
@@ -26,6 +26,18 @@ class Mount(NamedTuple):
     target: str
 
 
+class Grants(NamedTuple):
+    """The rights that the owner has given one buyer's containers."""
+
+    folders: frozenset[Mount] = frozenset()
+    has_network: bool = False
+    gpus: frozenset[str] = frozenset()
+
+    def covers(self, other: "Grants") -> bool:
+        has_parts = self.folders >= other.folders and self.gpus >= other.gpus
+        return has_parts and self.has_network >= other.has_network
+
+
 @dataclass(frozen=True, kw_only=True)
 class Spec:
     """One container. `argv`, `variables`, `path` and the targets of `mounts` may be hostile."""
@@ -47,6 +59,14 @@ class Spec:
     priority: Priority
     has_network: bool = False
     gpus: Sequence[str] = ()
+    caches: Sequence[Mount] = ()
+    """Further writable folders, which count towards `disk_bytes`."""
+    is_given: Callable[[os.stat_result], bool] = lambda _: False
+    """Whether the node has added this file after the start, so that it does not count."""
+    is_pinned: bool = True
+    """Whether the container is bound to `cores` CPUs. That suits none that is often idle."""
+    subject: str = "the command"
+    """The name of the container's program in messages."""
 
 
 def is_within(path: str, *folders: str) -> bool:

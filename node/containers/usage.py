@@ -36,10 +36,12 @@ class Usage:
         members = list(self._processes.list_all())
         self._count_time(members)
         if sum(each.threads for each in members if each.pid != 1) > limits.processes_max:
-            what = "the command started too many processes and threads"
+            what = f"{self._spec.subject} started too many processes and threads"
             raise fail_at_limit("crashed", what, "processes_max", limits)
         if self.cpu_s > limits.cpu_s:
-            raise fail_at_limit("timeout", "the command used too much CPU time", "cpu_s", limits)
+            raise fail_at_limit(
+                "timeout", f"{self._spec.subject} used too much CPU time", "cpu_s", limits
+            )
         self._check_memory(members)
         if self._spec.priority.is_idle:
             for pid in {x.session: x.pid for x in members if x.state != b"Z"}.values():
@@ -73,7 +75,7 @@ class Usage:
         # A child of vfork shows its parent's memory as its own, and shares shift while forks end.
         is_certain = max(pages.values(), default=0) + other > self._spec.memory_bytes
         if is_certain or self._excesses >= _BORROWING_POLLS:
-            what = f"the command used too much memory: {self.memory_bytes} bytes"
+            what = f"{self._spec.subject} used too much memory: {self.memory_bytes} bytes"
             raise fail_at_limit("memory", what, "memory_bytes", self._spec)
 
     def _survey(self, pages: dict[Process, int]) -> None:

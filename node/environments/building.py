@@ -30,7 +30,7 @@ from node.native import python_downloads, wheels
 from node.native.environments import Fill, Plan
 from node.native.interpreters import OWN, Interpreter
 from node.work.executor import Executor
-from node.work.runners.native import Native
+from node.work.runners.native import find_native
 
 MISSING_MAX = 4_096
 _MISSING_SECONDS = 600.0
@@ -103,8 +103,7 @@ class Builder:
 
     def __init__(self, executor: Executor, home: Path, config: Config) -> None:
         self._executor = executor
-        native = next(each for each in executor.list_runners() if isinstance(each, Native))
-        self._cache = native.environments
+        self._cache = find_native(executor.list_runners()).environments
         self._compiler = Compiler(self._cache)
         self._missing: dict[str, float] = {}
         """The wheels that this machine's index lacks, each with the time to ask again."""

@@ -33,6 +33,8 @@ class Turn:
         """
         self.on_worker: Callable[[], None] = lambda: None
         """Called when the pack has been given a worker process."""
+        self.awaits_files = False
+        """Whether an input is suspended until its buyer sends a file. No further one is begun."""
         self.may_freeze = False
         """Whether the buyer waits for a frozen pack. Buyers of release 0.3.0 do not."""
         self._frozen_by: set[str] = set()

@@ -5,18 +5,28 @@ such system call before it runs (seccomp's user notification). If the path is mi
 reach, the node writes a report into a pipe, which `econode.runtime.failures` reads.
 
 This is no wall: no right depends on a path that is read here. The paths are hostile. The
-node only tests whether they exist, which the sandbox may do too.
+node only tests whether they exist in the sandbox's view, which the sandbox may do too.
 """
 
 import os
 import re
+import struct
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from econode.runtime import failures
-from econode.runtime.failures import BLIND, NOT_FOUND, READ, START, UPDATE, WRITE, Failure
-from node.native.confinement import PROGRAM_FOLDERS
+from econode.runtime.failures import (
+    BLIND,
+    NOT_FOUND,
+    READ,
+    START,
+    TEMPORARY,
+    UPDATE,
+    WRITE,
+    Failure,
+)
+from node.native.confinement import PROGRAM_FOLDERS, call_libc
 from node.native.system_calls import WATCHED, Watched
 
 _CURRENT_FOLDER = 0xFFFFFF9C  # AT_FDCWD
@@ -28,6 +38,11 @@ _SYSTEM = re.compile(
 _SYSTEM_WRITES = re.compile(r"/(proc|sys|dev|var/cache/fontconfig)/|.*/__pycache__/")
 _SHARED_MEMORY = re.compile(r"/dev/shm/(?!sem\.|__KMP_)")
 """Named shared memory, except what multiprocessing and OpenMP create for themselves."""
+_TEMPORARY_FOLDERS = ("/tmp/", "/var/tmp/", "/dev/shm/")
+_OPENAT2, _RESOLVE_IN_ROOT = 437, 0x10
+
+Admit = Callable[[str, bool], None]
+"""Called before an access in the working folder, with its path and whether it empties the file."""
 
 
 class AccessWatch:
@@ -37,7 +52,12 @@ class AccessWatch:
     the pipe for reports, and does not block.
     """
 
-    def __init__(self, work: Path, installed: Iterable[Path], pipe: int) -> None:
+    _program_folders: tuple[str, ...] = PROGRAM_FOLDERS
+
+    def __init__(
+        self, work: Path, installed: Iterable[Path], pipe: int, admit: Admit = lambda *_: None
+    ) -> None:
+        self._admit = admit
         self._work = os.path.realpath(work)
         self._own = _spell_folders([work.parent])
         self._installed = _spell_folders(installed)
@@ -48,21 +68,28 @@ class AccessWatch:
 
     def inspect(
         self, thread: int, call: str, arguments: Sequence[int], is_waiting: Callable[[], bool]
-    ) -> None:
+    ) -> bool:
         """Report a system call of `WATCHED` if it will fail for want of the buyer's files.
 
         `is_waiting` confirms that `thread` is still the caller. If its id had been reused, the
-        report would hold another process's memory.
+        report would hold another process's memory. Returns whether the call is to be refused.
         """
         try:
             found = self._find_failures(thread, WATCHED[call], arguments)
         except PermissionError:
             found = [(BLIND, "")]
         except (OSError, OverflowError):  # a bad address or descriptor, or the caller has ended
-            return
+            found = []
         if found and is_waiting():
             for kind, path in found:
                 self._report(kind, path)
+        return WATCHED[call].is_refused and self._refuses_link(found)
+
+    def _refuses_link(self, found: list[Failure]) -> bool:
+        return True
+
+    def _exists(self, thread: int, path: str) -> bool:
+        return os.path.lexists(path)
 
     def _report(self, kind: str, path: str) -> None:
         with suppress(BlockingIOError, BrokenPipeError):  # the reader notices a full pipe
@@ -78,37 +105,93 @@ class AccessWatch:
             path = _resolve(thread, folder, given)
             if not path.startswith("/"):  # the descriptor is no folder
                 continue
+            overwrites = False
             if call.is_open:
-                kind = _name_access(arguments[index + 1])
-            if call.is_refused:
-                found.append((kind, path.removeprefix(f"{self._work}/")))
-            elif given and (failure := self._judge(kind, path, given)):
-                found.append(failure)
+                flags = arguments[index + 1]
+                kind = _name_access(flags)
+                overwrites = flags & (os.O_TRUNC | os.O_EXCL | os.O_PATH) == os.O_TRUNC
+            name = path.removeprefix(f"{self._work}/")
+            if name != path:
+                self._admit(name, overwrites)
+            if call.is_refused and self._refuses_link([(kind, name)]):
+                found.append((kind, name))
+            elif given:
+                found += self._judge(thread, kind, path, given)
         return found
 
-    def _judge(self, kind: str, path: str, given: str) -> Failure | None:
+    def _judge(self, thread: int, kind: str, path: str, given: str) -> list[Failure]:
         is_installed = f"{path}/".startswith(self._installed)
-        is_own = f"{path}/".startswith(self._own)
         is_inside = f"{path}/".startswith(f"{self._work}/")
+        is_own = is_inside or f"{path}/".startswith(self._own)
         is_beside = given.startswith("..") and not is_inside
         name = os.path.relpath(path, self._work) if is_inside or is_beside else path
         if kind == START:
+            is_on_path = is_own or is_installed or os.path.dirname(path) in self._program_folders
+            if self._can_start(thread, path, is_on_path and not is_inside):
+                return []
             if is_inside:
-                return START, f"./{name}"
-            is_on_path = is_own or is_installed or os.path.dirname(path) in PROGRAM_FOLDERS
-            if is_on_path and os.path.exists(path):
-                return None
-            return START, os.path.basename(path) if is_on_path and not is_beside else name
+                return [(START, f"./{name}")]
+            return [(START, os.path.basename(path) if is_on_path and not is_beside else name)]
         if is_own and not is_beside:
-            if kind != READ and not os.path.isdir(os.path.dirname(path)):
-                return WRITE, name
-            return None if kind == WRITE or os.path.lexists(path) else (kind, name)
+            return self._judge_writable(thread, kind, path, name)
         ignored = _SYSTEM if kind == READ else _SYSTEM_WRITES
         is_system = ignored.match(f"{path}/") and not _SHARED_MEMORY.match(path)
         is_above = self._work.startswith(os.path.join(path, ""))  # as `mkdir -p` visits them
         if not is_beside and (is_installed or is_system or is_above):
-            return None
-        return READ if kind == READ else WRITE, name
+            return []
+        return self._judge_outside(thread, kind, path, name)
+
+    def _can_start(self, thread: int, path: str, is_on_path: bool) -> bool:
+        return is_on_path and os.path.exists(path)
+
+    def _judge_writable(self, thread: int, kind: str, path: str, name: str) -> list[Failure]:
+        if kind != READ and not self._exists(thread, os.path.join(os.path.dirname(path), "")):
+            return [(WRITE, name)]
+        return [] if kind == WRITE or self._exists(thread, path) else [(kind, name)]
+
+    def _judge_outside(self, thread: int, kind: str, path: str, name: str) -> list[Failure]:
+        return [(READ if kind == READ else WRITE, name)]
+
+
+class ContainerWatch(AccessWatch):
+    """Watches a container. All paths are those inside it, where `home` is its temporary folder."""
+
+    _program_folders = ("/usr/local/sbin", "/usr/local/bin", *PROGRAM_FOLDERS)
+
+    def __init__(
+        self, work: str, home: str, installed: Iterable[str], pipe: int, admit: Admit
+    ) -> None:
+        self._admit = admit
+        self._work = work
+        self._own = (f"{home}/",)
+        self._installed = tuple(f"{path}/" for path in installed)
+        self._pipe = pipe
+
+    def _refuses_link(self, found: list[Failure]) -> bool:
+        """Links in the working folder would not travel, and would hide the use of placeholders."""
+        return any(kind == WRITE and not name.startswith("/") for kind, name in found)
+
+    def _exists(self, thread: int, path: str) -> bool:
+        root = os.open(f"/proc/{thread}/root", os.O_PATH)
+        how = struct.pack("3Q", os.O_PATH | os.O_CLOEXEC, 0, _RESOLVE_IN_ROOT)
+        arguments = root, os.fsencode(path), how, len(how)
+        try:
+            os.close(call_libc("look for a path", "syscall", _OPENAT2, *arguments))
+        except OSError:
+            return False
+        finally:
+            os.close(root)
+        return True
+
+    def _can_start(self, thread: int, path: str, is_on_path: bool) -> bool:
+        return path.startswith(("/proc/", "/dev/fd/")) or self._exists(thread, path)
+
+    def _judge_outside(self, thread: int, kind: str, path: str, name: str) -> list[Failure]:
+        if kind == READ:
+            return [] if self._exists(thread, path) else [(READ, name)]
+        if f"{path}/".startswith(_TEMPORARY_FOLDERS):
+            return [*self._judge_writable(thread, kind, path, name), (TEMPORARY, name)]
+        return [(WRITE, name)]
 
 
 def _spell_folders(folders: Iterable[Path]) -> tuple[str, ...]:

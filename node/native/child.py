@@ -8,7 +8,12 @@ The node first sends one byte, to signal that it is monitoring the process, whic
 itself. A request is a `COUNT` of calls and, for each call, a `COUNT` of bytes and the pickled
 arguments. Each call gets a `REPLY` (status, whether it is the last for this request, two sizes),
 the paths of the files that it returned, joined by zero bytes, and the body of its result. A request
-without calls gets no reply, and ends the previous request early.
+without calls gets no reply, and ends the previous request early. If the count has the bit
+`HAS_LAYOUT`, a reply with the status `ASKS_TOUCHED` gets a `COUNT` of bytes and the JSON of
+`Layout.list_touched`.
+
+In a container it is confined already. It receives its pipes through its standard input, and then
+sends one byte to signal that it has started.
 """
 
 import hashlib
@@ -23,6 +28,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from importlib import import_module, machinery
 from typing import Any, BinaryIO, NoReturn
 
@@ -40,6 +46,7 @@ from econode.runtime.function_call import (
     Function,
     Shortage,
 )
+from econode.runtime.sandbox import SANDBOX
 from node.machine.priority import Priority, apply_priority
 from node.native import confinement, older_landlock, substitutes
 from node.native.system_calls import UNWATCHED_READ
@@ -52,6 +59,8 @@ RETURNED, SPENT, NO_MEMORY = b"o", b"e", b"m"
 `SPENT`: the call returned, but the sandbox cannot be reused, because the call left processes
 running, or shut Python down as a script does.
 """
+ASKS_TOUCHED = b"?"
+HAS_LAYOUT = 1 << 63
 SHORTAGES = {OPEN_FILES: b"f", THREADS: b"t", DISK_SPACE: b"d"}
 TURN_S, TURN_BYTES = 0.5, 1 << 20
 """After this time, or this many bytes of replies, the sandbox ends a request early and does not
@@ -75,9 +84,10 @@ def serve(config: dict[str, Any]) -> None:
         function, folder, news = None, os.getcwd(), select.poll()
         news.register(reading, select.POLLIN)
         while head := requests.read(COUNT.size):
-            sizes = (COUNT.unpack(requests.read(COUNT.size))[0] for _ in range(*COUNT.unpack(head)))
+            has_layout, count = divmod(COUNT.unpack(head)[0], HAS_LAYOUT)
+            SANDBOX.list_touched = partial(_ask_touched, requests, replies) if has_layout else None
             try:
-                calls = [requests.read(size) for size in sizes]
+                calls = [_read_sized(requests) for _ in range(count)]
                 function = function or _load(config)
                 _answer(function, calls, folder, replies, news)
                 del calls
@@ -87,6 +97,18 @@ def serve(config: dict[str, Any]) -> None:
             except Shortage as shortage:
                 replies.write(REPLY.pack(SHORTAGES[str(shortage)], True, 0, 0))
                 return
+
+
+def _read_sized(requests: BinaryIO) -> bytes:
+    return requests.read(COUNT.unpack(requests.read(COUNT.size))[0])
+
+
+def _ask_touched(requests: BinaryIO, replies: BinaryIO) -> Any:
+    if os.getpid() != _LEADER:
+        return {}
+    replies.write(REPLY.pack(ASKS_TOUCHED, False, 0, 0))
+    replies.flush()
+    return json.loads(_read_sized(requests))
 
 
 def _renumber(descriptor: int) -> int:
@@ -100,13 +122,18 @@ def _renumber(descriptor: int) -> int:
 
 
 def _load(config: dict[str, Any]) -> Function:
-    substitutes.install()
-    older_landlock.install(config["abi"])
+    site.setquit()  # `python -S` leaves these builtins out
+    site.setcopyright()
+    site.sethelper()
+    if not SANDBOX.is_container:
+        substitutes.install()
+        older_landlock.install(config["abi"])
+        os.environ["PATH"] = os.pathsep.join(confinement.PROGRAM_FOLDERS)
     _keep_bytecode(config["packages"], config["bytecode"])
     # These paths are set only now: at startup they would have loaded the buyer's code before the
     # process was confined.
     paths = (os.path.dirname(config["function"]), f"{config['packages']}/bin")
-    os.environ["PATH"] = os.pathsep.join((*paths, *confinement.PROGRAM_FOLDERS))
+    os.environ["PATH"] = os.pathsep.join((*paths, os.environ["PATH"]))
     os.environ["PYTHONPATH"] = config["packages"]
     site.addsitedir(config["packages"])
     FAILURES.install(_renumber(config["failures"]))
@@ -135,7 +162,8 @@ def _answer(
         names = b"\0".join(map(os.fsencode, files))
         sent += len(body)
         is_last = number == len(calls) or sent > TURN_BYTES or time.monotonic() > until_s
-        status = SPENT if vars(threading)["_SHUTTING_DOWN"] or _has_children() else RETURNED
+        has_strays = not SANDBOX.is_container and _has_children()
+        status = SPENT if vars(threading)["_SHUTTING_DOWN"] or has_strays else RETURNED
         is_last = is_last or status == SPENT or not _is_tidy(folder) or bool(news.poll(0))
         replies.write(REPLY.pack(status, is_last, len(names), len(body)) + names)
         replies.write(body)
@@ -260,9 +288,27 @@ def _test_walls(config: dict[str, Any], programs: bool) -> None:
         sys.exit(os.waitstatus_to_exitcode(status))
 
 
+def _serve_in_container(config: dict[str, Any]) -> None:
+    import socket
+
+    import_module("econode.runtime.job")
+    SANDBOX.is_container = True
+    SANDBOX.proxy_port = config["proxy_port"]
+    with socket.socket(fileno=os.dup(0)) as node, open(os.devnull, "rb") as nothing:
+        os.dup2(nothing.fileno(), 0)
+        pipes = socket.recv_fds(node, 1, 3)[1]
+        confinement.hand_over_listener(node.fileno(), signals=False)
+    config.update(zip(("requests", "replies", "failures"), pipes, strict=True))
+    os.write(config["replies"], b"\0")
+    serve(config)
+
+
 def _main(config: dict[str, Any]) -> None:
     sys.path.pop()
     sys.argv[1:] = []
+    if config.get("is_container"):
+        _serve_in_container(config)
+        return
     if "requests" in config:
         os.read(config["requests"], 1)
         apply_priority(Priority(*config["priority"]), os.getpid())

@@ -112,7 +112,7 @@ def confine(
         _tie_group_to_node(pipe)
         rules |= _list_programs()
     has_scope = _restrict_files({**rules, os.devnull: _OF_FILES, **folders}, abi)
-    has_listener = bool(tether) and _hand_over_listener(tether[0], signals=not has_scope)
+    has_listener = bool(tether) and hand_over_listener(tether[0], signals=not has_scope)
     programs = bool(pipe) and (has_scope or has_listener)
     for descriptor in tether:
         os.close(descriptor)
@@ -141,7 +141,7 @@ def _tie_group_to_node(pipe: Sequence[int]) -> None:
     call_libc("adopt orphans", "prctl", _SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
-def _hand_over_listener(channel: int, *, signals: bool) -> bool:
+def hand_over_listener(channel: int, *, signals: bool) -> bool:
     """Send the node a seccomp listener, through which it watches file accesses, and with `signals`
     approves each signal that is sent here.
 

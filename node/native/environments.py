@@ -25,6 +25,7 @@ import trio
 
 from econode.errors import Error
 from econode.machine.environments import Lock
+from econode.machine.folder_layout import remove_entries
 from econode.selling.calling import RunFailed, name_limit
 from node.machine.priority import NORMAL
 from node.native import folders, python_downloads, wheels
@@ -195,7 +196,9 @@ class Environments:
         """Release an environment once its sandbox has ended. This cannot be cancelled."""
         with trio.CancelScope(shield=True):
             size = await trio.to_thread.run_sync(_trim_bytecode, held.bytecode)
-            self._entries[held.bytecode].size = size
+            self._entries[held.bytecode].size = size or 1
+            if size is None and self._entries[held.bytecode].users == 1:
+                await _discard(held.bytecode)
             for path in (held.bytecode, held.packages.parent):
                 self._let_go(path)
             await self._evict(0)
@@ -336,10 +339,15 @@ class Environments:
                 return False
             path = min(unused, key=lambda path: entries[path].used_s)
             del entries[path]
-            with suppress(OSError):
-                gone = path.rename(path.with_name(f"removed-{token_hex(8)}"))
-                await trio.to_thread.run_sync(folders.remove, gone)
+            await _discard(path)
         return True
+
+
+async def _discard(path: Path) -> None:
+    with suppress(OSError):
+        gone = path.rename(path.with_name(f"removed-{token_hex(8)}"))
+        gone.chmod(0o700)
+        await trio.to_thread.run_sync(folders.remove, gone)
 
 
 def _is_linked(status: os.stat_result) -> bool:
@@ -359,14 +367,15 @@ def _measure_own(folder: Path, has_parts: bool) -> int:
     return max(1, folders.measure([folder], ENTRIES_MAX, is_shared))
 
 
-def _trim_bytecode(folder: Path) -> int:
+def _trim_bytecode(folder: Path) -> int | None:
     """Return the size of a bytecode folder, after emptying it if a function has overfilled it.
 
-    It has no subfolders, so emptying is safe even while another sandbox writes to it.
+    Returns None if it cannot be emptied safely while another sandbox may write to it.
     """
     with suppress(folders.Unmeasurable):
         if (size := folders.measure([folder], ENTRIES_MAX // 25)) <= BYTECODE_BYTES_MAX:
             return size + 1
     with suppress(OSError):
-        folders.empty(folder)
-    return 1
+        remove_entries(folder)
+        return 1
+    return None

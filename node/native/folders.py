@@ -124,9 +124,15 @@ def open_regular(folder: Path, parts: list[str]) -> int:
 
 
 def link(source: Path, target: Path) -> None:
-    """Hard-link `source` as `target`, or copy it if that fails. Raises OSError."""
+    """Hard-link `source` as `target`, or copy it if that fails. Raises OSError.
+
+    Both become readable for a container's user, so the folders above them must be private.
+    """
     target.parent.mkdir(exist_ok=True)
     try:
         os.link(source, target)
     except OSError:
         shutil.copyfile(source, target)
+    if os.geteuid() == 0:
+        target.parent.chmod(0o755)
+        target.chmod(0o644)

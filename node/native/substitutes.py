@@ -8,7 +8,6 @@ import errno
 import mmap
 import os
 import posix
-import site
 import sys
 import threading
 from collections.abc import Callable
@@ -24,9 +23,6 @@ _unshared: WeakSet[mmap.mmap] = WeakSet()
 
 
 def install() -> None:
-    site.setquit()  # `python -S` leaves these builtins out
-    site.setcopyright()
-    site.sethelper()
     vars(mmap)["mmap"] = _Map
     sys.meta_path.insert(0, _PoolLoader)
     substitute("fork", _fork)

@@ -89,6 +89,7 @@ WATCHED = {
     "unlinkat:263:35": Watched({1: READ}, is_at=True),
     "rename:82:": Watched({0: READ, 1: WRITE}),
     "renameat:264:38": Watched({1: READ, 3: WRITE}, is_at=True),
+    "renameat2:316:276": Watched({1: READ, 3: WRITE}, is_at=True),
     "link:86:": Watched({1: WRITE}, is_refused=True),
     "linkat:265:37": Watched({3: WRITE}, is_at=True, is_refused=True),
     "symlink:88:": Watched({1: WRITE}, is_refused=True),

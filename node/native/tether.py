@@ -13,7 +13,7 @@ import socket
 import struct
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Self
@@ -46,6 +46,10 @@ class Tether:
         self._pipe = os.pipe() if programs else ()
         self.descriptors = (self._theirs.fileno(), *self._pipe)
 
+    def send(self, descriptors: Sequence[int]) -> None:
+        """Pass descriptors to a process that cannot inherit them."""
+        socket.send_fds(self._ours, [b"\0"], descriptors)
+
     def attach(self, leader: int, watch: AccessWatch | None = None) -> None:
         """Start answering the listener of the process group of `leader`, the sandbox's first
         process. Call this after that process has been started. `watch` is closed at its end.
@@ -69,7 +73,8 @@ class Tether:
 
 def _serve(channel: socket.socket, group: int, watch: AccessWatch | None) -> None:
     try:
-        with channel:
+        listeners: list[int] = []
+        with channel, suppress(ConnectionError):  # the process did not start
             _, listeners, _, _ = socket.recv_fds(channel, 1, 1)
         for descriptor in listeners:
             with open(descriptor, "rb", buffering=0):
@@ -96,10 +101,11 @@ def _answer_requests(listener: int, group: int, watch: AccessWatch | None) -> No
                 _decide_signal(respond, group, caller, call, arguments)
                 time.sleep(_SIGNAL_PAUSE_S)
                 continue
+            is_refused = WATCHED[watched[call]].is_refused
             if watch is not None:
                 is_waiting = partial(_is_waiting, listener, ticket)
-                watch.inspect(caller, watched[call], arguments, is_waiting)
-            if WATCHED[watched[call]].is_refused:
+                is_refused = watch.inspect(caller, watched[call], arguments, is_waiting)
+            if is_refused:
                 respond(errno.EPERM)
             else:
                 respond(flags=_CONTINUE)

@@ -1,37 +1,62 @@
 """Moves files into a sandbox before a call, and out of it afterwards.
 
 The sandbox runs a buyer's function. Before a call it gets read-only shared files, and copies of the
-buyer's own files are "laid out" in its working folder (`layout.py`). Afterwards the files that the
-function returned are copied out. The sandbox's process must be stopped while any of this happens.
+buyer's own files are "laid out" in its working folder (`folder_layout.py`). Afterwards the files
+that the function returned are copied out. A hostile process may change the folder meanwhile.
 """
 
 import os
-import shutil
-from collections.abc import Callable
+import stat
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from itertools import islice
 from pathlib import Path
 
 import trio
 
+from econode.machine.folder_layout import Layout, Wanted, open_below, remove_entries, remove_entry
+from econode.machine.folder_watch import Overflow
 from econode.runtime.function_call import SHARED_FOLDER
+from econode.runtime.working_folder import Stamp
 from econode.selling.calling import RunFailed
 from node.native import folders
-from node.native.layout import Layout, Wanted
+from node.native.confinement import NOBODY
+from node.native.file_gate import FileGate
+
+MISSED_MAX = 8_192
+"""The most names of missing files that one result reports."""
+_FEW_ENTRIES = 1_000
 
 
 class Workspace:
     """The working folder and the read-only shared files of the sandbox in `folder`.
 
     `check_disk` gets the bytes that count towards the limit and the bytes about to be written, and
-    raises RunFailed if they do not fit. The caller must `close` the workspace.
+    raises RunFailed if they do not fit. `shared_inside` is the path of the shared files in a
+    container. The caller must `close` the workspace.
     """
 
-    def __init__(self, folder: Path, check_disk: Callable[[int, int], None]) -> None:
+    def __init__(
+        self, folder: Path, check_disk: Callable[[int, int], None], shared_inside: str | None
+    ) -> None:
         self._folder, self._check_disk = folder, check_disk
         self.work, self.shared = folder / "work", folder / "shared"
+        self._shared_inside = shared_inside or self.shared
         self._links: dict[Path, Path] = {}
         self._layout: Layout | None = None
-        self._wanted: Wanted | None = None
+        self.gate = FileGate()
+        self.work.mkdir()
+        self.shared.mkdir()
+        self._link_shared()
+
+    @property
+    def has_layout(self) -> bool:
+        return self._layout is not None
+
+    def _link_shared(self) -> None:
+        with open_below(self.work, ()) as work:
+            remove_entry(SHARED_FOLDER, work)
+            os.symlink(self._shared_inside, SHARED_FOLDER, dir_fd=work)
 
     async def share(self, links: dict[Path, Path]) -> None:
         """Replace the set of shared files that the function may read. Raises OSError.
@@ -56,16 +81,38 @@ class Workspace:
         """
         if wanted is None and self._layout is not None:
             self._layout.close()
-            self._layout = self._wanted = None
+            self._layout = self.gate.layout = None
             await self.tidy()
-        if wanted is not None and wanted != self._wanted:
-            # Only duplicates count towards the disk limit: as with shared files, the first copy of
-            # each content is free.
-            sizes = [(path, path.stat().st_size) for path in wanted.contents.values()]
-            size = sum(each for _, each in sizes)
-            self._check_disk(size - sum(dict(sizes).values()), size)
-            self._layout, self._wanted = self._layout or Layout(self.work, self.shared), wanted
-            await trio.to_thread.run_sync(self._layout.apply, wanted)
+        if wanted is not None and (self._layout is None or wanted != self._layout.wanted):
+            owner = NOBODY if 0 in os.getresuid() else None
+            self._layout = self.gate.layout = self._layout or Layout(self.work, owner)
+            self._check_room(wanted, self._layout.wanted)
+            with _following_events():
+                await trio.to_thread.run_sync(self._layout.apply, wanted)
+
+    def can_resume(self, wanted: Wanted | None) -> bool:
+        """Whether these are the files of the suspended call, with the one that it waits for."""
+        if wanted is None or self._layout is None:
+            return False
+        listing = self._layout.wanted.listing
+        is_same = wanted.listing is listing or wanted.listing == listing
+        return is_same and self.gate.awaited in wanted.contents
+
+    async def fill(self, wanted: Wanted) -> None:
+        """Add the contents that a suspended call lacks. Raises RunFailed or OSError."""
+        assert self._layout is not None
+        present = self._layout.wanted
+        self._check_room(wanted._replace(contents={**wanted.contents, **present.contents}), present)
+        with _following_events():
+            await trio.to_thread.run_sync(self._layout.fill, wanted.contents)
+
+    def _check_room(self, wanted: Wanted, present: Wanted) -> None:
+        # Only duplicates count towards the disk limit: as with shared files, the first copy of each
+        # content is free.
+        contents = wanted.contents.values()
+        repeated = sum(x.size for x in contents) - sum(x.size for x in set(contents))
+        new = wanted.contents.items() - present.contents.items()
+        self._check_disk(repeated, sum(content.size for _, content in new))
 
     def copy_out(self, names: list[str]) -> list[Path]:
         """Copy returned files to where the process cannot reach them: it may still hold the
@@ -81,27 +128,37 @@ class Workspace:
                     self._check_disk(size := size + more, more)
                     copies[-1].parent.mkdir(parents=True)
                     with copies[-1].open("xb") as target:
-                        shutil.copyfileobj(source, target, 1 << 20)
+                        while sent := os.sendfile(target.fileno(), source.fileno(), None, more):
+                            more -= sent
             except OSError as error:
                 detail = f"the file {name!r:.200} cannot be returned: {error.strerror}"
                 raise RunFailed("crashed", detail) from None
         return copies
 
-    async def tidy(self) -> None:
-        """Leave only the shared and the laid out files in the working folder. Raises OSError."""
+    async def tidy(self) -> bool:
+        """Leave only the shared and the laid out files in the working folder.
+
+        Returns False if the function has made that impossible.
+        """
 
         def clear() -> None:
             folders.remove(self._folder / "returned")
-            if self._layout is not None and self._wanted is not None:
-                self._layout.apply(self._wanted)
-            else:
-                folders.empty(self.work)
-                (self.work / SHARED_FOLDER).symlink_to(self.shared)
+            if self._layout is None:
+                remove_entries(self.work)
+            self._link_shared()
+            if self._layout is not None:
+                self._layout.apply(self._layout.wanted)
 
-        if self._layout is not None or not self.is_tidy():
-            await trio.to_thread.run_sync(clear)
+        try:
+            if not self.is_tidy():
+                await trio.to_thread.run_sync(clear)
+        except (OSError, Overflow, RunFailed):
+            return False
+        return True
 
     def is_tidy(self) -> bool:
+        if self._layout is not None:
+            return not self.list_touched()
         with os.scandir(self.work) as entries:
             found = [(entry.name, entry.is_symlink()) for entry in islice(entries, 2)]
         return found == [(SHARED_FOLDER, True)]
@@ -115,8 +172,42 @@ class Workspace:
 
         Raises RunFailed.
         """
-        return self._layout.list_missed() if self._layout else []
+        with _following_events():
+            return self._layout.list_missed()[:MISSED_MAX] if self._layout else []
+
+    def list_touched(self) -> dict[str, Stamp | None]:
+        """Raises RunFailed."""
+        with _following_events():
+            return self._layout.list_touched() if self._layout else {}
+
+    def measure(self, others: Sequence[Path], entries_max: int) -> int:
+        """The bytes that the function has written here and in the folders `others`. Blocks.
+
+        Raises RunFailed, OSError or Unmeasurable.
+        """
+        touched = self.list_touched()
+        if self._layout is None or len(touched) > _FEW_ENTRIES:
+            return folders.measure([self.work, *others], entries_max, self.is_given)
+        size, inner = 0, []
+        for name in (each for each in touched if os.path.dirname(each) not in touched):
+            with suppress(FileNotFoundError, NotADirectoryError):
+                found = os.lstat(self.work / name)
+                if stat.S_ISDIR(found.st_mode):
+                    inner.append(self.work / name)
+                elif not self.is_given(found):
+                    size += found.st_size
+        return size + folders.measure([*inner, *others], entries_max, self.is_given)
 
     def close(self) -> None:
+        self.gate.release(may_hold=False)
         if self._layout is not None:
             self._layout.close()
+
+
+@contextmanager
+def _following_events() -> Iterator[None]:
+    try:
+        yield
+    except Overflow:
+        detail = "the function used its files faster than the worker could follow"
+        raise RunFailed("crashed", detail) from None

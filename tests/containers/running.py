@@ -7,8 +7,10 @@ import textwrap
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import pytest
 import trio
 
+from node.containers.bubblewrap import find_bubblewrap
 from node.containers.container import open_container
 from node.containers.spec import Mount, Spec
 from node.machine.priority import NORMAL
@@ -60,6 +62,13 @@ async def run(top, argv, code=0, **changes):
         text = b"".join([data async for data in output]).decode()
     assert found == code, text
     return text.strip()
+
+
+def require_containers():
+    program = find_bubblewrap()
+    trial = ["--unshare-all", "--unshare-user", "--ro-bind", "/", "/", "--proc", "/proc", "true"]
+    if program is None or subprocess.run([program, *trial], check=False).returncode:
+        pytest.skip("no containers")
 
 
 def run_tests(prefix, *arguments):

@@ -16,8 +16,6 @@ from pathlib import Path
 
 _REMEMBERED = 1 << 14
 _METADATA = (".dist-info", ".egg-info")
-_READERS = {".parquet": "pyarrow", ".feather": "pyarrow", ".xlsx": "openpyxl"}
-"""By file suffix, the package that pandas imports only when it reads such a file."""
 
 
 class _Package:
@@ -160,18 +158,6 @@ def _name_providers(top: str, folders: tuple[_Folder, ...]) -> frozenset[str]:
     if spec and spec.origin and is_own(spec.origin):  # the user's module hides the package's
         return frozenset()
     return frozenset(each.name for each in packages).intersection(_map_versions(folders))
-
-
-def name_readers(packages: Iterable[str], files: Iterable[str]) -> set[str]:
-    """Name the packages that pandas needs to read `files`, if pandas is among `packages`.
-
-    pandas stores text differently if pyarrow is installed. So if this machine has pyarrow, the
-    sellers that run the function must install it too.
-    """
-    if "pandas" not in map(read_name, packages):
-        return set()
-    readers = {reader for name in files for end, reader in _READERS.items() if name.endswith(end)}
-    return readers | {"pyarrow"}.intersection(list_versions())
 
 
 def list_versions() -> dict[str, str]:

@@ -2,83 +2,30 @@
 
 A call is one run of the user's function. It gets a listing of all offered files, but only the
 content of those whose paths occur in its code or arguments. If it opens another listed file on the
-seller, that is a miss: the seller returns the call, and it is sent again with that file's content.
-A file is read only when a call is sent.
+seller, that is a miss: the seller suspends or returns the call, and it is sent again with that
+file's content. A file is read only when a call is sent.
 """
 
 import os
-import stat
-import time
-from collections.abc import Collection, Iterator
-from contextlib import suppress
-from itertools import chain
-from pathlib import Path
+import threading
+from bisect import bisect
+from collections.abc import Collection, Iterable
 
-from econode.errors import Error
-from econode.formats import folder_listing
-from econode.formats.file_list import FILES_MAX, NamedFile, decode_with_files, encode_with_files
+from econode.formats.file_list import FILES_MAX, decode_with_files, encode_with_files
 from econode.formats.folder_listing import FOLDER, Entry, Listing, name_content
 from econode.pool.calls import Call
-from econode.pool.capture.environment_secrets import Secrets, holds_key
+from econode.pool.capture.environment_secrets import Secrets
+from econode.pool.capture.offer_contents import SMALL_BYTES, Contents, Group
+from econode.pool.capture.offer_listing import Listed, Lister, read_entry
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.store import Store
 
-MISSES_MAX = 6
-"""The most times that a call is sent again because it missed files, if this machine can run it."""
-_SEARCHED_BYTES = 1 << 20
-
-
-def read_entry(path: str) -> Entry | None:
-    """Return the listing's entry for a path; None unless it is a folder or a file of allowed
-    size."""
-    with suppress(OSError):
-        if stat.S_ISDIR((found := os.stat(path)).st_mode):
-            return FOLDER
-        if stat.S_ISREG(found.st_mode) and found.st_size <= folder_listing.FILE_BYTES_MAX:
-            return Entry(found.st_size, max(0, found.st_mtime_ns))
-    return None
-
-
-def list_offered(rules: OfferRules) -> Listing:
-    """List the offered files and folders. Raises Error if there are too many."""
-    listing, folders = dict[str, Entry](), 0
-    for path in chain(walk_offered(rules), _walk_outputs(rules)):
-        name = os.path.relpath(path, rules.folder)
-        if name not in listing and folder_listing.is_listable(name) and (entry := read_entry(path)):
-            listing[name] = entry
-            folders += entry == FOLDER
-        if len(listing) > folder_listing.ENTRIES_MAX or folders > folder_listing.FOLDERS_MAX:
-            raise Error(
-                "too-many-files",
-                f"`files` and `outputs` hold more than {folder_listing.ENTRIES_MAX} files or"
-                f" {folder_listing.FOLDERS_MAX} folders",
-                remedy="name only the folders that the calls use",
-            )
-    return listing
-
-
-def walk_offered(rules: OfferRules) -> Iterator[str]:
-    """The absolute paths of the offered files and folders, and of the folders above them."""
-    for root in rules.roots:
-        above = Path(root).relative_to(rules.folder).parents
-        yield from (os.path.join(rules.folder, each) for each in reversed(above))
-        waiting = [root]
-        while waiting:
-            yield (path := waiting.pop())
-            with suppress(OSError):  # a file, or a folder that has gone
-                inner = (os.path.join(path, name) for name in os.listdir(path))
-                waiting += filter(rules.admits, inner)
-
-
-def _walk_outputs(rules: OfferRules) -> Iterator[str]:
-    """The existing output folders, and the folders above and within them. Compiled code fails to
-    write a file unless the sandbox has its folder."""
-    for root in rules.outputs:
-        above = Path(root).relative_to(rules.folder).parents
-        yield from (os.path.join(rules.folder, each) for each in reversed(above))
-        for path, inner, _ in os.walk(root):
-            inner[:] = [name for name in inner if rules.admits(os.path.join(path, name))]
-            yield path
+MISSES_MAX, MISSES_AWAY_MAX = 6, 64
+"""The most times that a call begins again for files: if this machine can run it, and if not."""
+_COMMON_MAX = 32
+_WHOLE_FILES_MAX, _WHOLE_BYTES_MAX = 500, 8 << 20
+"""A trusted seller gets a folder of up to this size whole, once a function has missed a file."""
+_MISSES_BEFORE_READING_AHEAD = 4
 
 
 class Offer:
@@ -87,8 +34,10 @@ class Offer:
     def __init__(self, rules: OfferRules, store: Store, variables: Collection[str] = ()) -> None:
         self.rules, self._variables = rules, variables
         self._store = store
-        self._listed: tuple[float, Listing, NamedFile] | None = None
-        self._contents: dict[tuple[str, Entry], NamedFile | None] = {}
+        self._lister = Lister(rules, store)
+        self._contents = Contents(rules, store)
+        self._whole: Group | None = None
+        self._lock = threading.Lock()
 
     def is_quick(self, call: Call) -> bool:
         """Whether `supply` reads and uploads nothing for this call."""
@@ -112,59 +61,112 @@ class Offer:
         call.data = reads.bare = encode_with_files(files, body)
         reads.is_uploaded = True
         if (self.rules.roots or self.rules.outputs) and call.context.folder == self.rules.folder:
+            with self._lock:
+                reads.listed = self._lister.get(reads.submitted_s)
+                self._supply_files(call)
+
+    def supply_awaited(self, call: Call, name: str) -> bool:
+        """Add the file for which a call is suspended. Returns whether it could. Raises Error."""
+        reads = call.reads
+        with self._lock:
+            if reads.listing.get(name, FOLDER) == FOLDER:
+                return False
+            _count_missed(call, {name} - reads.missed)
             self._supply_files(call)
+            return name in reads.sent
 
     def _supply_files(self, call: Call) -> None:
-        reads = call.reads
-        listing, listed = self._list(reads.submitted_s)
+        reads, program = call.reads, call.program
+        names = [*sorted(reads.missed), *reads.named, *program.common, *program.read_twice]
+        if not self._is_current(_select(reads.listing, names).items()):
+            reads.listed = self._lister.renew()
         files, body = decode_with_files(reads.bare)
-        if len(files) == FILES_MAX:  # files from `Executor.share` have used up the limit
+        files += reads.listed.files
+        if (room := FILES_MAX - len(files)) < 1:  # `Executor.share` has used up the limit
+            reads.listed = Listed({})
             return
-        files.append(listed)
-        common = (name for name, count in dict(call.program.missed).items() if count > 1)
-        wanted = dict.fromkeys([*sorted(reads.missed), *reads.named, *common])
-        sent = []
-        for name in (each for each in wanted if listing.get(each, FOLDER) != FOLDER):
-            if len(files) < FILES_MAX and (content := self._get_content(name, call)):
-                files.append(content)
-                sent.append(name)
-        reads.listing = listing
-        reads.sent = sent
+        wanted = self._select_sendable(call, names)
+        if program.needs_single_files:
+            groups = [frozenset([each]) for each in wanted.items()][:room]
+        else:
+            groups = self._contents.group(wanted, room)
+        files += map(self._contents.upload, groups)
+        reads.sent = frozenset(name for group in groups for name, _ in group)
         call.data = encode_with_files(files, body)
 
-    def _list(self, submitted_s: float) -> tuple[Listing, NamedFile]:
-        """Return a listing that is newer than `submitted_s`, and the stored file that holds it."""
-        if self._listed is None or self._listed[0] < submitted_s:
-            now_s, listing = time.monotonic(), list_offered(self.rules)
-            data = folder_listing.encode_listing(listing)
-            stored = self._store.hold(data, folder_listing.LISTING_NAME)
-            self._listed = now_s, listing, self._store.upload(*stored)[0]
-        return self._listed[1:]
+    def _is_current(self, files: Iterable[tuple[str, Entry]]) -> bool:
+        return all(read_entry(os.path.join(self.rules.folder, x)) == entry for x, entry in files)
 
-    def _get_content(self, name: str, call: Call) -> NamedFile | None:
-        """Upload an offered file to the buyer's node, and return a reference to it.
+    def _select_sendable(self, call: Call, names: Iterable[str]) -> dict[str, Entry]:
+        if not (files := _select(call.reads.listing, names)):
+            return {}
+        secrets = Secrets(call.context.variables, self._variables)
+        return dict(each for each in files.items() if self._contents.may_send(each, secrets))
 
-        Returns None if it is gone, or contains a secret key.
-        """
-        path = os.path.join(self.rules.folder, name)
-        if (entry := read_entry(path)) is None or not self.rules.covers(path):
-            return None
-        with suppress(OSError):
-            if (name, entry) not in self._contents:
-                is_kept = path not in self.rules.roots and self._holds_key(path, call)
-                file = (
-                    None
-                    if is_kept
-                    else self._store.put(Path(path))._replace(name=name_content(name))
-                )
-                self._contents[name, entry] = file
-            return self._contents[name, entry]
-        return None
+    def make_input(self, call: Call, seller: str) -> bytes:
+        """A supplied call's input. For a trusted seller it also has files that the call may open
+        next, which saves round trips. Raises Error."""
+        program = call.program
+        if seller not in self.rules.trusted or not program.missed or program.needs_single_files:
+            return call.data
+        with self._lock:
+            files, body = decode_with_files(call.data)
+            if len(files) == FILES_MAX:
+                return call.data
+            if whole := self._find_whole(call):
+                groups = [whole]
+            else:
+                groups = self._contents.group(self._read_ahead(call), FILES_MAX - len(files))
+            call.reads.sent |= {name for group in groups for name, _ in group}
+            files += [x for x in map(self._contents.upload, groups) if x not in files]
+        return encode_with_files(files, body)
 
-    def _holds_key(self, path: str, call: Call) -> bool:
-        with open(path, "rb") as file:
-            head = file.read(_SEARCHED_BYTES)
-        return holds_key(head, Secrets(call.context.variables, self._variables))
+    def _find_whole(self, call: Call) -> Group | None:
+        """All files of a small folder as they were at first, unless any has changed since."""
+        listing = call.reads.listing
+        if self._whole is None:
+            size = sum(entry.size for entry in listing.values())
+            is_small = len(listing) <= _WHOLE_FILES_MAX and size <= _WHOLE_BYTES_MAX
+            self._whole = frozenset(
+                self._select_sendable(call, listing if is_small else ()).items()
+            )
+        is_listed = all(listing.get(name) == entry for name, entry in self._whole)
+        return self._whole if is_listed and self._is_current(self._whole) else None
+
+    def _read_ahead(self, call: Call) -> dict[str, Entry]:
+        """Small files near those that a call has missed: twice as many after each miss."""
+        reads = call.reads
+        if len(reads.missed) < _MISSES_BEFORE_READING_AHEAD:
+            return {}
+        folders = set(map(os.path.dirname, reads.missed))
+        near = sorted(
+            name
+            for name, entry in reads.listing.items()
+            if entry.size <= SMALL_BYTES and os.path.dirname(name) in folders
+        )
+        start = bisect(near, min(reads.missed))
+        ahead = [*near[start:], *near[:start]][: 2 ** min(len(reads.missed), 20)]
+        files = self._select_sendable(call, ahead)
+        return dict(each for each in files.items() if self._is_current([each]))
+
+
+def _select(listing: Listing, names: Iterable[str]) -> dict[str, Entry]:
+    return {name: listing[name] for name in names if listing.get(name, FOLDER) != FOLDER}
+
+
+def _count_missed(call: Call, names: Collection[str]) -> None:
+    program = call.program
+    call.reads.missed = call.reads.missed.union(names)
+    repeated = sorted(program.missed.intersection(names).difference(program.common))
+    program.common = (*program.common, *repeated)[:_COMMON_MAX]
+    program.missed.update(names)
+
+
+def note_read(call: Call, names: Collection[str]) -> None:
+    """Record the offered files that a call has read. Further calls get those of the last two."""
+    program = call.program
+    program.read_twice = program.read_last.intersection(names)
+    program.read_last = frozenset(names)
 
 
 def note_missing(call: Call, names: Collection[str]) -> str:
@@ -174,18 +176,24 @@ def note_missing(call: Call, names: Collection[str]) -> str:
     reason why another attempt would fail too.
     """
     reads = call.reads
-    known = [name for name in names if reads.listing.get(name, FOLDER) != FOLDER]
-    new = [name for name in known if name not in reads.missed and name not in reads.sent]
+    program = call.program
+    known = set(_select(reads.listing, names))
+    new = known - reads.missed - reads.sent
     reads.misses += 1
-    reads.missed = reads.missed.union(new)
-    call.program.missed.update(new)
-    is_full = len(decode_with_files(call.data)[0]) == FILES_MAX
-    if new and len(reads.missed) < FILES_MAX:
-        if reads.misses > MISSES_MAX and call.program.runs_here:
-            return f"opens more than {MISSES_MAX} files one by one; pass their paths as arguments"
+    _count_missed(call, new)
+    files = decode_with_files(call.data)[0]
+    # Sellers of release 0.3.0 ignore bundles.
+    single = {file.name for file in files}
+    ignored = {name for name in known & reads.sent if name_content(name) not in single}
+    program.needs_single_files |= bool(ignored)
+    reads.missed |= ignored
+    is_crowded = program.needs_single_files and len(reads.missed) > FILES_MAX - 3
+    if (new or ignored) and not is_crowded:
+        if reads.misses > (MISSES_MAX if program.runs_here else MISSES_AWAY_MAX):
+            return "opens too many files one by one; pass their paths as arguments"
         return ""
-    if new or is_full or not known:
-        return f"reads more files in one call than can travel with it ({FILES_MAX - 3})"
+    if is_crowded or len(files) == FILES_MAX or not known:
+        return "reads more files in one call than a partner with an older Econode can take"
     return (
-        f"reads {known[0]!r}, which holds a key or cannot be read; to send it, name it in `files`"
+        f"reads {min(known)!r}, which holds a key or cannot be read; to send it, name it in `files`"
     )

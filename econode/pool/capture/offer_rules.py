@@ -37,12 +37,19 @@ ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta", "node.key")
 class OfferRules(NamedTuple):
     """The program's working `folder`, and the paths in it that the user has offered (`roots`).
 
-    In the folders of `outputs`, sellers may write more kinds of files, and replace files.
+    In the folders of `outputs`, sellers may write more kinds of files, and replace files. The
+    `trusted` sellers may do so anywhere in `folder`.
     """
 
     folder: str = ""
     roots: tuple[str, ...] = ()
     outputs: tuple[str, ...] = ()
+    trusted: frozenset[str] = frozenset()
+
+    def is_replaceable(self, path: str) -> bool:
+        """Whether some seller may replace the file at this absolute path."""
+        is_inside = path.startswith(os.path.join(self.folder, ""))
+        return bool(self.trusted and is_inside) or self.is_output(path)
 
     def is_output(self, path: str) -> bool:
         """Whether this absolute path lies within an output folder, and no link leads it out."""

@@ -20,7 +20,7 @@ from econode.errors import Error
 from econode.formats.folder_listing import FOLDER, Entry
 from econode.pool.capture import distributions
 from econode.pool.capture.environment_secrets import Secrets, holds_key
-from econode.pool.capture.offer import read_entry, walk_offered
+from econode.pool.capture.offer_listing import read_entry, walk_offered
 from econode.pool.capture.offer_rules import OfferRules
 from econode.runtime.carried_files import OWN, SITE, Carried
 from econode.runtime.own_modules import Source

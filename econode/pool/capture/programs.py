@@ -36,7 +36,6 @@ from econode.pool.capture.named_files import find_mentioned, list_named
 from econode.pool.capture.package_files import PackageData, PackageFiles, pack_files
 from econode.pool.capture.packages import Packages, StoredLock
 from econode.pool.capture.reach import Reach
-from econode.pool.capture.script_source import Setting, list_settings
 from econode.pool.capture.store import Store
 from econode.pool.local.own_pool import OwnBound, OwnPool, PoolOptions
 from econode.pool.local.shared_copies import SharedCopy
@@ -46,6 +45,7 @@ from econode.runtime.carried_files import Carried
 from econode.runtime.job import Job, Parcel
 from econode.runtime.own_modules import Variable
 from econode.runtime.replies import name_class
+from econode.runtime.sandbox import append_folder
 from econode.runtime.seeds import SEED_BYTES
 from econode.runtime.settings import Settings, read_settings
 
@@ -69,6 +69,8 @@ class Options(NamedTuple):
     pool: PoolOptions = PoolOptions()
     machine: str = MACHINE
     has_cache: bool = False
+    names_folder: bool = False
+    """Whether sellers learn the working folder's path (`runtime/sandbox.py`)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -311,7 +313,7 @@ class Programs:
             classes |= {name_class(x): x for x in needs.classes if reach.needs.obstacle}
             paths |= needs.paths.items() & self._copies.keys()
         with self._lock:
-            known = self._find_job(bound, reach, [file.name for file in paths])
+            known = self._find_job(bound, reach)
         if own is not None:
             own = own._replace(
                 classes=(*classes,),
@@ -346,14 +348,19 @@ class Programs:
             )
         return number
 
-    def _find_job(self, bound: _Bound, reach: Reach, files: list[str]) -> _Known:
+    def _find_job(self, bound: _Bound, reach: Reach) -> _Known:
         packages = modules.name_packages(reach.needs.modules)
-        packages |= modules.name_readers([*packages, *self._options.packages], files)
         own = {*reach.sources, *filter(self._packer.is_own, reach.needs.codes.values())}
         reach.needs.obstacle = reach.needs.obstacle or self._find_secret(reach, bound.context)
         if (data := bound.data.get(names := frozenset(reach.sources))) is None:
             data = bound.data[names] = self._package_files.find(reach.sources)
-        identity = bound.identity, frozenset(reach.sources.items()), reach.needs.obstacle, data
+        identity = (
+            bound.identity,
+            frozenset(reach.sources.items()),
+            reach.needs.obstacle,
+            data,
+            bound.context.folder,
+        )
         known = self._known.get(identity)
         if known is None or not packages <= known.packages:
             packages |= known.packages if known else set()
@@ -395,7 +402,10 @@ class Programs:
         process = self._pack_initializer().data, options.pool.calls_max, carried
         job = Job(self._nonce, *parts, options.may_pickle, options.is_checked, *process)
         store = self._store.keep
-        files = store(lock, "lock.json"), store(pickle.dumps(job), "function")
+        function = pickle.dumps(job)
+        if options.names_folder:
+            function = append_folder(function, bound.context.folder)
+        files = store(lock, "lock.json"), store(function, "function")
         places = frozenset(reach.needs.sources)
         runs_here = is_installed and self._own is not None
         program = Program(
@@ -414,16 +424,6 @@ class Programs:
         if locked and is_installed:
             first = StoredLock(*files[0], locked | unlocked)
             program.packages = Packages(first, installed, partial(self._extend, found, packages))
-        if locked and (setting := _find_setting(reach, locked | unlocked)):
-            program.reads_here = True
-            if runs_here:
-                program.home_reason = f"needs the setting {setting.target}, which does not travel"
-            result = "its calls run on this machine alone" if runs_here else "results may differ"
-            self._warn(
-                f"{bound.name} uses {setting.library}, whose setting {setting.target} does not"
-                f" travel ({setting.file}, line {setting.line}); make it in an `initializer`;"
-                f" {result}"
-            )
         digest = _digest(lock, sources, hashlib.sha256(carried.archive).digest())
         return _Known(job, digest, frozenset(packages), program, dict(files))
 
@@ -432,16 +432,6 @@ class Programs:
             return None
         stored = self._store.keep(found.lock, "lock.json")
         return StoredLock(*stored, found.packages | found.carried)
-
-
-def _find_setting(reach: Reach, locked: frozenset[str]) -> Setting | None:
-    """Find a statement of the user's program that changes a setting of a library which the function
-    uses. Sellers do not run that statement, so their results may differ."""
-    used = {name.partition(".")[0] for name in reach.needs.modules}
-    for setting in list_settings(reach.sources, reach.needs.sources):
-        if setting.library in used or modules.name_packages([setting.library]) & locked:
-            return setting
-    return None
 
 
 def _list_constants(function: Any, reach: Reach) -> list[Any]:

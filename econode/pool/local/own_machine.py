@@ -21,7 +21,7 @@ from econode.errors import FunctionFailed
 from econode.formats.file_list import decode_with_files
 from econode.machine.numeric_profile import NUMERIC_PROFILE, list_missing_flags
 from econode.pool.calls import Call, Context, Outcome
-from econode.pool.capture.offer import read_entry
+from econode.pool.capture.offer_listing import read_entry
 from econode.pool.local import check_worker
 from econode.pool.local.process_tree import freeze_descendants, send_signal
 from econode.pool.local.starters import Child, start_interpreter

@@ -72,7 +72,7 @@ class _AttachmentsAtHome(Attachments):
 class _Worker:
     def __init__(self, start: Start) -> None:
         self._start = start
-        self._home = Home(modules.is_own, start.rules.covers, start.rules.is_output)
+        self._home = Home(modules.is_own, start.rules.covers, start.rules.is_replaceable)
         self._context: Context | None = None
         self._settings: Settings | None = None
         self._folder = ""

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
 
-from econode.pool.capture.offer import walk_offered
+from econode.pool.capture.offer_listing import walk_offered
 from econode.pool.capture.offer_rules import OfferRules
 
 _TICK_NS = 10_000_000

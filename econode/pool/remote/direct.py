@@ -5,16 +5,16 @@ WebSocket to the buyer's node, called the line. See docs/adr/0092-direct-calls-o
 """
 
 import secrets
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import cast
 
 from econode.client.caller import Caller
 from econode.errors import Error, NotRunning, Refused
 from econode.formats.direct_packs import (
+    ALLOWANCE_MS_MIN,
     DIRECT_BYTES_MAX,
-    MICRO,
     MS_MAX,
     RUN_TERMS,
     SUBPROTOCOL,
@@ -33,13 +33,13 @@ from econode.pool.remote.packs import Given, read_given
 from econode.pool.remote.partners import PATH, Partners
 from econode.pool.remote.purse import Purse
 from econode.pool.remote.runs import Request, Runs
+from econode.pool.remote.suspensions import PackProgress
 from econode.pool.results.cache import Cache
 from econode.pool.scheduling.actions import CancelPack, SendPack
 from econode.pool.scheduling.events import (
     Failed,
     Fault,
     LineChanged,
-    PackEnded,
     Returned,
     TaskDelivered,
 )
@@ -207,38 +207,59 @@ class Direct:
             start_thread(self._send, action)
 
     def _send(self, action: SendPack) -> None:
-        pack = action.pack
-        calls = cast(list[Call], pack.items)
-        try:
-            for call in calls:
+        progress = PackProgress(action)
+        with self._ending_on_error(progress):
+            for call in progress.calls:
                 self.supply(call)
-            if len(calls[-1].data) > _CALL_BYTES_MAX:
+            if len(progress.calls[-1].data) > _CALL_BYTES_MAX:
                 raise Error("too-large", "the call is too large for a direct pack")
-            self._write(action, calls)
+            self._write(progress)
+
+    def _resume(self, progress: PackProgress, name: str, answer: Given) -> None:
+        with self._ending_on_error(progress):
+            if self._offer.supply_awaited(progress.calls[0], name):
+                self._write(progress)
+            else:  # the review of the answer tells the user why
+                self._dispatcher.tell(progress.end([answer]))
+
+    @contextmanager
+    def _ending_on_error(self, progress: PackProgress) -> Iterator[None]:
+        try:
+            yield
         except Exception as error:  # the calls then go into tasks, which report the error
             if isinstance(error, Error) and is_away(error):
-                self._note_node_away(pack)
+                self._note_node_away(progress)
             else:
-                self._dispatcher.tell(PackEnded(pack, Failed(Fault.UNFIT, str(error))))
+                self._dispatcher.tell(progress.end(Failed(Fault.UNFIT, str(error))))
         except BaseException:  # a notebook may keep using the Executor after Ctrl-C
-            self._dispatcher.tell(PackEnded(pack, Failed(Fault.CANCELLED)))
+            self._dispatcher.tell(progress.end(Failed(Fault.CANCELLED)))
             raise
 
-    def _write(self, action: SendPack, calls: list[Call]) -> None:
-        pack, *seconds = action
+    def _write(self, progress: PackProgress) -> None:
+        pack, *seconds = progress.action
+        seller = pack.account.seller
         allowance_ms, patience_ms, least_ms = (int(min(1_000 * x, MS_MAX)) for x in seconds)
-        head = Head(allowance_ms, patience_ms, len(calls), *self.partners.needs)
-        data = encode_input(head, [call.data for call in calls])
+        if progress.billed_s:
+            allowance_ms = max(ALLOWANCE_MS_MIN, min(allowance_ms, self._count_left_ms(progress)))
+            patience_ms = max(patience_ms, int(min(1_000 * progress.billed_s, MS_MAX)))
+        head = Head(allowance_ms, patience_ms, len(progress.calls), *self.partners.needs)
+        data = encode_input(head, [self._offer.make_input(x, seller.peer) for x in progress.calls])
         if not self.is_connected:
             raise NotRunning("not-running", "the line to the node has closed")
-        terms = self._make_terms(pack, calls) if pack.account.seller.keeps_runs else b""
-        request = Request(pack.account.seller.peer, least_ms, terms, data, partial(self._end, pack))
+        terms = self._make_terms(progress) if seller.keeps_runs else b""
+        request = Request(seller.peer, least_ms, terms, data, partial(self._end, progress))
         self._requests[pack] = request
         self.runs.send(request)
         if pack.is_cancelled:
             self._cancel(pack)
 
-    def _make_terms(self, pack: Pack, calls: list[Call]) -> bytes:
+    def _count_left_ms(self, progress: PackProgress) -> int:
+        left_s = self._dispatcher.scheduler.state.policy.seconds_max - progress.billed_s
+        return int(min(1_000 * left_s, MS_MAX))
+
+    def _make_terms(self, progress: PackProgress) -> bytes:
+        pack = progress.action.pack
+        calls = progress.calls
         id_ = secrets.token_bytes(16)
         policy = self._dispatcher.scheduler.state.policy
         is_plain = len(calls) == 1 and policy.checks != "all" and not pack.checks
@@ -246,35 +267,40 @@ class Direct:
         if self._cache is not None and is_kept:
             task = f"{_RUN_PREFIX}{pack.account.seller.peer}-{id_.hex()}"
             self._cache.note_placed(calls[0], Placed(task, 0, 1))
-        return RUN_TERMS.pack(id_, int(min(1_000 * policy.seconds_max, MS_MAX)), is_kept)
+        return RUN_TERMS.pack(id_, self._count_left_ms(progress), is_kept)
 
     def _cancel(self, pack: Pack) -> None:
         if request := self._requests.get(pack):
             self.runs.cancel(request)
 
-    def _note_node_away(self, pack: Pack) -> None:
+    def _note_node_away(self, progress: PackProgress) -> None:
         self._dispatcher.tell(LineChanged(False))
         self.partners.drop_all()
-        self._dispatcher.tell(PackEnded(pack, Failed(Fault.CANCELLED)))
+        self._dispatcher.tell(progress.end(Failed(Fault.CANCELLED)))
 
-    def _end(self, pack: Pack, ending: Ending) -> None:
+    def _end(self, progress: PackProgress, ending: Ending) -> None:
+        pack = progress.action.pack
+        progress.add_bill(ending)
         del self._requests[pack]
         self._purse.note_billed(ending.price)
         if isinstance(ending.output, NotRunning):
-            self._note_node_away(pack)
+            self._note_node_away(progress)
             return
         peer = pack.account.seller.peer
-        answers = _read_answers(ending.output, len(pack.items), peer)
+        answers = _read_answers(ending.output, len(progress.calls), peer)
         is_wanted = not pack.is_cancelled and getattr(ending.output, "type", "") != "job-cancelled"
         if (
             is_wanted
-            and ending.billed_s >= _WORTH_TELLING_SECONDS
+            and progress.billed_s >= _WORTH_TELLING_SECONDS
             and (why := _explain_loss(answers))
         ):
             told = f"worker {peer} was paid for a part of a call, whose work is lost: {why}"
             self._dispatcher.warn(told, f"{peer} lost")
-        bill = ending.price / MICRO, ending.billed_s, ending.allowance_s
-        self._dispatcher.tell(PackEnded(pack, answers, *bill))
+        may_go_on = is_wanted and self._count_left_ms(progress) > 0
+        if may_go_on and isinstance(answers, list) and (awaited := progress.advance(answers)):
+            start_thread(self._resume, progress, *awaited)
+        else:
+            self._dispatcher.tell(progress.end(answers))
 
 
 def _explain_loss(answers: list[Given] | Failed) -> str:

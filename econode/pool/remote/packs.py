@@ -1,15 +1,19 @@
 """Decodes a seller's response to a direct pack, which is a batch of an Executor's calls."""
 
+from contextlib import suppress
 from typing import cast
 
+from econode import values
 from econode.formats.direct_packs import Failure
 from econode.formats.file_list import decode_with_files
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, InvalidPack, decode_results
 from econode.pool.calls import Delivery
 from econode.pool.results.notes import clean
 from econode.pool.scheduling.events import Failed, Fault
+from econode.runtime.function_call import SUSPENDED
 
 _FAULTS = {Failure.CALL: Fault.ITEM, Failure.SELLER: Fault.UNFIT, Failure.ALLOWANCE: Fault.OVERRUN}
+_SUSPENSION_BYTES_MAX = 16 << 10
 
 Given = Delivery | Failed | None
 """A seller's response for one call: its output, its failure, or None if the call was not run."""
@@ -20,6 +24,18 @@ def read_given(output: memoryview, count: int, seller: str = "") -> list[Given]:
     # Slices of a memoryview copy nothing, so a large result is copied only once.
     results = decode_results(cast(bytes, output), count)
     return [_read_one(status, payload, seller) for status, payload in results]
+
+
+def find_awaited(given: Given) -> str:
+    """The file for which a seller has suspended a call; empty if it has not."""
+    if not isinstance(given, Delivery) or len(given.body) > _SUSPENSION_BYTES_MAX:
+        return ""
+    if SUSPENDED.encode() in given.body:
+        with suppress(values.InvalidValue, ImportError):
+            match values.decode(given.body):
+                case (str(kind), [str(name)]) if kind == SUSPENDED:
+                    return name
+    return ""
 
 
 def _read_one(status: int, payload: bytes, seller: str) -> Given:

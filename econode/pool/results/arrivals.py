@@ -19,7 +19,7 @@ from pathlib import Path
 from econode.errors import FunctionFailed
 from econode.formats.file_list import InvalidFileList, check_name
 from econode.pool.calls import Call, Outcome
-from econode.pool.capture.offer import read_entry
+from econode.pool.capture.offer_listing import read_entry
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.progress import Warner
 from econode.pool.results.file_kinds import FileKind, classify
@@ -43,6 +43,12 @@ def list_written(outcome: Outcome, notes: Notes) -> dict[str, Content]:
     that its reply gives."""
     names = [name for name, _ in notes.attached]
     return {**dict(notes.left), **dict(zip(names, outcome.files, strict=False))}
+
+
+def find_outdated(call: Call, notes: Notes) -> str:
+    """A file that a partner's run has read, and that has changed on this machine meanwhile."""
+    listed = (name for name in notes.touched if name in call.reads.listing)
+    return next((name for name in listed if _has_changed(call, name)), "")
 
 
 def is_there(path: Path, content: Content) -> bool:

@@ -21,7 +21,14 @@ from econode import values
 from econode.errors import FunctionFailed
 from econode.pool.calls import OWN, Call, Outcome, Source
 from econode.pool.results.notes import Notes, clean, find_class, read_notes
-from econode.runtime.function_call import MISSING, PICKLED, RAISED, RETURNED, TEXT_CHARS_MAX
+from econode.runtime.function_call import (
+    MISSING,
+    PICKLED,
+    RAISED,
+    RETURNED,
+    SUSPENDED,
+    TEXT_CHARS_MAX,
+)
 from econode.values.tree import expect
 
 _FRAME = re.compile(r'^  File "(.*)", line ([0-9]{1,9}), in (.*)\n(?!    )', re.M)
@@ -87,7 +94,7 @@ def _read_result(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
     match result if type(result) is tuple else ():
         case (str(kind), value, *told) if kind == RETURNED:
             return Reply(value, None, read_notes(*told[:1]))
-        case (str(kind), list(names)) if kind == MISSING:
+        case (str(kind), list(names)) if kind in (MISSING, SUSPENDED):
             failed = FunctionFailed(f"{call.program.name} did not get all the files that it reads")
             return Reply(None, failed, missing=tuple(x for x in names if type(x) is str))
         case (str(kind), str(why), pickled, told) if kind == PICKLED:

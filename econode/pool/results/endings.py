@@ -18,8 +18,9 @@ from pathlib import Path
 from typing import cast
 
 from econode.pool.calls import OWN, Call, Outcome
+from econode.pool.capture.offer import note_read
 from econode.pool.dispatcher import Dispatcher
-from econode.pool.results.arrivals import Arrivals, list_written
+from econode.pool.results.arrivals import Arrivals, find_outdated, list_written
 from econode.pool.results.cache import Cache
 from econode.pool.results.decoding import Reply, read_result
 from econode.pool.results.notes import Speaker
@@ -111,6 +112,8 @@ class Endings:
         """
         is_trusted, is_in_place = self.review.trusts(outcome), is_new and outcome.checks == OWN
         reply = read_result(call, outcome, is_trusted=is_trusted)
+        touched = reply.notes.touched
+        note_read(call, touched if is_in_place else call.reads.sent.intersection(touched))
         paths = None
         try:
             is_final = self.review.is_final(call, outcome, reply, is_new=is_new)
@@ -142,6 +145,10 @@ class Endings:
         delivery = call, outcome, reply.notes, self.review.trusts(outcome)
         if runs_here:
             self.dispatcher.tell(Reserved(call))
+            if name := find_outdated(call, reply.notes):
+                self.review.pin(call.program, f"reads {name!r}, which changes during the job")
+                self.review.send_home(call)
+                return None
 
         def may_stop() -> bool:
             """A run that has begun the same files, or changes existing ones, must go on."""
@@ -198,4 +205,6 @@ def _may_keep(call: Call, reply: Reply) -> bool:
     is_listing = any(kind == LISTED for kind, _ in reply.notes.read)
     others = {*reply.notes.touched, *call.reads.sent}.difference(call.reads.mentioned)
     has_other_effects = reply.notes.wrote or reply.notes.wrote_unseen or reply.notes.removed
-    return not (is_listing or others or has_other_effects)
+    # A seller's process may hold the content of a file that an earlier call has read.
+    may_hold_others = not call.program.missed.issubset(call.reads.mentioned)
+    return not (is_listing or others or may_hold_others or has_other_effects)

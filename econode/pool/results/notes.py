@@ -53,7 +53,7 @@ class Notes(NamedTuple):
     """For each file that the result names: its relative path, and whether the function returned it
     as an absolute path."""
     touched: tuple[str, ...] = ()
-    """For a call on this machine: the files of `Executor(files=...)` that it read."""
+    """The files of `Executor(files=...)` that the call has read."""
     wrote: tuple[str, ...] = ()
     """For a call on this machine: the files that it wrote and did not return."""
     wrote_unseen: bool = False

@@ -18,6 +18,7 @@ from econode.pool.results.notes import Notes
 from econode.runtime import failures
 
 _MODULE = re.compile(r"\w+(\.\w+){0,15}")
+_NO_CONTAINER = "a partner without a container knows only relative paths"
 _UNNAMED = {
     failures.NOT_FOUND: "runs a program that a partner's shell could not start",
     failures.OVERFLOW: "looks for more missing files than a partner can report",
@@ -95,9 +96,16 @@ def explain_missing(call: Call, name: str, rules: OfferRules) -> str:
     if name.endswith((".py", ".pyc")):
         return f"needs {shown}; a module travels only if an import statement names it"
     remedy = '`files="."` lets them read it'
-    if os.path.isabs(name) or rules.roots:
-        remedy = "`files` offers relative paths, without dotfiles and keys"
+    if _needs_container(call, name):
+        remedy = _NO_CONTAINER
+    elif name.startswith(("/", "../")) or rules.roots:
+        remedy = "`files` offers paths within the working folder, without dotfiles and keys"
     return f"reads {shown}, which other machines lack ({remedy})"
+
+
+def _needs_container(call: Call, name: str) -> bool:
+    """A container at the buyer's path would have reported this path as a relative one."""
+    return name.startswith(f"{call.context.folder}/")
 
 
 def is_offered(call: Call, name: str, rules: OfferRules) -> bool:
@@ -111,8 +119,10 @@ def _judge_write(call: Call, name: str) -> Lack | None:
     if not os.path.isdir(os.path.dirname(path)):
         return None
     remedy = "name its folder in `outputs`; links do not travel"
-    if name.startswith(("/", "../")):
-        remedy = "use a relative path within the working folder"
+    if _needs_container(call, name):
+        remedy = _NO_CONTAINER
+    elif name.startswith(("/", "../")):
+        remedy = "use a path within the working folder"
     return Lack(f"writes {name[:200]!r}, which a partner cannot ({remedy})")
 
 

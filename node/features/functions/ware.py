@@ -153,6 +153,7 @@ class _Functions:
             results.add(
                 [RunFailed("unreachable", ran.detail)] if isinstance(ran, Failed) else ran.ran
             )
+            results.is_full |= turn.awaits_files
             patience_s = _LATER_PATIENCE_SECONDS
 
 

@@ -5,9 +5,9 @@ import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from math import inf
 from pathlib import Path
-from typing import NamedTuple
 
 import trio
 
@@ -21,9 +21,10 @@ from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.containers import fitness
 from node.containers.container import open_container
-from node.containers.spec import Mount, Spec, check_path
+from node.containers.spec import Grants, Mount, Spec, check_path
 from node.environments.building import Builder, Prepared
 from node.features.calls.wares import CallFailed, Ware, Wares, Work
+from node.features.programs.function_sandbox import FunctionContainers
 from node.features.programs.hosted import HostedCommand, Record
 from node.features.programs.storage import COMMANDS_MAX, CommandStorage, Space
 from node.features.programs.streams import Streams
@@ -35,6 +36,7 @@ from node.machine.turn import Turn
 from node.place import NodeContext
 from node.work.context import RunContext
 from node.work.guests import Visit
+from node.work.runners.native import find_native
 from protocols.calls.rates import Rates
 from protocols.calls.timed import TimeMeter
 from protocols.programs import messages
@@ -46,16 +48,6 @@ SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100
 _NOT_AGREED = "its owner has not agreed to run commands, and can by `econode share --commands`"
 _TRIAL_SECONDS = 60.0
 _to_thread = trio.to_thread.run_sync
-
-
-class Grants(NamedTuple):
-    folders: frozenset[Mount]
-    has_network: bool
-    gpus: frozenset[str]
-
-    def covers(self, other: "Grants") -> bool:
-        has_parts = self.folders >= other.folders and self.gpus >= other.gpus
-        return has_parts and self.has_network >= other.has_network
 
 
 @dataclass(slots=True, eq=False)
@@ -105,6 +97,7 @@ class CommandSales:
         self._gpus: list[str] | None = None
         self._sales: set[_Sale] = set()
         node.services[Wares].derived[WARE] = self._make_ware
+        find_native(node.executor.list_runners()).find_containers = self._find_containers
 
     @property
     def _is_on(self) -> bool:
@@ -140,6 +133,15 @@ class CommandSales:
         if not self._is_on:
             return _NOT_AGREED
         return self._obstacle or _Commands(functions, self._offers.resources.cores, self._sell)
+
+    def _find_containers(self, buyer: bytes) -> FunctionContainers | None:
+        read_grants = partial(self._find_function_grants, buyer)
+        grants = read_grants()
+        return None if grants is None else FunctionContainers(grants, read_grants)
+
+    def _find_function_grants(self, buyer: bytes) -> Grants | None:
+        has_containers = self._obstacle == "" and self._offers.sharing.commands == "on"
+        return self._read_grants(buyer) if has_containers else None
 
     def _read_grants(self, buyer: bytes) -> Grants:
         sharing = self._offers.sharing

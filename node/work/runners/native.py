@@ -6,56 +6,67 @@ files. A turn is one call of the sandbox with several inputs.
 No outcome here counts against the capability's health: a buyer can cause each of them at will.
 """
 
-from collections.abc import Iterable, Sequence
+import logging
+import os
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import partial
 from itertools import takewhile
 from pathlib import Path
 from secrets import token_hex
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import trio
 
 from crdt.facts.resources import Needs
-from econode.errors import Error
 from econode.formats.file_list import (
-    InvalidFileList,
     NamedFile,
-    decode_with_files,
     encode_with_files,
 )
 from econode.formats.folder_listing import (
-    FOLDER,
-    LISTING_BYTES_MAX,
-    LISTING_NAME,
-    Listing,
-    decode_listing,
-    name_content,
+    NAME_PREFIX,
 )
-from econode.machine.environments import LOCK_BYTES_MAX, Lock, decode_lock
-from econode.machine.package_index import MACHINE
+from econode.machine.folder_layout import Wanted
 from econode.runtime.function_call import NO_GPUS, locate
+from econode.runtime.sandbox import TRAILER_BYTES_MAX, read_folder
 from econode.selling.calling import RunFailed, fail_in_output
 from node.home.capability import CapabilitySpec
 from node.home.folder import NATIVE_NAME
+from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.priority import Priority
-from node.native import child, folders
+from node.native import folders
 from node.native.environments import Environments, Held
 from node.native.interpreters import Interpreter
-from node.native.layout import Wanted
-from node.native.process import Bounds, Reply, Sandbox
+from node.native.process import LandlockSandbox
 from node.native.promise import TARGET
+from node.native.sandbox import Bounds, Reply, Sandbox
 from node.work.context import RunContext
 from node.work.items import Ran
 from node.work.runners.base import Run, Runner, Shop
+from node.work.runners.native_inputs import fetch_lock, find_layout, gather, reject
+
+logger = logging.getLogger("econode.executor")
 
 IDLE_SECONDS_MAX = 120.0
 SPARE_IDLE_MAX = 4
 """The most idle sandboxes that are kept, in addition to one for each worker."""
-_SHARED_MAX = 256
-"""A turn takes no further inputs once they name more than this many files."""
+SUSPENSIONS_FREE, SUSPENSION_SECONDS = 16, 0.5
+"""A call may wait for this many files, and for one more after each such period of its run time.
+
+Beyond that it runs on with placeholders, which reveals its further files at once, and begins again.
+"""
+SUSPENDED_SECONDS_MAX = 3_600.0
+"""A suspended call waits for its file for this long, or for as long as it has run."""
+
+
+class Containers(Protocol):
+    """Makes sandboxes in containers. Two are equal if they give the same rights."""
+
+    def make_sandbox(
+        self, path: str, nursery: trio.Nursery, folder: Path, bounds: Bounds
+    ) -> Sandbox: ...
 
 
 class _Key(NamedTuple):
@@ -66,14 +77,18 @@ class _Key(NamedTuple):
     function: NamedFile
     bounds: Bounds
     interpreter: Interpreter
+    containers: Containers | None
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _Warm:
     key: _Key
     sandbox: Sandbox
     held: Held
-    idle_since_s: float = 0.0
+    may_suspend: bool
+    suspensions: int = 0
+    used_s: float = 0.0
+    kept_until_s: float = 0.0
 
 
 def _choose_bounds(run: Run, priority: Priority) -> Bounds:
@@ -93,93 +108,6 @@ def _choose_bounds(run: Run, priority: Priority) -> Bounds:
     )
 
 
-def _reject(code: str, detail: str) -> RunFailed:
-    return RunFailed("refused", detail, rejection=code)
-
-
-def _decode(item: bytes) -> tuple[list[NamedFile], bytes]:
-    try:
-        files, arguments = decode_with_files(item)
-    except InvalidFileList as error:
-        raise _reject("InvalidFileList", f"the input is not a function's call: {error}") from None
-    if len(files) < 2:
-        detail = f"expected a lock and a function as the input's first files, got {len(files)}"
-        raise _reject("InvalidFileList", detail)
-    return files, arguments
-
-
-async def _fetch_lock(file: NamedFile, python: str, context: RunContext) -> Lock:
-    if file.size > LOCK_BYTES_MAX:
-        detail = f"expected a lock of at most {LOCK_BYTES_MAX} bytes, got {file.size}"
-        raise _reject("InvalidLock", detail)
-    try:
-        with (await context.fetch(file)).open("rb") as source:
-            lock = decode_lock(source.read(LOCK_BYTES_MAX + 1))
-    except Error as error:
-        raise _reject("InvalidLock", str(error)) from None
-    if (lock.python, lock.machine) != (python, MACHINE):
-        detail = (
-            f"expected a lock for Python {python} on {MACHINE}, got one for {lock.python} on"
-            f" {lock.machine}; order the version of native that fits the lock"
-        )
-        raise _reject("OtherPlatform", detail)
-    return lock
-
-
-async def _gather(
-    items: Sequence[bytes], context: RunContext
-) -> tuple[list[NamedFile], list[bytes], dict[NamedFile, Path]]:
-    """Collect the leading items that can share one turn, and fetch their files.
-
-    Returns the lock file and function that they share, each item's arguments, and the local paths
-    of their files. An item with a listing (a folder of the buyer's files) gets a turn of its own.
-    Raises RunFailed if the first item is invalid or its files cannot be fetched.
-    """
-    code, calls, sources, size = list[NamedFile](), list[bytes](), dict[NamedFile, Path](), 0
-    for item in items:
-        size += len(item)
-        if calls and (size > child.TURN_BYTES or len(sources) > _SHARED_MAX):
-            break
-        try:
-            files, arguments = _decode(item)
-            if calls and (files[:2] != code or _find_listing([*files[2:], *sources])):
-                break
-            for file in files[2:]:
-                sources[file] = sources.get(file) or await context.fetch(file)
-        except RunFailed:
-            if calls:
-                break
-            raise
-        code = files[:2]
-        calls.append(arguments)
-    return code, calls, sources
-
-
-def _find_listing(files: Iterable[NamedFile]) -> NamedFile | None:
-    return next((each for each in files if each.name == LISTING_NAME), None)
-
-
-@lru_cache(4)
-def _read_listing(file: NamedFile, path: Path) -> tuple[Listing, dict[str, str]]:
-    """Read a listing, the index of a buyer's folder. Also returns a map from the name under which
-    each file's content travels to that file's path in the folder. Blocks.
-    """
-    with path.open("rb") as source:
-        listing = decode_listing(source.read(min(file.size, LISTING_BYTES_MAX + 1)))
-    return listing, {name_content(x): x for x, entry in listing.items() if entry != FOLDER}
-
-
-async def _want_layout(sources: dict[NamedFile, Path]) -> Wanted | None:
-    """The buyer's files that a call is to find in its folder, if any. Raises RunFailed."""
-    if (listed := _find_listing(sources)) is None:
-        return None
-    try:
-        listing, paths = await trio.to_thread.run_sync(_read_listing, listed, sources[listed])
-    except InvalidFileList as error:
-        raise _reject("InvalidFileList", f"the input's listing is invalid: {error}") from None
-    return Wanted(listing, {paths[x.name]: path for x, path in sources.items() if x.name in paths})
-
-
 class Native(Runner):
     """The runner of buyers' functions. It caches package environments and idle sandboxes."""
 
@@ -190,6 +118,8 @@ class Native(Runner):
         self.environments = Environments(folder, shop.environment_bytes_max, self.end_idle)
         self._idle: list[_Warm] = []
         """The idle sandboxes, the oldest first."""
+        self.find_containers: Callable[[bytes], Containers | None] = lambda _buyer: None
+        """Gives a buyer's containers; None while this node runs none."""
 
     def takes(self, spec: CapabilitySpec) -> bool:
         return spec.target == TARGET
@@ -201,6 +131,7 @@ class Native(Runner):
         return False
 
     async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
+        self._nursery = nursery
         if specs:
             await trio.to_thread.run_sync(folders.remove, self._runs)
             nursery.start_soon(self.environments.run)
@@ -209,9 +140,10 @@ class Native(Runner):
     async def _end_old(self) -> None:
         while True:
             await await_beat(IDLE_SECONDS_MAX / 4)
-            oldest_s = trio.current_time() - IDLE_SECONDS_MAX
-            while self._idle and self._idle[0].idle_since_s < oldest_s:
-                await self._end(self._idle.pop(0))
+            now_s = trio.current_time()
+            while old := next((x for x in self._idle if x.kept_until_s < now_s), None):
+                self._idle.remove(old)
+                await self._end(old)
 
     async def end_idle(self) -> None:
         """End all idle sandboxes."""
@@ -226,16 +158,16 @@ class Native(Runner):
         if not (items := list(takewhile(lambda data: len(data) <= limits.input_bytes_max, items))):
             return []
         if context.terms.needs and context.terms.needs.gpus:
-            return [_reject("NoGpus", f"{NO_GPUS}; submit the task without that need")]
+            return [reject("NoGpus", f"{NO_GPUS}; submit the task without that need")]
         bounds = _choose_bounds(run, self.shop.guests.priority)
         warm, is_done = None, False
         try:
-            (lock, function), calls, sources = await _gather(items, context)
-            wanted = await _want_layout(sources)
-            key = _Key(context.buyer, lock, function, bounds, run.spec.interpreter)
-            warm = self._take(key) or await self._start(key, context)
-            await warm.sandbox.files.share({locate(file): path for file, path in sources.items()})
-            await warm.sandbox.files.lay_out(wanted)
+            (lock, function), calls, sources = await gather(items, context)
+            wanted = await find_layout(sources)
+            containers = self.find_containers(context.buyer) if bounds.programs else None
+            key = _Key(context.buyer, lock, function, bounds, run.spec.interpreter, containers)
+            warm = await self._take(key, calls[0], wanted) or await self._start(key, context)
+            await _provide_files(warm, sources, wanted, is_direct=context.turn is not None)
             sandbox = warm.sandbox
             with (
                 context.turn.measure() if context.turn else nullcontext(),
@@ -243,9 +175,11 @@ class Native(Runner):
             ):
                 replies = await sandbox.call(calls, run.log.errors.write, context.turn)
             ran = [await _wrap(each, warm, context) for each in replies]
-            if warm.sandbox.is_sound:
-                await warm.sandbox.files.tidy()
-                is_done = True
+            if context.turn is not None and sandbox.suspended_call is not None:
+                context.turn.awaits_files = True
+                is_done = sandbox.is_sound
+            elif sandbox.is_sound:
+                is_done = await sandbox.files.tidy()
             return ran
         except RunFailed as failed:
             return [failed]
@@ -258,43 +192,101 @@ class Native(Runner):
             elif warm is not None:
                 await self._end(warm)
 
-    def _take(self, key: _Key) -> _Warm | None:
-        for at in reversed(range(len(self._idle))):
-            if self._idle[at].key == key and self._idle[at].sandbox.is_alive():
-                return self._idle.pop(at)
+    async def _take(self, key: _Key, call: bytes, wanted: Wanted | None) -> _Warm | None:
+        """The sandbox in which this call is suspended, or else one without a call."""
+        for suspended in (call, None):
+            fitting = (x for x in self._idle[::-1] if x.sandbox.suspended_call == suspended)
+            if warm := next((x for x in fitting if x.key == key and x.sandbox.is_alive()), None):
+                self._idle.remove(warm)
+                if suspended is None or warm.sandbox.files.can_resume(wanted):
+                    return warm
+                await self._end(warm)
         return None
 
     async def _start(self, key: _Key, context: RunContext) -> _Warm:
-        lock = await _fetch_lock(key.lock, key.interpreter.python, context)
+        lock = await fetch_lock(key.lock, key.interpreter.python, context)
         function = await context.fetch(key.function)
+        path = _read_buyers_folder(function)
         executable, self.environments.priority = key.interpreter.executable, key.bounds.priority
-        held, sandbox = await self.environments.hold(lock, executable, key.buyer), None
+        held = await self.environments.hold(lock, executable, key.buyer)
+
+        async def start(make: Callable[[Path, Bounds], Sandbox]) -> _Warm:
+            sandbox = make(self._runs / token_hex(8), key.bounds)
+            try:
+                await sandbox.start(held.packages, held.bytecode, executable)
+                await trio.to_thread.run_sync(folders.link, function, sandbox.function_path)
+            except BaseException:
+                await sandbox.close()
+                raise
+            return _Warm(key, sandbox, held, may_suspend=bool(path))
+
         try:
             if context.turn is not None:  # stopped at its very start, it could outlive the node
                 await context.turn.wait_until_thawed()
-            sandbox = Sandbox(
-                self._runs / token_hex(8), held.packages, held.bytecode, key.bounds, executable
-            )
-            await trio.to_thread.run_sync(folders.link, function, sandbox.function_path)
+            if path and key.containers is not None:
+                try:
+                    return await start(partial(key.containers.make_sandbox, path, self._nursery))
+                except RunFailed as failed:
+                    logger.warning(
+                        "a function runs in the narrower sandbox, since its container failed: %s",
+                        failed.detail,
+                        extra=about("container_failed"),
+                    )
+            return await start(LandlockSandbox)
         except BaseException:  # whatever ends the start, nothing of it stays behind
-            if sandbox is not None:
-                await sandbox.close()
             await self.environments.release(held)
             raise
-        return _Warm(key, sandbox, held)
 
     async def _put(self, warm: _Warm, bytes_max: int) -> None:
         """Keep a sandbox for reuse; end older ones while idle sandboxes use over `bytes_max`."""
-        warm.idle_since_s = trio.current_time()
+        kept_s = IDLE_SECONDS_MAX
+        if warm.sandbox.suspended_call is not None:
+            kept_s = max(SUSPENDED_SECONDS_MAX, warm.sandbox.taken_s)
+        warm.used_s = trio.current_time()
+        warm.kept_until_s = warm.used_s + kept_s
         self._idle.append(warm)
         while len(self._idle) > self._idle_max or (
             len(self._idle) > 1 and sum(x.sandbox.memory_bytes for x in self._idle) > bytes_max
         ):
-            await self._end(self._idle.pop(0))
+            old = min(self._idle[:-1], key=_rank_for_keeping)
+            self._idle.remove(old)
+            await self._end(old)
 
     async def _end(self, warm: _Warm) -> None:
         await warm.sandbox.close()
         await self.environments.release(warm.held)
+
+
+def find_native(runners: Iterable[Runner]) -> Native:
+    return next(each for each in runners if isinstance(each, Native))
+
+
+def _rank_for_keeping(warm: _Warm) -> float:
+    """The time of a sandbox's last use, plus the run time that ending it would throw away."""
+    is_suspended = warm.sandbox.suspended_call is not None
+    return warm.used_s + (IDLE_SECONDS_MAX + warm.sandbox.taken_s if is_suspended else 0)
+
+
+def _read_buyers_folder(function: Path) -> str:
+    with function.open("rb") as file:
+        file.seek(max(0, os.fstat(file.fileno()).st_size - TRAILER_BYTES_MAX))
+        return read_folder(file.read())
+
+
+async def _provide_files(
+    warm: _Warm, sources: dict[NamedFile, Path], wanted: Wanted | None, *, is_direct: bool
+) -> None:
+    sandbox = warm.sandbox
+    if wanted is not None and sandbox.suspended_call is not None:
+        warm.suspensions += 1
+        await sandbox.files.fill(wanted)
+    else:
+        warm.suspensions = 0
+        shared = (x for x in sources if wanted is None or not x.name.startswith(NAME_PREFIX))
+        await sandbox.files.share({locate(file): sources[file] for file in shared})
+        await sandbox.files.lay_out(wanted)
+    has_waits_left = warm.suspensions < SUSPENSIONS_FREE + sandbox.taken_s / SUSPENSION_SECONDS
+    sandbox.files.gate.release(may_hold=is_direct and warm.may_suspend and has_waits_left)
 
 
 async def _wrap(reply: Reply | RunFailed, warm: _Warm, context: RunContext) -> Ran:

@@ -15,6 +15,7 @@ from econode import values
 from econode.formats.file_list import NamedFile, decode_with_files, encode_with_files
 from econode.machine.environments import make_lock
 from econode.runtime.function_call import RETURNED
+from econode.runtime.sandbox import append_folder
 from econode.selling.calling import RunFailed
 from node.home.built_in import NATIVE
 from node.home.capability import make_spec
@@ -32,6 +33,7 @@ class Seller:
     def __init__(self, home: Path, executor: Executor) -> None:
         self.home, self.executor = home, executor
         self.store = home / "store"
+        self.buyers_folder = ""
         self.store.mkdir(parents=True, exist_ok=True)
 
     def put(self, data: bytes, name: str = "file") -> NamedFile:
@@ -58,7 +60,10 @@ class Seller:
 
     def make_items(self, function, calls, packages=(), files=(), lock=None) -> list[bytes]:
         cloudpickle.register_pickle_by_value(sys.modules[function.__module__])
-        code = [self.put(lock or make_lock(packages)), self.put(cloudpickle.dumps(function))]
+        pickled = cloudpickle.dumps(function)
+        if self.buyers_folder:
+            pickled = append_folder(pickled, self.buyers_folder)
+        code = [self.put(lock or make_lock(packages)), self.put(pickled)]
         return [encode_with_files([*code, *files], pickle.dumps((each, {}))) for each in calls]
 
     async def execute(self, item: bytes, buyer: bytes = ALICE):

@@ -19,7 +19,7 @@ from node.home.capability import InvalidCapability, make_spec
 from node.home.config_file import load_config
 from node.home.folder import Home
 from node.maintenance.doctor import check_config
-from node.native import child, confinement, fitness, process
+from node.native import child, confinement, fitness, process, sandbox
 from node.problem import Problem
 from tests.features.native.seller import SPEC, needs_landlock
 
@@ -128,6 +128,6 @@ def test_the_self_test_finds_a_hole(home, monkeypatch):
 )
 def test_any_reply_is_bounded_or_a_failure(status, head, names):
     with suppress(RunFailed):
-        assert max(process.parse_head(status + head, process.Bounds(*[1_000] * 7))) < 1 << 20
+        assert max(sandbox.parse_head(status + head, sandbox.Bounds(*[1_000] * 7))) < 1 << 20
     with suppress(RunFailed):
-        assert all(name and "\0" not in name for name in process.parse_names(names))
+        assert all(name and "\0" not in name for name in sandbox.parse_names(names))

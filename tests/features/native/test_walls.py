@@ -498,7 +498,7 @@ async def test_a_child_that_outlives_its_first_thread_is_killed(tmp_path):
 
 async def test_a_process_that_is_being_reaped_is_not_watched(tmp_path, monkeypatch):
     """The reaping thread is held just after the process has left /proc, until the watcher looks."""
-    look, looks = process.Sandbox._look, threading.Semaphore(0)
+    look, looks = process.LandlockSandbox._look, threading.Semaphore(0)
     handle_status = subprocess.Popen._handle_exitstatus
 
     async def look_and_count(sandbox, is_alone=False):
@@ -515,8 +515,8 @@ async def test_a_process_that_is_being_reaped_is_not_watched(tmp_path, monkeypat
 
     async with selling(tmp_path) as seller:
         assert await seller.run(lambda: 1) == 1  # builds the environment, by a process too
-        monkeypatch.setattr(process.Sandbox, "_look", look_and_count)
-        monkeypatch.setattr(process.Sandbox, "_signal", lambda *_: None)
+        monkeypatch.setattr(process.LandlockSandbox, "_look", look_and_count)
+        monkeypatch.setattr(process.LandlockSandbox, "_signal", lambda *_: None)
         monkeypatch.setattr(subprocess.Popen, "_handle_exitstatus", handle_late)
         failed = await seller.run(lambda: os._exit(7))
         monkeypatch.undo()

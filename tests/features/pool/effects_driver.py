@@ -23,6 +23,7 @@ from contextlib import nullcontext, suppress
 from pathlib import Path
 from types import SimpleNamespace
 WARNS, STAYS, OPTIONS, POOL = "", False, {}, {}
+IN_CONTAINER = os.environ["SANDBOX"] == "container"
 def save(path, mode=b"w"):
     libc = ctypes.CDLL(None)
     libc.fopen.restype = ctypes.c_void_p

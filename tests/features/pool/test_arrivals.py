@@ -9,7 +9,7 @@ import pytest
 
 from econode import FunctionFailed, values
 from econode.pool.calls import Outcome
-from econode.pool.capture.offer import list_offered
+from econode.pool.capture.offer_listing import list_offered
 from econode.pool.capture.offer_rules import read_rules
 from econode.pool.results.arrivals import Arrivals
 from econode.runtime.function_call import RETURNED
@@ -41,7 +41,7 @@ def end(folder, left=None, returned=None, *, runs_here=False, trusted=(), told=N
     """Ends a call by a stranger's reply, which returns the paths of the `returned` files."""
     call, returned = make_call(folder / "scratch"), returned or {}
     call.program.runs_here = runs_here
-    call.reads.listing = list_offered(options.get("rules", read_rules(())))
+    call.reads.listed = list_offered(options.get("rules", read_rules(())))
     arrivals = Arrivals(Path("econode-results").absolute(), **options)
     endings = make_endings(folder / "scratch", None, arrivals, trusted=trusted)
     send(call, endings)

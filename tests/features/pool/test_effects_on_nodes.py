@@ -14,6 +14,7 @@ import pytest
 import econode
 from devnet.bench.jobs.lab import Lab
 from tests.features.native.seller import needs_landlock
+from tests.features.pool.sandboxes import SANDBOXES, choose_sandbox
 from tests.system.network import make_environment
 
 pytestmark = [needs_landlock, pytest.mark.timeout(600)]
@@ -23,9 +24,12 @@ PARTS = re.split(r"(?m)^=== (\S+)\n", (HERE / "effects.txt").read_text())
 PROGRAMS = dict(zip(PARTS[1::2], PARTS[2::2], strict=True))
 
 
-@pytest.fixture(scope="module")
-def lab(tmp_path_factory):
-    with closing(Lab(tmp_path_factory.mktemp("effects"), ["seller", "buyer"])) as lab:
+@pytest.fixture(scope="module", params=SANDBOXES)
+def lab(tmp_path_factory, request):
+    names = ["seller", "buyer"]
+    with closing(
+        Lab(tmp_path_factory.mktemp("effects"), names, choose_sandbox(request.param))
+    ) as lab:
         lab.pair()
         with econode.Executor(local=0, node=lab.connect("buyer")) as pool:
             list(pool.map(abs, range(400)))
@@ -38,7 +42,9 @@ def run(lab, folder, name, way):
     (folder / "main.py").write_text(PROGRAMS[name])
     places = {"ECONODE_HOME": lab.folder / "buyer", "ECONODE_CACHE": lab.folder / "cache"}
     command = [sys.executable, "-B", HERE / "effects_driver.py", way]
-    output = subprocess.check_output(command, cwd=folder, env=make_environment() | places)
+    output = subprocess.check_output(
+        command, cwd=folder, env=make_environment() | lab.environment | places
+    )
     files = {
         str(path.relative_to(folder)): path.is_file() and path.read_bytes()
         for path in folder.rglob("*")
@@ -87,6 +93,33 @@ def test_a_missed_package_is_sent(lab, monkeypatch, is_direct):
     monkeypatch.setattr(econode.Executor, "_goes_direct", is_direct)
     with econode.Executor(local=0, node=lab.connect("buyer")) as pool:
         assert pool.submit(eval, "__import__('packaging').__name__").result() == "packaging"
+
+
+def test_a_partners_worker_keeps_its_state(lab, tmp_path):
+    command = [sys.executable, HERE / "lasting_state.py", lab.folder / "buyer"]
+    cache = {"ECONODE_CACHE": lab.folder / "cache"}
+    subprocess.run(command, cwd=tmp_path, env=make_environment() | cache, check=True)
+
+
+@pytest.mark.parametrize(("count", "is_trusted"), [(12, False), (100, True), (700, True)])
+def test_a_call_goes_on_after_each_file_that_it_lacked(
+    lab, tmp_path, monkeypatch, count, is_trusted
+):
+    def add_up(count):
+        os.environ["STARTS"] = os.environ.setdefault("STARTS", "") + "x"
+        total = sum(int(Path(f"{number}.txt").read_text()) for number in range(count))
+        return total, os.environ["STARTS"]
+
+    monkeypatch.chdir(tmp_path)
+    for number in range(count):
+        Path(f"{number}.txt").write_text(str(number))
+    trust = [lab.type("seller", "id")["peer_id"]] * is_trusted
+    options = {"files": ".", "checks": "none", "trust": trust}
+    with econode.Executor(local=0, node=lab.connect("buyer"), **options) as pool:
+        assert pool.submit(add_up, 0).result() == (0, "x")
+        assert pool.submit(add_up, count).result() == (sum(range(count)), "xx")
+        Path("1.txt").write_text("1000")
+        assert pool.submit(add_up, 2).result() == (1000, "xxx")
 
 
 def test_no_file_is_sent_on_a_guess(lab, tmp_path, monkeypatch):

@@ -6,7 +6,7 @@ import pytest
 
 from econode.errors import Error
 from econode.pool.capture.environment_secrets import Secrets
-from econode.pool.capture.offer import list_offered
+from econode.pool.capture.offer_listing import list_offered
 from econode.pool.capture.offer_rules import read_rules
 
 OFFERED = ["data", "data/a.csv", "data/tokens.txt", "keywords.txt", "same.csv"]
@@ -30,13 +30,13 @@ def folder(tmp_path, monkeypatch):
 
 def test_a_folder_is_offered_without_what_is_private():
     rules = read_rules(".")
-    assert sorted(list_offered(rules)) == OFFERED
+    assert sorted(list_offered(rules).entries) == OFFERED
     names = [*OFFERED, *PRIVATE, "out.txt", "up/outside.txt", "e.txt"]
     assert [x for x in names if rules.covers(str(Path(x).absolute()))] == OFFERED
 
 
 def test_what_is_named_is_offered():
-    listed = list_offered(read_rules([".env", "data/.cache", Path("out.txt")]))
+    listed = list_offered(read_rules([".env", "data/.cache", Path("out.txt")])).entries
     assert sorted(listed) == [".env", "data", "data/.cache", "data/.cache/x", "out.txt"]
 
 

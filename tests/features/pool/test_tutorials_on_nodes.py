@@ -4,12 +4,14 @@ import json
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from devnet.bench.jobs.lab import Lab
 from tests.features.native.seller import needs_landlock
-from tests.features.pool.test_pair_on_nodes import lab  # noqa: F401
+from tests.features.pool.sandboxes import SANDBOXES, choose_sandbox
 from tests.features.pool.test_plain_python_on_nodes import split
 from tests.system.network import ROOT, make_environment
 
@@ -58,6 +60,14 @@ def judge(way, folder, expected, found, errors):
     return f"{checks}\n{errors}" if errors or "spot_by_buyer" not in checks else ""
 
 
+@pytest.fixture(scope="module", params=SANDBOXES)
+def lab(tmp_path_factory, request):
+    variables = choose_sandbox(request.param)
+    with closing(Lab(tmp_path_factory.mktemp("pair"), ["seller", "buyer"], variables)) as lab:
+        lab.pair()
+        yield lab
+
+
 @pytest.fixture(scope="module")
 def expected(tmp_path_factory):
     found = run_all("plain", tmp_path_factory.mktemp("plain"), list(TUTORIALS), {})
@@ -68,7 +78,7 @@ def expected(tmp_path_factory):
 @pytest.mark.parametrize(
     "way", ["defaults", "mixed", "partner", pytest.param("tasks", marks=pytest.mark.full)]
 )
-def test_all_tutorials_give_the_same(lab, expected, tmp_path, way):  # noqa: F811
+def test_all_tutorials_give_the_same(lab, expected, tmp_path, way):
     names = [name for name in TUTORIALS if way != "partner" or not name.startswith("here_")]
     places = {"ECONODE_HOME": str(lab.folder / "buyer"), "ECONODE_CACHE": str(lab.folder / "cache")}
     wrong = [

@@ -4,14 +4,16 @@ Unlike a hook in Python, it also sees the accesses of compiled libraries and oth
 """
 
 import ctypes
+import errno
 import os
 import struct
+import sys
 from collections.abc import Iterator
-from pathlib import Path
 
-_MODIFIED, _OPENED, _MOVED_FROM, _MOVED_TO, _DELETED = 0x2, 0x20, 0x40, 0x80, 0x200
-_OVERFLOW, _ONLY_FOLDER, _NO_LINK = 0x4000, 0x1000000, 0x2000000
-_MASK = _MODIFIED | _OPENED | _MOVED_FROM | _MOVED_TO | _DELETED | _ONLY_FOLDER | _NO_LINK
+CHANGES = 0x2 | 0x4 | 0x40 | 0x80 | 0x100 | 0x200
+"""The events of modifying an entry or its attributes, and of moving, creating or deleting it."""
+OPENS = 0x20
+_OVERFLOW, _ONLY_FOLDER, _IS_FOLDER = 0x4000, 0x1000000, 0x40000000
 _EVENT = struct.Struct("iIII")
 _READ_BYTES, _READS_MAX = 1 << 16, 128
 
@@ -27,16 +29,19 @@ def _call(function: str, *arguments: int | bytes) -> int:
     return result
 
 
-class OpenWatch:
-    """An inotify instance, which its owner must `close`. Raises OSError."""
+class FolderWatch:
+    """An inotify instance for these `events`, which its owner must `close`. Raises OSError."""
 
-    def __init__(self) -> None:
+    def __init__(self, events: int) -> None:
+        if sys.platform != "linux":
+            raise OSError(errno.ENOSYS, "only Linux has inotify")
         self._descriptor = _call("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
+        self._mask = events | _ONLY_FOLDER
         self._prefixes: dict[int, str] = {}
 
-    def add(self, folder: Path, prefix: str) -> None:
+    def add(self, folder: str, prefix: str) -> None:
         """Watch the entries of a folder. Each is reported by its name, with `prefix` in front."""
-        number = _call("inotify_add_watch", self._descriptor, os.fsencode(folder), _MASK)
+        number = _call("inotify_add_watch", self._descriptor, os.fsencode(folder), self._mask)
         self._prefixes[number] = prefix
 
     def take(self) -> set[str]:
@@ -44,7 +49,11 @@ class OpenWatch:
         events = [each for data in self._read() for each in _split(data)]
         if any(mask & _OVERFLOW for _, mask, _ in events):
             raise Overflow
-        return {self._prefixes.get(number, "/") + name for number, _, name in events}
+        return {
+            self._prefixes[number] + name
+            for number, mask, name in events
+            if name and mask != OPENS | _IS_FOLDER
+        }
 
     def skip(self) -> None:
         """Drop the events so far."""

@@ -1,0 +1,291 @@
+"""Recreates a buyer's files in a sandbox's working folder, from a listing sent with the call.
+
+The listing's format is `econode.formats.folder_listing`. A file whose content has not arrived is a
+placeholder: a sparse file of the right size. So a call can list and measure all files. After the
+first call, only the entries that a call touches or brings cost any time.
+
+The function may change the folder at any moment, so nothing here follows a link in it.
+"""
+
+import os
+import stat
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from itertools import groupby
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+from econode.formats.folder_listing import ENTRIES_MAX, FOLDER, Entry, Listing
+from econode.machine.folder_watch import CHANGES, OPENS, FolderWatch, Overflow
+from econode.runtime.function_call import SHARED_FOLDER
+from econode.runtime.working_folder import Stamp, make_stamp
+
+_TOUCHED_MAX = 5 * ENTRIES_MAX
+_COPY_BYTES = 1 << 20
+_OPEN_FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+
+
+class Content(NamedTuple):
+    """A range of bytes in a local file."""
+
+    path: Path
+    offset: int
+    size: int
+
+
+class Wanted(NamedTuple):
+    """A call's listing, the contents that have arrived, and the files that may be executed."""
+
+    listing: Listing
+    contents: Mapping[str, Content]
+    executables: frozenset[str] = frozenset()
+
+
+class _Laid(NamedTuple):
+    """A file or folder as the layout created it."""
+
+    entry: Entry
+    content: Content | None
+    is_executable: bool
+    inode: int
+    mode: int
+    stamp: Stamp
+
+    @property
+    def is_placeholder(self) -> bool:
+        return self.content is None and self.entry.size > 0
+
+
+class Layout:
+    """Maintains the buyer's files in the folder `work`, and gives them to the user `owner`.
+
+    The caller must `close` the layout. Its methods raise OSError and Overflow. A layout that is not
+    `watched` can be applied only once.
+    """
+
+    def __init__(self, work: Path, owner: int | None = None, *, watched: bool = True) -> None:
+        self._work = work
+        self._owner = owner
+        self._watch = FolderWatch(CHANGES | OPENS) if watched else None
+        self.wanted = Wanted({}, {})
+        self._laid: dict[str, _Laid] = {}
+        self._given: dict[int, tuple[str, int | None]] = {}
+        """By inode: each entry's name, and its size unless it is a folder or a placeholder."""
+        self._touched: set[str] = set()
+        self._missed: set[str] = set()
+        self._overwritten: set[str] = set()
+        self._has_overflowed = False
+        self._lock = threading.RLock()
+
+    # --- between calls ----------------------------------------------------------------------------
+
+    def apply(self, wanted: Wanted) -> None:
+        """Make the folder hold just these files, and `SHARED_FOLDER`. Blocks."""
+        with self._lock:
+            self._read_events()
+            before = self.wanted
+            self.wanted = wanted
+            names = {name for name, _ in before.contents.items() ^ wanted.contents.items()}
+            names |= self._touched - {SHARED_FOLDER}
+            if wanted.listing is not before.listing or wanted.executables is not before.executables:
+                changed = before.listing.items() ^ wanted.listing.items()
+                names.update(dict(changed), before.executables ^ wanted.executables)
+            if self._watch is not None:
+                self._watch.add(str(self._work), "")
+            for above, inner in groupby(sorted(names, key=os.path.split), os.path.dirname):
+                self._renew_in(above, list(inner))
+            if self._watch is not None:
+                self._watch.skip()
+            self._touched = set()
+            self._missed = set()
+            self._overwritten = set()
+
+    def _renew_in(self, above: str, names: list[str]) -> None:
+        if above and self.wanted.listing.get(above) != FOLDER:  # removed with all its content
+            for name in names:
+                self._forget(name)
+            return
+        with open_below(self._work, PurePosixPath(above).parts) as folder:
+            for name in names:
+                if not self._is_intact(name, folder):
+                    self._forget(name)
+                    remove_entry(os.path.basename(name), folder)
+                    if name in self.wanted.listing:
+                        self._make(name, folder)
+
+    def _is_intact(self, name: str, folder: int) -> bool:
+        laid, wanted = self._laid.get(name), self.wanted
+        if laid is None or laid.entry != wanted.listing.get(name):
+            return False
+        if laid.entry == FOLDER:
+            return name not in self._touched
+        is_executable = name in wanted.executables
+        if laid.content != wanted.contents.get(name) or laid.is_executable != is_executable:
+            return False
+        with suppress(FileNotFoundError):
+            found = os.lstat(os.path.basename(name), dir_fd=folder)
+            return found.st_mode == laid.mode and make_stamp(found) == laid.stamp
+        return False
+
+    def _forget(self, name: str) -> None:
+        laid = self._laid.pop(name, None)
+        if laid is not None and self._given.get(laid.inode, ("", None))[0] == name:
+            del self._given[laid.inode]  # else a newer entry has got its inode
+
+    def _make(self, name: str, folder: int) -> None:
+        base = os.path.basename(name)
+        if self.wanted.listing[name] == FOLDER:
+            os.mkdir(base, dir_fd=folder)
+            flags = _OPEN_FOLDER
+        else:
+            flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+        mode = 0o755 if name in self.wanted.executables else 0o644
+        made = os.open(base, flags | os.O_NOFOLLOW, mode, dir_fd=folder)
+        try:
+            if self._owner is not None:
+                os.fchown(made, self._owner, self._owner)
+            self._write(name, made)
+        finally:
+            os.close(made)
+
+    def _write(self, name: str, opened: int) -> None:
+        entry = self.wanted.listing[name]
+        content = None if entry == FOLDER else self.wanted.contents.get(name)
+        inode = os.fstat(opened).st_ino
+        self._given[inode] = name, content.size if content else None
+        if entry != FOLDER:
+            os.ftruncate(opened, (content or entry).size)
+            if content is not None:
+                _copy(content, opened)
+            os.utime(opened, ns=(entry.changed_ns,) * 2)
+        elif self._watch is not None:
+            self._watch.add(f"/proc/self/fd/{opened}", f"{name}/")
+        found = os.fstat(opened)
+        is_executable = name in self.wanted.executables
+        stamp = make_stamp(found)
+        self._laid[name] = _Laid(entry, content, is_executable, inode, found.st_mode, stamp)
+
+    # --- during a call ----------------------------------------------------------------------------
+
+    def fill(self, contents: Mapping[str, Content]) -> None:
+        """Give the untouched placeholders their content, in place. Blocks."""
+        with self._lock:
+            self._read_events()
+            new = {name: content for name, content in contents.items() if self.lacks(name)}
+            self.wanted = self.wanted._replace(contents={**self.wanted.contents, **new})
+            for name in new:
+                *above, base = name.split("/")
+                with open_below(self._work, above) as folder:
+                    flags = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+                    opened = os.open(base, flags, dir_fd=folder)
+                try:
+                    self._write(name, opened)
+                finally:
+                    os.close(opened)
+                self._read_events()
+
+    def lacks(self, name: str) -> bool:
+        """Whether the file is a placeholder that the call has not touched so far."""
+        if (laid := self._laid.get(name)) is None or not laid.is_placeholder:
+            return False
+        self._read_events()
+        return name not in self._touched
+
+    def note_overwriting(self, name: str) -> None:
+        """The call is about to empty this file, and so will not need its content."""
+        if self.lacks(name):
+            self._overwritten.add(name)
+
+    def _read_events(self) -> None:
+        with self._lock:
+            if self._watch is None:
+                return
+            try:
+                names = self._watch.take() - self._touched
+            except Overflow:
+                self._has_overflowed = True
+            if self._has_overflowed or len(self._touched) > _TOUCHED_MAX:
+                raise Overflow
+            listing = self.wanted.listing
+            if any(listing.get(name) == FOLDER for name in names):
+                for name in listing:  # a folder comes before its content
+                    if name.rpartition("/")[0] in names:
+                        names.add(name)
+            self._touched |= names
+            laid = (self._laid.keys() & names) - self._overwritten
+            self._missed.update(name for name in laid if self._laid[name].is_placeholder)
+
+    def list_missed(self) -> list[str]:
+        """The placeholders that were touched since the folder was laid out."""
+        with self._lock:
+            self._read_events()
+            return sorted(self._missed)
+
+    def list_touched(self) -> dict[str, Stamp | None]:
+        """The entries that the call has opened or changed, with their stamps before it, if any."""
+        with self._lock:
+            self._read_events()
+            laid = self._laid
+            return {name: laid[name].stamp if name in laid else None for name in self._touched}
+
+    def is_given(self, found: os.stat_result) -> bool:
+        """Whether `found` is an entry that the layout created, and has not grown since."""
+        _, size = self._given.get(found.st_ino, ("", -1))
+        if size is not None:
+            return found.st_size <= size
+        return stat.S_ISDIR(found.st_mode) or found.st_blocks <= 1
+
+    def close(self) -> None:
+        with self._lock:
+            if self._watch is not None:
+                self._watch.close()
+            self._watch = None
+
+
+def _copy(content: Content, target: int) -> None:
+    with content.path.open("rb") as source, open(target, "wb", closefd=False) as copy:
+        source.seek(content.offset)
+        for done in range(0, content.size, _COPY_BYTES):
+            copy.write(source.read(min(_COPY_BYTES, content.size - done)))
+
+
+@contextmanager
+def open_below(top: Path, names: Sequence[str]) -> Iterator[int]:
+    """Open the folder at `names` below `top`, without following links. Raises OSError."""
+    folder = os.open(top, os.O_RDONLY)
+    try:
+        for name in names:
+            above = folder
+            folder = os.open(name, _OPEN_FOLDER, dir_fd=above)
+            os.close(above)
+        yield folder
+    finally:
+        os.close(folder)
+
+
+def remove_entry(name: str, folder: int, depth_max: int = 64) -> None:
+    """Remove a file or a tree, if it exists. It is safe while others change it. Raises OSError."""
+    try:
+        is_folder = stat.S_ISDIR(os.lstat(name, dir_fd=folder).st_mode)
+    except FileNotFoundError:
+        return
+    if not is_folder:
+        os.unlink(name, dir_fd=folder)
+        return
+    if not depth_max:
+        raise OSError(0, "its folders are nested too deeply")
+    inner = os.open(name, _OPEN_FOLDER, dir_fd=folder)
+    try:
+        for each in os.listdir(inner):
+            remove_entry(each, inner, depth_max - 1)
+    finally:
+        os.close(inner)
+    os.rmdir(name, dir_fd=folder)
+
+
+def remove_entries(top: Path) -> None:
+    """Empty a folder by `remove_entry`. Raises OSError."""
+    with open_below(top, ()) as folder:
+        for name in os.listdir(folder):
+            remove_entry(name, folder)

@@ -1,0 +1,92 @@
+"""Uploads the contents of offered files to the buyer's node, small ones in bundles."""
+
+import os
+import tempfile
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from econode.errors import Error
+from econode.formats.file_list import NamedFile
+from econode.formats.folder_listing import BUNDLE_NAME, Entry, encode_member_header, name_content
+from econode.pool.capture.environment_secrets import Secrets, holds_key
+from econode.pool.capture.offer_rules import OfferRules
+from econode.pool.capture.store import Store
+
+SMALL_BYTES = 256 << 10
+_BUNDLED_MIN = 9
+_READ_BYTES = 1 << 20
+
+Version = tuple[str, Entry]
+Group = frozenset[Version]
+"""The files that travel as one."""
+
+
+class Contents:
+    def __init__(self, rules: OfferRules, store: Store) -> None:
+        self._rules = rules
+        self._store = store
+        self._sendable: dict[Version, bool] = {}
+        self._uploaded: dict[Group, NamedFile] = {}
+        self._latest: dict[Version, Group] = {}
+
+    def may_send(self, version: Version, secrets: Secrets) -> bool:
+        """Whether a file is offered and readable, and holds no key unless the user has named it."""
+        if version not in self._sendable:
+            path = os.path.join(self._rules.folder, version[0])
+            if not self._rules.covers(path):
+                return False
+            with suppress(OSError), open(path, "rb") as file:
+                is_named = path in self._rules.roots
+                self._sendable[version] = is_named or not holds_key(file.read(_READ_BYTES), secrets)
+        return self._sendable.get(version, False)
+
+    def group(self, files: Mapping[str, Entry], count_max: int) -> list[Group]:
+        """Divide files into at most `count_max` groups, with as few new bytes as is easy."""
+        left = set(files.items())
+        groups = []
+        earlier = {self._latest[each] for each in left if each in self._latest}
+        for group in sorted(earlier, key=len, reverse=True):
+            if group <= left:
+                groups.append(group)
+                left -= group
+        small = {each for each in left if each[1].size <= SMALL_BYTES}
+        # Files that an earlier call had, too, are likely to come together again.
+        repeated = {each for each in small if each in self._latest}
+        for bundle in (repeated, small - repeated):
+            if len(bundle) >= _BUNDLED_MIN:
+                groups.append(frozenset(bundle))
+                left -= bundle
+        groups += (frozenset([each]) for each in left)
+        groups.sort(key=lambda group: (-sum(entry.size for _, entry in group), min(group)))
+        if len(groups) > count_max:
+            kept = count_max * 3 // 4  # so that the next few files need no new bundle
+            groups[kept:] = [frozenset().union(*groups[kept:])]
+        return groups
+
+    def upload(self, group: Group) -> NamedFile:
+        """Raises Error."""
+        if group not in self._uploaded:
+            try:
+                self._uploaded[group] = self._put(sorted(group))
+            except OSError as error:
+                raise Error("file-unreadable", f"an offered file cannot be sent: {error}") from None
+            self._latest.update(dict.fromkeys(group, group))
+        return self._uploaded[group]
+
+    def _put(self, files: list[Version]) -> NamedFile:
+        folder = Path(self._rules.folder)
+        if len(files) == 1:
+            name = files[0][0]
+            return self._store.put(folder / name)._replace(name=name_content(name))
+        with tempfile.NamedTemporaryFile(dir=self._store.scratch) as bundle:
+            for name, entry in files:
+                bundle.write(encode_member_header(name, entry.size))
+                left = entry.size
+                with open(folder / name, "rb") as file:
+                    while part := file.read(min(left, _READ_BYTES)):
+                        left -= bundle.write(part)
+                if left:
+                    raise OSError(f"{name} has shrunk while it was read")
+            bundle.flush()
+            return self._store.put(Path(bundle.name))._replace(name=BUNDLE_NAME)

@@ -1,0 +1,61 @@
+"""Joins the responses to a pack whose seller suspends calls until it gets a file.
+
+The rest of such a pack is sent to the same seller again at once. The scheduler sees one pack.
+"""
+
+import time
+from dataclasses import dataclass, field
+from typing import cast
+
+from econode.formats.direct_packs import MICRO
+from econode.pool.calls import Call
+from econode.pool.remote.line import Ending
+from econode.pool.remote.packs import Given, find_awaited
+from econode.pool.scheduling.actions import SendPack
+from econode.pool.scheduling.events import Failed, PackEnded
+
+_PACK_SECONDS_MAX = 2.0
+"""After this time only the suspended call goes on, and the others are free for other machines."""
+
+
+@dataclass(slots=True)
+class PackProgress:
+    action: SendPack
+    calls: list[Call] = field(init=False)
+    """The calls of the current request."""
+    billed_s: float = 0.0
+    _price: int = 0
+    _allowance_s: float = 0.0
+    _answers: list[Given] = field(default_factory=list)
+    _awaited: set[tuple[Call, str]] = field(default_factory=set)
+    _began_s: float = field(default_factory=time.monotonic)
+
+    def __post_init__(self) -> None:
+        self.calls = cast(list[Call], self.action.pack.items)
+
+    def add_bill(self, ending: Ending) -> None:
+        self._allowance_s = self.billed_s + ending.allowance_s
+        self.billed_s += ending.billed_s
+        self._price += ending.price
+
+    def advance(self, answers: list[Given]) -> tuple[str, Given] | None:
+        """If the last call that ran is suspended, make it the first of `calls`, and return the file
+        that it waits for and its answer."""
+        ran = len(answers) - answers.count(None)
+        name = find_awaited(answers[ran - 1])
+        if not name or any(answers[ran:]) or (self.calls[ran - 1], name) in self._awaited:
+            return None
+        self._answers += answers[: ran - 1]
+        is_late = time.monotonic() > self._began_s + _PACK_SECONDS_MAX
+        self.calls = self.calls[ran - 1 : ran if is_late else None]
+        self._awaited.add((self.calls[0], name))
+        return name, answers[ran - 1]
+
+    def end(self, last: list[Given] | Failed) -> PackEnded:
+        """The event for the whole pack, given the answers to the current request."""
+        pack = self.action.pack
+        bill = self._price / MICRO, self.billed_s, self._allowance_s
+        if isinstance(last, Failed) and not self._answers:
+            return PackEnded(pack, last, *bill)
+        answers = self._answers + ([last] if isinstance(last, Failed) else last)
+        return PackEnded(pack, answers + [None] * (len(pack.items) - len(answers)), *bill)

@@ -1,0 +1,207 @@
+"""The sandbox of a function in a container, with the working folder at the buyer's path."""
+
+import json
+import math
+import os
+import signal
+import sys
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import trio
+
+import econode
+import node
+from econode.selling.calling import RunFailed
+from node.containers.container import Container, open_container
+from node.containers.script import PROXY_PORT
+from node.containers.spec import HOME, Grants, Mount, Spec, check_path, is_within
+from node.environments import pythons
+from node.native.access_watch import ContainerWatch
+from node.native.interpreters import OWN, Interpreter
+from node.native.sandbox import LOOK_S, Bounds, Sandbox, make_variables
+from node.native.tether import Tether
+from node.work.limits import NO_CPU_LIMIT, Limits
+
+_TOP = "/run/function"
+_NEUTRAL_PATH = f"{_TOP}/work"
+"""The working folder, if the buyer's path would cover or lie in something else."""
+_EXIT_SECONDS = 5.0
+_SIGNAL_CODES = 128
+
+
+@dataclass(frozen=True, slots=True)
+class FunctionContainers:
+    """Makes one buyer's sandboxes, which end once `read_grants` no longer covers their `grants`."""
+
+    grants: Grants
+    read_grants: Callable[[], Grants | None] = field(compare=False)
+
+    def make_sandbox(
+        self, path: str, nursery: trio.Nursery, folder: Path, bounds: Bounds
+    ) -> Sandbox:
+        return ContainedSandbox(folder, bounds, path, self, nursery)
+
+
+class ContainedSandbox(Sandbox):
+    """`path` is untrusted. A task in `nursery` watches the container, also between calls."""
+
+    def __init__(
+        self,
+        folder: Path,
+        bounds: Bounds,
+        path: str,
+        terms: FunctionContainers,
+        nursery: trio.Nursery,
+    ) -> None:
+        super().__init__(folder, bounds, f"{_TOP}/shared")
+        self._path = path
+        self._terms = terms
+        self._nursery = nursery
+        self._container: Container | None = None
+        self._ended = trio.Event()
+        self._code = 0
+
+    async def start(self, packages: Path, bytecode: Path, executable: str) -> None:
+        spec = await trio.to_thread.run_sync(self._make_spec, packages, bytecode, executable)
+        tether = self._cleanup.enter_context(Tether(programs=False))
+        with ExitStack() as passed:
+            pipes = self._open_pipes(passed)
+            tether.send([pipes.requests, pipes.replies, pipes.failures])
+            await self._nursery.start(self._host, spec, tether.descriptors[0], pipes.output)
+            installed = [each.target for each in (*spec.mounts, *spec.caches)]
+            reports = os.dup(pipes.reports)
+            watch = ContainerWatch(spec.path, HOME, installed, reports, self.files.gate.admit)
+            tether.attach(self.pid, watch)
+        if not await self._replies.receive_some(1):
+            await self._end()
+            printed = (await self._output.receive_some()).decode(errors="replace").strip()
+            detail = "its Python did not start: " + printed.rpartition("\n")[2]
+            raise self._failure or RunFailed("crashed", detail)
+
+    def _make_spec(self, packages: Path, bytecode: Path, executable: str) -> Spec:
+        bounds, grants = self._bounds, self._terms.grants
+        code = self.function_path.parent
+        bytecode.mkdir(mode=0o700, exist_ok=True)
+        python, mounts, aliases = self._prepare_python(executable)
+        for folder in (code, self.files.shared):
+            folder.chmod(0o755)
+            mounts.append(Mount(folder, f"{_TOP}/{folder.name}"))
+        for package in (econode, node):
+            mounts.append(Mount(Path(package.__path__[0]), f"{_TOP}/source/{package.__name__}"))
+        mounts += [Mount(packages, f"{_TOP}/packages"), *grants.folders]
+        path = self._path
+        if not _is_free(path, [_TOP, *(each.target for each in mounts)]):
+            path = _NEUTRAL_PATH
+        for alias in aliases:
+            if _is_free(alias, [path, *(each.target for each in mounts)]):
+                mounts.append(Mount(code, alias))
+        config = {
+            "is_container": True,
+            "function": f"{_TOP}/code/function",
+            "packages": f"{_TOP}/packages",
+            "bytecode": f"{_TOP}/bytecode",
+            "proxy_port": PROXY_PORT if grants.has_network else None,
+        }
+        return Spec(
+            argv=[python, "-S", "-P", f"{_TOP}/source/node/native/child.py", json.dumps(config)],
+            variables=make_variables(bounds, Path(HOME)),
+            folder=self.files.work,
+            path=path,
+            scratch=self._folder / "scratch",
+            mounts=mounts,
+            caches=[Mount(bytecode, f"{_TOP}/bytecode")],
+            cores=bounds.cores,
+            memory_bytes=bounds.memory_bytes,
+            disk_bytes=bounds.file_bytes_max,
+            limits=Limits(
+                wall_s=math.inf,  # `_look` times each call
+                cpu_s=NO_CPU_LIMIT,
+                processes_max=bounds.processes_max,
+                files_max=bounds.files_max,
+                file_bytes_max=bounds.file_bytes_max,
+            ),
+            priority=bounds.priority,
+            has_network=grants.has_network,
+            gpus=sorted(grants.gpus),
+            is_given=self.files.is_given,
+            is_pinned=False,
+            subject="the function",
+        )
+
+    def _prepare_python(self, executable: str) -> tuple[str, list[Mount], list[str]]:
+        """Return Python's path in the container, its mounts, and the folders in which the scripts
+        of packages look for it."""
+        base = vars(sys)["_base_executable"] if executable == OWN.executable else executable
+        real = Interpreter("", 0, os.path.realpath(base))
+        inside = pythons.locate_inside(real)
+        for name in {"python", "python3", inside.name, Path(executable).name}:
+            self.function_path.with_name(name).symlink_to(inside)
+        empty = self._folder / "empty"
+        empty.mkdir()
+        aliases = [os.path.dirname(each) for each in (executable, real.executable)]
+        return str(inside), pythons.list_mounts(real, empty), aliases
+
+    async def _host(self, spec: Spec, channel: int, output: int, *, task_status: Any) -> None:
+        try:
+            async with open_container(spec, channel, output, output) as container:
+                self._container = container
+                self.pid = container.pid
+                task_status.started()
+                try:
+                    self._code = await container.wait(trio.current_time)
+                except RunFailed as failed:
+                    self._failure = self._failure or failed
+        finally:
+            self._ended.set()
+
+    def is_alive(self) -> bool:
+        return self._failure is None and not self._ended.is_set()
+
+    def _freeze(self, is_frozen: bool) -> None:
+        assert self._container is not None
+        self._container.set_frozen(is_frozen)
+
+    def _start_watching(self, nursery: trio.Nursery) -> None:
+        nursery.start_soon(self._watch, self._look, LOOK_S)
+
+    async def _look(self) -> None:
+        present = self._terms.read_grants()
+        if present is None or not present.covers(self._terms.grants):
+            detail = "its owner has withdrawn a right that the function had"
+            raise RunFailed("unreachable", detail, is_passing=True)
+        self._check_usage(has_replied=False)
+
+    def _check_usage(self, has_replied: bool) -> None:
+        assert self._container is not None
+        self.memory_bytes = self._container.memory_bytes
+        self._check_time(self._container.cpu_s, has_replied)
+
+    async def _finish_request(self) -> None:
+        self._freeze(True)
+        self._check_usage(has_replied=True)
+
+    async def _explain_end(self) -> RunFailed:
+        with trio.move_on_after(_EXIT_SECONDS):  # killing it now would replace its exit code
+            await self._ended.wait()
+        return await super()._explain_end()
+
+    def _kill(self) -> None:
+        if self._container is not None:
+            self._container.kill()
+
+    async def _end(self) -> int:
+        if self._container is not None:
+            self._container.kill()
+            with trio.CancelScope(shield=True):
+                await self._ended.wait()
+        is_signal = self._code - _SIGNAL_CODES in signal.valid_signals()
+        return _SIGNAL_CODES - self._code if is_signal else self._code
+
+
+def _is_free(path: str, taken: list[str]) -> bool:
+    overlaps = is_within(path, *taken) or any(is_within(each, path) for each in taken)
+    return not (check_path(path) or overlaps)

@@ -1,0 +1,56 @@
+"""Holds back a sandbox's system call that would open a placeholder, until the file has arrived."""
+
+import threading
+from contextlib import suppress
+
+import trio
+
+from econode.machine.folder_layout import Layout
+from econode.machine.folder_watch import Overflow
+
+
+class FileGate:
+    """`admit` runs in the thread that watches the sandbox, and the rest in the event loop."""
+
+    def __init__(self) -> None:
+        self.layout: Layout | None = None
+        self.awaited = ""
+        """The file for which a system call is being held back."""
+        self._may_hold = False
+        self._changed = threading.Condition()
+        self._token = trio.lowlevel.current_trio_token()
+        self._waiting = trio.CancelScope()
+
+    def admit(self, name: str, overwrites: bool) -> None:
+        """Return once the sandbox may use the file at this path in its working folder. Blocks."""
+        if (layout := self.layout) is None:
+            return
+        with suppress(Overflow, trio.RunFinishedError):  # the call then fails anyway
+            if overwrites:
+                layout.note_overwriting(name)
+            elif layout.lacks(name):
+                self._hold(name)
+
+    def _hold(self, name: str) -> None:
+        with self._changed:
+            if self._may_hold:
+                self.awaited = name
+                self._token.run_sync_soon(self._interrupt)
+                self._changed.wait_for(lambda: not self.awaited)
+
+    def until_awaited(self) -> trio.CancelScope:
+        """A scope that is cancelled when a system call is held back."""
+        self._waiting = trio.CancelScope()
+        self._interrupt()
+        return self._waiting
+
+    def _interrupt(self) -> None:
+        if self.awaited:
+            self._waiting.cancel()
+
+    def release(self, *, may_hold: bool) -> None:
+        """Let a held system call go on. Unless the gate `may_hold`, later ones get placeholders."""
+        with self._changed:
+            self._may_hold = may_hold
+            self.awaited = ""
+            self._changed.notify()

@@ -1,0 +1,476 @@
+"""Sends calls to a process that runs one function of one buyer, whichever walls confine it.
+
+Between calls the process is stopped. Everything that it writes is treated as hostile. The node
+sends several calls in one request over a pipe, and reads one reply for each (`child.py` has the
+format). `process.py` confines the process by Landlock, and the feature `programs` in a container.
+"""
+
+import json
+import os
+import signal
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, nullcontext, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, NamedTuple, cast
+
+import trio
+
+from econode import values
+from econode.formats.file_list import FILES_MAX, InvalidFileList, check_name
+from econode.machine.numeric_profile import NUMERIC_PROFILE, POOL_SIZES
+from econode.runtime.function_call import (
+    DISK_SPACE,
+    MISSING,
+    OPEN_FILES,
+    SUSPENDED,
+    THREADS,
+)
+from econode.selling.calling import (
+    RunFailed,
+    fail_at_limit,
+    fail_in_output,
+    fail_in_time,
+    name_limit,
+)
+from econode.selling.rlimits import name_signal
+from node.machine.priority import NORMAL, Priority
+from node.machine.turn import OVERRUN, Turn
+from node.native import child, folders
+from node.native.workspace import Workspace
+
+OPEN_FILES_MAX = 1_024
+"""The most open files of a process. This bounds pipe buffers, which no other limit counts."""
+LOOK_S = 0.1
+_MISSING_S = 5.0
+"""How long a call may go on after it has touched one of the buyer's files whose content has not
+arrived yet.
+
+Its result will be discarded, but letting it run reveals further missing files.
+"""
+_LOG_PAUSE_S, _NAP_S_MAX = 0.005, 0.2
+_QUESTIONS_MAX = 8
+_QUANTUM_S = 0.02
+"""A series of calls may run for at least this long, even if another buyer is waiting."""
+_READ_BYTES, _LARGE_BYTES = 1 << 16, 1 << 20
+_NAMES_BYTES_MAX = FILES_MAX * 4_096
+_SETTINGS = {
+    "USER": "econode",
+    "PYTHONUNBUFFERED": "1",
+    "JOBLIB_MULTIPROCESSING": "0",
+    "GIT_CONFIG_NOSYSTEM": "1",  # git fails if it finds /etc/gitconfig and cannot read it
+    # Else each thread reserves 64 MiB of address space, and Arrow a gigabyte at a time.
+    "MALLOC_ARENA_MAX": "2",
+    "ARROW_DEFAULT_MEMORY_POOL": "system",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    """The limits of a sandbox, named as in [limits] of config.toml.
+
+    The limits on time and output apply to each call, and `file_bytes_max` to all files together.
+    """
+
+    wall_s: float
+    cpu_s: int
+    memory_bytes: int
+    output_bytes_max: int
+    processes_max: int
+    files_max: int
+    file_bytes_max: int
+    cores: int = 1
+    """The thread count given to numeric libraries, through the variables in `POOL_SIZES`."""
+    programs: bool = False
+    """Whether the function may start processes and programs."""
+    priority: Priority = NORMAL
+
+
+class Reply(NamedTuple):
+    """The body of a call's result, and the paths of the files that it returned."""
+
+    body: bytes
+    names: list[str]
+
+
+class Pipes(NamedTuple):
+    """The process's ends of its pipes, and the end into which `AccessWatch` writes `failures`."""
+
+    requests: int
+    replies: int
+    output: int
+    failures: int
+    reports: int
+
+
+def parse_head(head: bytes, bounds: Bounds) -> tuple[bool, int, int]:
+    """Parse a reply's header: whether it is the last, and the sizes of its file names and body.
+
+    Raises RunFailed.
+    """
+    status, is_last, names_bytes, body_bytes = child.REPLY.unpack(head)
+    if status == child.NO_MEMORY:
+        raise fail_at_limit("memory", "the function ran out of memory", "memory_bytes", bounds)
+    if status == child.SHORTAGES[OPEN_FILES]:
+        most = min(bounds.files_max, OPEN_FILES_MAX)
+        what = name_limit("the function opened too many files", "files_max", most)
+        raise RunFailed("crashed", what, limit="files_max")
+    if status == child.SHORTAGES[THREADS]:
+        raise fail_at_limit(
+            "crashed", "the function could not start a thread", "processes_max", bounds
+        )
+    if status == child.SHORTAGES[DISK_SPACE]:
+        raise fail_at_limit(
+            "crashed", "the function ran out of disk space", "file_bytes_max", bounds
+        )
+    if status not in (child.RETURNED, child.SPENT) or names_bytes > _NAMES_BYTES_MAX:
+        raise _fail_in_protocol()
+    if body_bytes > bounds.output_bytes_max:
+        raise fail_in_output(body_bytes, bounds.output_bytes_max)
+    return is_last, names_bytes, body_bytes
+
+
+def parse_names(data: bytes) -> list[str]:
+    """Parse the paths of the returned files in a reply. Raises RunFailed."""
+    try:
+        names = data.decode().split("\0") if data else []
+        for name in names:
+            check_name(name.rpartition("/")[2])
+    except (UnicodeError, InvalidFileList):
+        raise _fail_in_protocol() from None
+    if len(names) > FILES_MAX:
+        raise _fail_in_protocol()
+    return names
+
+
+def make_variables(bounds: Bounds, temporary: Path) -> dict[str, str]:
+    """The environment variables with which a sandbox starts."""
+    return {
+        **NUMERIC_PROFILE,
+        **dict.fromkeys(POOL_SIZES, str(bounds.cores)),
+        **_SETTINGS,
+        "HOME": str(temporary),
+        "TMPDIR": str(temporary),
+        # With this variable DuckDB keeps to the call's memory limit rather than the machine's, and
+        # spills the rest to disk.
+        "SLURM_MEM_PER_NODE": str(bounds.memory_bytes >> 20),
+    }
+
+
+def _choose_nap(taken_s: float, done: int, left: int, size: int) -> float:
+    """How long to sleep while replies collect in their pipe, in seconds.
+
+    Waking for each reply costs more than all other overhead of a short call. The sleep is chosen so
+    that, at the rate so far, it ends well before the last call does or the pipe fills. It is never
+    longer than the request has taken so far, since the first calls may be the slowest.
+    """
+    rest_s = min(taken_s * left / done, child.TURN_S - taken_s)
+    full_s = taken_s * _READ_BYTES / (size + done * child.REPLY.size)
+    return min(0.75 * rest_s, 0.5 * full_s, taken_s, _NAP_S_MAX)
+
+
+def _fail_in_protocol() -> RunFailed:
+    return RunFailed("crashed", "the function disturbed the pipe that carries its results")
+
+
+def _report_files(kind: str, names: list[str]) -> list[Reply | RunFailed]:
+    return [Reply(values.encode((kind, values.Unchecked(names))), [])]
+
+
+class Sandbox(ABC):
+    """A confined process whose files are in `folder`, which it creates and owns. Raises OSError.
+
+    The caller must `start` it, and `close` it in any case.
+    """
+
+    pid: int
+
+    def __init__(self, folder: Path, bounds: Bounds, shared_inside: str | None = None) -> None:
+        self._folder = folder
+        self._bounds = bounds
+        self.function_path = folder / "code" / "function"
+        """Where the pickled function must be before the first call."""
+        folder.mkdir(mode=0o700, parents=True)
+        self.function_path.parent.mkdir()
+        self._reserve = folders.Reserve(folder)
+        self.files = Workspace(folder, self._check_disk, shared_inside)
+        self.is_sound = True
+        self.suspended_call: bytes | None = None
+        """The arguments of a call that waits for a file. Only that call may come next."""
+        self.memory_bytes = 0
+        """The sandbox's memory use at the last check."""
+        self._cleanup = ExitStack()
+        self._is_spent = False
+        self._unread = bytearray()
+        self._failure: RunFailed | None = None
+        self.taken_s = 0.0
+        """The run time of the suspended call."""
+        self._began_s = self._cpu_s = 0.0
+        self._began_cpu_s: float | None = 0.0
+        """The CPU time at the start of the current call; None until the next check."""
+        self._turn: Turn | None = None
+        self._is_cut = trio.Event()
+
+    @abstractmethod
+    async def start(self, packages: Path, bytecode: Path, executable: str) -> None:
+        """Start the Python `executable`. Raises OSError or RunFailed."""
+
+    @abstractmethod
+    def is_alive(self) -> bool:
+        """Whether the process still exists. It may have been killed while idle."""
+
+    @abstractmethod
+    def _freeze(self, is_frozen: bool) -> None:
+        """Stop or continue all processes."""
+
+    @abstractmethod
+    def _start_watching(self, nursery: trio.Nursery) -> None:
+        """Begin to enforce the limits of a call."""
+
+    @abstractmethod
+    async def _finish_request(self) -> None:
+        """Stop the processes after the last reply, and check the limits. Raises RunFailed."""
+
+    @abstractmethod
+    def _kill(self) -> None:
+        """Kill all processes, without waiting."""
+
+    @abstractmethod
+    async def _end(self) -> int:
+        """Kill all processes, wait for them, and return the first one's code as `Popen` does."""
+
+    def _open_pipes(self, passed: ExitStack) -> Pipes:
+        """Make the pipes to the process. `passed` closes the ends that are returned."""
+
+        def open_pipe(our_end: int) -> tuple[trio.lowlevel.FdStream, int]:
+            ends = os.pipe()
+            passed.callback(os.close, ends[1 - our_end])
+            ours = trio.lowlevel.FdStream(ends[our_end])
+            self._cleanup.callback(ours.close)
+            return ours, ends[1 - our_end]
+
+        self._requests, requests = open_pipe(1)
+        self._replies, replies = open_pipe(0)
+        self._output, output = open_pipe(0)
+        failures = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        for end in failures:
+            passed.callback(os.close, end)
+        return Pipes(requests, replies, output, *failures)
+
+    def _read_clock_s(self) -> float:
+        return trio.current_time() if self._turn is None else self._turn.read_clock_s()
+
+    # --- calls ----------------------------------------------------------------------------------
+
+    async def call(
+        self, calls: Sequence[bytes], listen: Callable[[bytes], None], turn: Turn | None = None
+    ) -> list[Reply | RunFailed]:
+        """Call the function on the arguments in `calls`, in order, and return the outcomes.
+
+        The series may end early, but at least one call is made. Only the last outcome may name
+        files or be a failure. `listen` gets standard output and error. `turn` is this buyer's time
+        slice: it limits the run time, and ends the series early when another buyer is waiting.
+        While it is frozen, all processes are stopped.
+        """
+        replies: list[Reply] = []
+        self._begin(turn)
+        is_over = False
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._follow, listen)
+            self._start_watching(nursery)
+            try:
+                # Control ends before the stop, so that a late thaw cannot wake an idle sandbox.
+                with nullcontext() if turn is None else turn.control(self._freeze):
+                    await self._exchange(calls, replies, nursery)
+                if self.suspended_call is None:
+                    is_over = True
+                    await self._finish_request()
+                else:
+                    self._freeze(True)
+                    self.taken_s = self._read_clock_s() - self._began_s
+            except RunFailed as failed:
+                self._failure = self._failure or failed
+            except OSError as error:
+                self._failure = RunFailed("crashed", f"the sandbox is lost: {error.strerror}")
+            nursery.cancel_scope.cancel()
+        with suppress(BlockingIOError):
+            listen(os.read(self._output.fileno(), _READ_BYTES))
+        outcomes: list[Reply | RunFailed] = [*replies]
+        if self._failure is not None:
+            await self._end()
+            outcomes = [*replies[: len(replies) - is_over], self._failure]
+        return self._conclude(outcomes)
+
+    def _begin(self, turn: Turn | None) -> None:
+        self._turn = turn
+        self._is_cut = trio.Event()
+        self.is_sound = False
+        self._began_s = self._read_clock_s()
+        if self.suspended_call is None:
+            self._began_cpu_s = self._cpu_s
+        else:
+            self._began_s -= self.taken_s
+        if turn is None:
+            self._freeze(False)
+
+    def _conclude(self, outcomes: list[Reply | RunFailed]) -> list[Reply | RunFailed]:
+        """Decide whether the sandbox can be used again, and put a report of the files that the call
+        has lacked in the place of its outcome."""
+        try:
+            if missed := self.files.list_missed():  # the process may have cached their zeros
+                return _report_files(MISSING, missed)
+        except RunFailed as failed:
+            return [failed]
+        awaited = self.files.gate.awaited
+        if self.suspended_call is not None and self._failure is None:
+            self.is_sound = True
+            return _report_files(SUSPENDED, [awaited])
+        self.is_sound = not (awaited or self._failure or self._unread or self._is_spent)
+        return outcomes
+
+    async def _exchange(
+        self, calls: Sequence[bytes], replies: list[Reply], nursery: trio.Nursery
+    ) -> None:
+        if self.suspended_call is None:
+            parts = [part for each in calls for part in (child.COUNT.pack(len(each)), each)]
+            request = child.COUNT.pack(len(calls) | child.HAS_LAYOUT * self.files.has_layout)
+            await self._send(b"".join([request, *parts]))
+        self.suspended_call = None
+        if self._turn is not None and len(calls) > 1:
+            nursery.start_soon(self._cut_short, self._turn)
+        is_last, size, sent_s = False, 0, trio.current_time()
+        while not is_last:
+            if replies and not self._unread:
+                taken_s, done = trio.current_time() - sent_s, len(replies)
+                with trio.move_on_after(
+                    max(0, _choose_nap(taken_s, done, len(calls) - done, size))
+                ):
+                    await self._is_cut.wait()
+            if (head := await self._read_head()) is None:
+                self.suspended_call = calls[0]
+                return
+            is_last, names_bytes, body_bytes = parse_head(head, self._bounds)
+            size += body_bytes
+            self._is_spent |= head.startswith(child.SPENT)
+            if not is_last and (
+                names_bytes or size > child.TURN_BYTES or len(replies) + 1 == len(calls)
+            ):
+                raise _fail_in_protocol()
+            names = parse_names(await self._read(names_bytes))
+            replies.append(Reply(await self._read(body_bytes), names))
+            self._began_s, self._began_cpu_s = self._read_clock_s(), None
+
+    async def _send(self, data: bytes) -> None:
+        with suppress(trio.BrokenResourceError):  # it has exited: reading the reply reports why
+            await self._requests.send_all(data)
+
+    async def _read_head(self) -> bytes | None:
+        """Read the header of the next reply. Returns None once the call waits for a file."""
+        if not self.files.has_layout:
+            return await self._read(child.REPLY.size)
+        for _ in range(_QUESTIONS_MAX):
+            with self.files.gate.until_awaited() as waiting:
+                head = await self._read(child.REPLY.size)
+            if waiting.cancelled_caught:
+                return None
+            if not head.startswith(child.ASKS_TOUCHED):
+                return head
+            touched = json.dumps(self.files.list_touched()).encode()
+            await self._send(child.COUNT.pack(len(touched)) + touched)
+        raise _fail_in_protocol()
+
+    async def _cut_short(self, turn: Turn) -> None:
+        """Once another buyer waits, have the process begin no further call of this request."""
+        await trio.sleep(_QUANTUM_S)
+        await turn.must_end.wait()
+        self._is_cut.set()
+        with suppress(OSError):  # it has exited, or reads no requests; the limits handle that
+            os.write(self._requests.fileno(), child.COUNT.pack(0))
+
+    async def _read_large(self, size: int) -> bytes:
+        """Like `_read`, but straight into the result, since copying a large one is slow."""
+        data, done = memoryview(bytearray(size)), len(self._unread)
+        data[:done], self._unread = self._unread, bytearray()
+        while done < size:
+            await trio.lowlevel.wait_readable(self._replies)
+            if not (count := os.readv(self._replies.fileno(), [data[done:]])):
+                raise await self._explain_end()
+            done += count
+        return cast(bytes, data.obj)
+
+    async def _read(self, size: int) -> bytes:
+        if size > len(self._unread) + _LARGE_BYTES:
+            return await self._read_large(size)
+        while len(self._unread) < size:
+            await trio.lowlevel.wait_readable(self._replies)
+            if not (data := os.read(self._replies.fileno(), _READ_BYTES)):
+                raise await self._explain_end()
+            self._unread += data
+        data = bytes(memoryview(self._unread)[:size])
+        del self._unread[:size]
+        return data
+
+    async def _follow(self, listen: Callable[[bytes], None]) -> None:
+        while data := await self._output.receive_some(_READ_BYTES):
+            listen(bytes(data))
+            await trio.sleep(_LOG_PAUSE_S)  # heavy output slows the function, not the node
+
+    async def _explain_end(self) -> RunFailed:
+        code = await self._end()
+        if code == -signal.SIGXFSZ:
+            what = "the function wrote too large a file"
+            return fail_at_limit("crashed", what, "file_bytes_max", self._bounds)
+        how = f"was killed by {name_signal(-code)}" if code < 0 else f"exited with code {code}"
+        return RunFailed("crashed", f"the function's process {how}")
+
+    # --- limits ---------------------------------------------------------------------------------
+
+    async def _watch(self, check: Callable[[], Any], every_s: float) -> None:
+        """Run `check` periodically, and kill the sandbox once it fails.
+
+        The sandbox's earlier replies are still read, so that the failure is attributed to the call
+        that was running.
+        """
+        try:
+            while True:
+                await trio.sleep(every_s)
+                await check()
+                if self._turn is not None:
+                    await self._turn.wait_until_thawed()
+        except RunFailed as failed:
+            self._failure = self._failure or failed
+        except OSError as error:
+            detail = f"the function's limits cannot be watched: {error.strerror}"
+            self._failure = self._failure or RunFailed("crashed", detail)
+        self._kill()
+
+    def _check_time(self, cpu_s: float, has_replied: bool) -> None:
+        """Raise RunFailed if the current call must end. `cpu_s` counts from the sandbox's start."""
+        bounds, turn = self._bounds, self._turn
+        self._cpu_s = cpu_s
+        if self._began_cpu_s is None:
+            self._began_cpu_s = cpu_s
+        if cpu_s - self._began_cpu_s > bounds.cpu_s:
+            raise fail_at_limit("timeout", "the function used too much CPU time", "cpu_s", bounds)
+        if (taken_s := self._read_clock_s() - self._began_s) > bounds.wall_s:
+            raise fail_in_time(bounds.wall_s)
+        if turn is not None and turn.is_over and not (has_replied or turn.is_frozen):
+            raise RunFailed(OVERRUN, "the function has used up its allowance")
+        if self.files.list_missed() and taken_s > _MISSING_S:
+            raise RunFailed("crashed", "the function has missed files")
+
+    def _check_disk(self, size: int, more_bytes: int = 0) -> None:
+        if size > self._bounds.file_bytes_max:
+            what = f"the function's files take {size} bytes"
+            raise fail_at_limit("crashed", what, "file_bytes_max", self._bounds)
+        if self._reserve.is_touched(more_bytes):
+            raise RunFailed("crashed", "the worker's disk is nearly full")
+
+    async def close(self) -> None:
+        """Kill the sandbox's processes and remove its folder."""
+        with trio.CancelScope(shield=True):
+            await self._end()
+            self._cleanup.close()
+            self.files.close()
+            await trio.to_thread.run_sync(folders.remove, self._folder)
