@@ -29,7 +29,7 @@ def find_difference(reference: bytes, other: bytes, tolerance: float) -> str | N
     """Describe where two encoded values differ by more than `tolerance`; None if nowhere. Parts
     that both mark as `Unchecked` are skipped. Raises InvalidValue."""
     try:
-        return _compare(read_tree(reference), read_tree(other), tolerance)
+        return compare_trees(read_tree(reference), read_tree(other), tolerance)
     except (RecursionError, struct.error) as error:
         raise InvalidValue(f"the value's parts do not fit together: {error}") from None
 
@@ -52,7 +52,8 @@ def compare_numbers(
     return f"numbers differ by {gap:.3g}, where {allowed:.3g} is allowed" if gap > allowed else None
 
 
-def _compare(reference: Tree, other: Tree, tolerance: float) -> str | None:
+def compare_trees(reference: Tree, other: Tree, tolerance: float) -> str | None:
+    """Like `find_difference`, for trees. Raises RecursionError or struct.error."""
     if type(reference) is not type(other):
         return f"{_name(reference)} against {_name(other)}"
     if type(reference) is float:
@@ -81,7 +82,7 @@ def _compare(reference: Tree, other: Tree, tolerance: float) -> str | None:
     if all(type(part) is float for part in (*reference[1:], *other[1:])):
         return compare_numbers(reference[1:], other[1:], tolerance)
     for pair in zip(reference[1:], other[1:], strict=True):
-        if found := _compare(*pair, tolerance):
+        if found := compare_trees(*pair, tolerance):
             return found
     return None
 

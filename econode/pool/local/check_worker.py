@@ -10,6 +10,7 @@ import os
 import shutil
 import sys
 import tempfile
+import time
 from collections.abc import Collection, Mapping
 from functools import lru_cache
 from pathlib import Path
@@ -17,6 +18,7 @@ from typing import Any, NamedTuple
 
 from econode.formats.folder_listing import FOLDER, Listing
 from econode.pool.calls import Context
+from econode.pool.local.skewed_clocks import skew_clocks
 from econode.pool.local.worker_loop import Reply, serve
 from econode.runtime.function_call import Function
 from econode.runtime.surroundings import SURROUNDINGS
@@ -29,7 +31,8 @@ class Check(NamedTuple):
 
     `links` maps each shared file's path in a sandbox to its path on this machine. `listing`
     describes the files of the program's folder; only the files in `sent` get their real content. No
-    call may change the `protected` files.
+    call may change the `protected` files. With `skew_at_s`, the call waits until that Unix time,
+    and the process's clocks are skewed from then on.
     """
 
     code: str
@@ -40,6 +43,7 @@ class Check(NamedTuple):
     sent: Collection[str]
     context: Context
     folder: Path
+    skew_at_s: float = 0
 
 
 @lru_cache(_FUNCTIONS_MAX)
@@ -70,6 +74,9 @@ def _answer(check: Check) -> Reply:
     sys.path[:] = check.context.path
     os.environ.clear()
     os.environ.update(check.context.variables)
+    if check.skew_at_s:
+        time.sleep(max(0.0, check.skew_at_s - time.time()))  # the dates of files cannot be skewed
+        skew_clocks()
     _lay_out(check)
     SURROUNDINGS.protected = check.protected
     body, files = _load(check.code).call(check.arguments)

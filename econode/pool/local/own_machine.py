@@ -184,11 +184,11 @@ class OwnWorker:
             if self._pooled.requests == self._calls_max:
                 self._pooled.close()
 
-    def check(self, call: Call, make_path: Callable[[str], Path]) -> Outcome:
+    def check(self, call: Call, make_path: Callable[[str], Path], skew_at_s: float = 0) -> Outcome:
         """Run a call again as a check, in the process that imitates a sandbox.
 
         Each file that the call returns is moved to `make_path(name)`. The call's printed output is
-        dropped. Raises FunctionFailed in the same cases as `run`.
+        dropped. Raises FunctionFailed in the same cases as `run`. `Check` explains `skew_at_s`.
         """
         reads = call.reads
         for name in reads.sent:
@@ -203,6 +203,7 @@ class OwnWorker:
             *(reads.listing, set(reads.sent)),
             call.context._replace(variables=call.context.variables | self._profile),
             self._folder,
+            skew_at_s,
         )
         body, files = self._ask(self._checking, call, (check,), lambda _: None)
         moved = {each: shutil.move(each, make_path(each.name)) for each in set(files)}
@@ -242,6 +243,10 @@ class OwnWorker:
             number = signal.SIGKILL if kills else INTERRUPT
             self._has_dropped |= self._running[1].end_call(number, may_end)
             return self._has_dropped
+
+    def close_checks(self) -> None:
+        """Let the checking process exit, so that the next check gets a new one."""
+        self._checking.close()
 
     def stop_checks(self) -> None:
         """Kill a running check. Called from another thread."""

@@ -178,7 +178,7 @@ class Verdict(Enum):
     DIFFERS = auto()
     NEEDS_RUN = auto()
     DOUBTFUL = auto()
-    """This machine's own run clearly differs, and an imitation of the seller's must decide."""
+    """This machine's run clearly differs, and a study must decide."""
     INCONCLUSIVE = auto()
     """The result itself shows why it may differ, such as a missing file."""
     UNCHECKABLE = auto()

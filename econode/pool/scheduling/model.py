@@ -14,6 +14,8 @@ from econode.pool.scheduling.timing import Timing
 
 BY_BUYER, UNCHECKED = "spot_by_buyer", "none"
 """Labels of results: this machine has run a sample of the seller's items again, or nobody has."""
+TRUSTED = "trusted"
+"""The label of results that are not checked because the user trusts their seller."""
 
 
 class Policy(NamedTuple):
@@ -28,6 +30,18 @@ class Policy(NamedTuple):
     """Whether long work must go on after the program has ended."""
     checks_early: bool = True
     """Whether this machine may begin a check before the seller's result has come."""
+    trusted: frozenset[str] = frozenset()
+    """The sellers whose results are not sampled, and who are never blamed for a difference."""
+
+
+class Variation(NamedTuple):
+    """The `parts` of a workload's results that have differed between two runs on this machine."""
+
+    parts: frozenset[Any] = frozenset()
+    is_total: bool = False
+    """Whether too little is left to call a result checked."""
+    in_attachments: bool = False
+    """Whether files vary of which sellers' results hold only digests."""
 
 
 class Placement(Enum):
@@ -116,6 +130,8 @@ class Workload:
     first_s: float = field(default=inf, init=False)
     first_task_s: float = field(default=inf, init=False)
     no_tasks_until_s: float = field(default=0.0, init=False)
+    variation: Variation = field(default=Variation(), init=False)
+    """The driver sets it in each study."""
     timing: Timing = field(default_factory=Timing, init=False)
     burst: Burst = field(default_factory=Burst, init=False)
     waiting: "OrderedDict[Item, None]" = field(default_factory=OrderedDict, init=False)
@@ -187,6 +203,8 @@ class Account:
     """The billed time of an item, lately."""
     delay_s: float = inf
     """The least time that a pack has taken beyond its billed time."""
+    released: int = 0
+    """The number of its results that were used after at most spot checks."""
     passed_by: set[Checker] = field(default_factory=set)
     checks: "dict[Check, None]" = field(default_factory=dict)
     held: "dict[Batch, None]" = field(default_factory=dict)
@@ -235,6 +253,8 @@ class Check:
     """Whether it only stands in for a first check whose item is slow to come."""
     is_open: bool = True
     is_doubtful: bool = False
+    needs_study: bool = False
+    """Whether results differ, and this machine has yet to see which parts vary by themselves."""
     is_comparing: bool = False
     batch: Batch | None = None
     result: Any = None
@@ -257,5 +277,7 @@ class Run:
     """Whether no seller has the item."""
     check: Check | None = None
     is_imitation: bool = False
+    is_study: bool = False
+    """Whether it is an imitation that runs twice, to find the workload's `Variation`."""
     outcome: Any = None
     seconds: float = 0.0

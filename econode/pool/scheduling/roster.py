@@ -58,7 +58,7 @@ class Roster:
     def ban(self, peer: str, *, is_outvoted: bool = True) -> None:
         state = self._state
         seller = state.get_seller(peer)
-        if seller.presence is Presence.BANNED:
+        if seller.presence is Presence.BANNED or (is_outvoted and peer in state.policy.trusted):
             return
         self._set(seller, Presence.BANNED, _OUTVOTED if is_outvoted else "it withheld a file")
         for workload in state.workloads:

@@ -204,7 +204,7 @@ class Scheduler:
         del self.state.runs[run]
         run.outcome = event.outcome
         run.seconds = self.state.now - run.began_s
-        if event.outcome is not None:
+        if event.outcome is not None and not run.is_study:
             item.workload.timing.note_own(run.seconds)
             item.workload.burst.repeat_s = 0.0
         if run.check is not None:
