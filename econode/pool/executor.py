@@ -118,9 +118,9 @@ class Executor(concurrent.futures.Executor):
             `econode-results`.
         node: The node to buy through, from `econode.connect`. Default: `econode.connect()`.
         env: The names of the environment variables that travel with each call. Default: none.
-        trust: The PeerIds of partners whose pickled results are accepted, unchecked, and who may
-            change any file in the working folder. **They can run any code on this machine.**
-            Default: only those of `econode peers --trust`.
+        trust: The PeerIds of partners whose results are not sampled, whose pickles are loaded, and
+            who may change any file in the working folder. **They can run any code on this
+            machine.** Default: only those of `econode peers --trust`.
         name: The job's name in `node.jobs` and on the dashboard. Default: the first function's.
         outputs: A folder within the working folder, or a list of such, in which partners' calls may
             write any kind of file except code, and replace or delete files. Default: none.
@@ -183,16 +183,20 @@ class Executor(concurrent.futures.Executor):
         seeks_files, is_checked = cache or bool(self._rules.roots), checks != "none"
         options = Options(requirements, sorted(env), bool(trust), is_checked, seeks_files, pool)
         options = options._replace(machine=self._market.machine, has_cache=cache)
-        policy = self._make_policy(needs, checks, cache)
-        self._dispatcher = Dispatcher(policy, lambda x, y: not compare_deliveries(x, y, tolerance))
+        policy = self._make_policy(needs, checks, cache, trust)
+        self._dispatcher = Dispatcher(
+            policy, lambda function, x, y: not compare_deliveries(function, x, y, tolerance)
+        )
         self._prepare_calls(options, store, kept, trust, folder)
         record = Record(caller, name=name, kind="executor", budget=budget)
         self._prepare_buying(caller, record, Offer(self._rules, store, env), progress)
         if absence is not None and not finish(self._direct.has_sellers()):
             self._network.tell_alone(absence)
-        self._start(policy.workers)
+        self._start(policy.workers, tolerance)
 
-    def _make_policy(self, needs: Mapping[str, Any] | None, checks: str, cache: bool) -> Policy:
+    def _make_policy(
+        self, needs: Mapping[str, Any] | None, checks: str, cache: bool, trust: Sequence[str]
+    ) -> Policy:
         return Policy(
             self._own or setup.count_own_workers(needs) * self._checks_here,
             checks,
@@ -200,6 +204,7 @@ class Executor(concurrent.futures.Executor):
             must_outlive=cache,
             # An early imitation would read zeros from offered files that have not been sent yet.
             checks_early=bool(self._own) or not self._rules.roots,
+            trusted=frozenset(() if checks == "all" else trust),
         )
 
     def _prepare_calls(
@@ -243,11 +248,11 @@ class Executor(concurrent.futures.Executor):
         parts = self._market, intake, self._purse, self._direct, record, self._progress.count
         self._network = Network(caller, *parts, self._traffic if is_shown else None)
 
-    def _start(self, count: int) -> None:
+    def _start(self, count: int, tolerance: float) -> None:
         listen, process = self._endings.speaker.repeat, self._pool.start_process
         calls_max = self._pool.options.calls_max
         workers = [OwnWorker(self._scratch, listen, process, calls_max) for _ in range(count)]
-        self._runs = OwnRuns(workers, self._endings, self._direct.supply)
+        self._runs = OwnRuns(workers, self._endings, self._direct.supply, tolerance)
         self._max_workers, self._is_stopped = _DASK_TASKS, False
         self._has_ended, self._ended_s = threading.Event(), 0.0
         self._buying = threading.Thread(target=self._buy, name="econode-buyer", daemon=True)
@@ -275,7 +280,7 @@ class Executor(concurrent.futures.Executor):
     def checks(self) -> dict[str, int]:
         """The number of results by their checks, which each future names as its `checks`, too:
         `"own"` (this machine ran the call), `"spot_by_buyer"` (it ran a sample of the seller's
-        calls again), `"none"`, or those of `Result.checks`."""
+        calls again), `"trusted"`, `"none"`, or those of `Result.checks`."""
         with self._dispatcher.changed:
             return dict(sorted(self._endings.checks.items()))
 

@@ -89,7 +89,18 @@ from protocols.votes.fold import Vote, count_votes
 from tests.crdt.logs import NETWORK as LOGS_NETWORK
 from tests.crdt.logs import record_frames
 from tests.environments.samples import make_descriptions
-from tests.fuzz import actors, calls, cores, documents, economy, links, programs, seeds, spaces
+from tests.fuzz import (
+    actors,
+    calls,
+    cores,
+    documents,
+    economy,
+    links,
+    programs,
+    results,
+    seeds,
+    spaces,
+)
 from tests.fuzz.vectors import load_vectors
 
 Kinds = tuple[type[Exception], ...]
@@ -395,6 +406,8 @@ TARGETS: dict[str, Target] = {
     "space-body": judge("space-body"),
     "document": Target(documents.fold, (InvalidBytes,), documents.make_operations),
     "value": Target(values.decode, (values.InvalidValue,), make_values),
+    "compared-value": Target(results.compare_value, (values.InvalidValue,), results.make_values),
+    "compared-file": Target(results.compare_file, (), results.make_files),
     "environment": Target(decode_description, (Error,), make_descriptions),
     "activation": Target(decode_variables, (Error,), lambda: [b'{"PATH":"/a/bin","CC":"cc"}']),
     "lock": Target(environments.decode_lock, (Error,), make_locks),

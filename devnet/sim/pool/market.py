@@ -48,7 +48,9 @@ class Market:
 
     def list_quotes(self) -> list[Quote]:
         return [
-            Quote(x.peer, x.slots, RATE) for x in self.sellers.values() if x.peer not in self.gone
+            Quote(x.peer, x.slots, RATE, keeps_runs=x.keeps_runs)
+            for x in self.sellers.values()
+            if x.peer not in self.gone
         ]
 
     def _find_start(self, seller: SellerPlan, now: float) -> float:
@@ -86,7 +88,7 @@ class Market:
         for index, call in enumerate(cast(list[Call], pack.items)):
             billed_s += call.seconds * seller.slowness
             answers[index] = _compute(seller, kind)
-            if billed_s > allowance_s:
+            if billed_s > allowance_s and not seller.keeps_runs:
                 billed_s = allowance_s
                 answers[index] = Failed(Fault.OVERRUN)
             if billed_s >= min(_PACK_SECONDS, allowance_s):

@@ -2,7 +2,7 @@
 
 import heapq
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 
 KINDS = ("stalls", "lies", "leaves", "busy", "garbles", "crashes", "unfit")
@@ -22,6 +22,9 @@ class SellerPlan:
     round_trip_s: float = 0.01
     start_s: float = 0.0
     passed: int = 0
+    keeps_runs: bool = False
+    """Whether its packs outlive their allowance. The simulated budget does not cover that."""
+    is_trusted: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +41,8 @@ class Plan:
     seed: int = 0
     unfetched_share: float = 0.0
     """The share of checked results whose files cannot be fetched."""
+    has_timing: bool = False
+    """Whether each result has a part that differs from run to run."""
 
     def compute_home_seconds(self) -> float:
         """The job's time in a process pool."""
@@ -79,7 +84,7 @@ def draw_plan(seed: int) -> Plan:
         )
         for number in range(round(_draw_scale(chance, 1, 20)))
     )
-    return Plan(
+    plan = Plan(
         seconds,
         sellers,
         workers=round(_draw_scale(chance, 1, 16)),
@@ -89,4 +94,7 @@ def draw_plan(seed: int) -> Plan:
         cancelled=frozenset(chance.choices(range(count), k=chance.choice((0, 0, 0, 3)))),
         seed=seed,
         unfetched_share=chance.choice((0.0, 0.0, 0.0, 0.3)),
+        has_timing=chance.random() < 0.2,
     )
+    trusted = (replace(x, is_trusted=x.kind != "lies" and chance.random() < 0.2) for x in sellers)
+    return replace(plan, sellers=tuple(trusted))

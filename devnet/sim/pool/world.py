@@ -13,7 +13,16 @@ from devnet.sim.pool.market import Call, Market, Result
 from devnet.sim.pool.plan import RATE, Plan
 from econode.pool.scheduling import actions, events
 from econode.pool.scheduling.events import Cause, Failed, Fault, Verdict
-from econode.pool.scheduling.model import Check, Item, Pack, Policy, Presence, Run, Workload
+from econode.pool.scheduling.model import (
+    Check,
+    Item,
+    Pack,
+    Policy,
+    Presence,
+    Run,
+    Variation,
+    Workload,
+)
 from econode.pool.scheduling.records import Records
 from econode.pool.scheduling.scheduler import Scheduler
 
@@ -41,8 +50,9 @@ class World:
         records = Records(random.Random(plan.seed))
         listed = [{"peer": x.peer, "passed": x.passed, "suspect": False} for x in plan.sellers]
         records.update(records.read_news(), listed)
-        policy = Policy(plan.workers, plan.checks)
-        self.scheduler = Scheduler(policy, records, lambda x, y: x.value == y.value)
+        trusted = frozenset(x.peer for x in plan.sellers if x.is_trusted and plan.checks != "all")
+        policy = Policy(plan.workers, plan.checks, trusted=trusted)
+        self.scheduler = Scheduler(policy, records, self._agree)
         self.workload = Workload(runs_here=plan.runs_here)
         self.calls = [Call(*each) for each in enumerate(plan.seconds)]
         self.ends: dict[Item, Any] = {}
@@ -72,6 +82,10 @@ class World:
                 return self
             self._advance()
         raise Violation("the job does not end")
+
+    def _agree(self, workload: Workload, first: Result, second: Result) -> bool:
+        is_comparable = bool(workload.variation.parts) or not self.plan.has_timing
+        return is_comparable and first.value == second.value
 
     def _at(self, time_s: float, work: Callable[..., None], *args: Any) -> None:
         timer: Callable[[], None] = partial(work, *args)
@@ -129,6 +143,8 @@ class World:
         state = self.scheduler.state
         _require(not (state.items or state.workloads or state.home_checks), "work is left over")
         _require(self.market.free > -1e-6, "the budget is exceeded")
+        has_liar = any(seller.kind == "lies" for seller in self.plan.sellers)
+        _require(has_liar or self.workload.error is None, "truthful sellers lose the job")
         for peer, seller in state.sellers.items():
             _require(not seller.pending_weight, "a check is left over")
             is_liar = self.market.sellers[peer].kind == "lies"
@@ -145,20 +161,25 @@ class World:
         if run.item in self.ends and not run.is_imitation:
             self._end_run(run, None)
         else:
-            self._at(self.now + cast(Call, run.item).seconds, self._end_run, run, "right")
+            seconds = cast(Call, run.item).seconds * (2 if run.is_study else 1)
+            self._at(self.now + seconds, self._end_run, run, "right")
 
     def _end_run(self, run: Run, outcome: str | None) -> None:
         if run in self._runs:
             self._runs.remove(run)
+            if outcome and run.is_study and self.plan.has_timing:
+                self.workload.variation = Variation(frozenset({"seconds"}))
             if outcome and not run.is_imitation:
                 self._end(run.item, "own")
             self._tell(events.RunEnded(run, outcome))
 
     def _compare(self, check: Check, runs: tuple[Run, ...]) -> None:
         verdict = Verdict.NEEDS_RUN
-        if any(run.outcome for run in runs) and check.result.value == "right":
+        if any(run.outcome for run in runs) and self._agree(
+            self.workload, Result(""), check.result
+        ):
             verdict = Verdict.PASSED
-        elif any(run.outcome and run.is_imitation for run in runs):
+        elif any(run.outcome and run.is_study for run in runs):
             verdict = Verdict.DIFFERS
         elif any(run.outcome for run in runs):
             verdict = Verdict.DOUBTFUL

@@ -13,6 +13,7 @@ from econode.errors import Error, FunctionFailed
 from econode.pool.calls import Call, Outcome
 from econode.pool.local.own_machine import Interrupted, OwnWorker
 from econode.pool.results.endings import Endings
+from econode.pool.results.variation import study
 from econode.pool.scheduling.actions import StartRun, StopRun
 from econode.pool.scheduling.events import Ended, RunEnded
 from econode.pool.scheduling.model import Run
@@ -42,8 +43,13 @@ class OwnRuns:
     """`supply` gives a call the files with which it is sent, which its check must see too."""
 
     def __init__(
-        self, workers: Sequence[OwnWorker], endings: Endings, supply: Callable[[Call], None]
+        self,
+        workers: Sequence[OwnWorker],
+        endings: Endings,
+        supply: Callable[[Call], None],
+        tolerance: float = 0.0,
     ) -> None:
+        self._tolerance = tolerance
         self._workers = workers
         self._idle = list(workers)
         """A stack, so that few checks need few processes."""
@@ -127,6 +133,8 @@ class OwnRuns:
         try:
             if run.is_imitation:
                 self._supply(call)
+                if run.is_study:
+                    return study(worker, call, self._endings, self._tolerance)[0]
                 return worker.check(call, self._endings.make_path)
             if call.future.done():
                 return None

@@ -2,30 +2,32 @@
 
 If this machine takes calls, its process pool runs the call first. That also reveals a function that
 depends on the program's state, which all sellers lack. If the pool disagrees, or there is none, a
-process that imitates a sandbox decides.
+process that imitates a sandbox decides. Parts that vary by themselves are skipped (`variation.py`).
 """
 
 import os
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 
 from econode.errors import FunctionFailed, NotReproducible
+from econode.formats.file_list import InvalidFileList, check_name
 from econode.pool.calls import Call, Delivery, Outcome
-from econode.pool.results.arrivals import have_same_files, list_written
+from econode.pool.results.arrivals import list_written
 from econode.pool.results.decoding import read_result
-from econode.pool.results.disputes import have_equal_files
 from econode.pool.results.endings import Endings
-from econode.pool.results.notes import clean
+from econode.pool.results.variation import compare_files, compare_values, list_files
 from econode.pool.scheduling.events import Verdict
-from econode.pool.scheduling.model import Run
-from econode.values import find_difference
+from econode.pool.scheduling.model import Run, Workload
 
 _OTHER_KERNELS = 1e-5
 """The tolerance for comparing floats from the local process pool with floats from a sandbox. The
 two may use different numeric routines."""
 _OTHER_FILES = "their files differ"
+_OTHER_RETURNED = "the returned files differ"
+_WRITES_OTHERS = "writes other files on a partner than on this machine"
 _REMEDY = (
-    "if the result depends on the machine or the time, wrap that part in econode.Unchecked, or use"
+    "if the result depends on the machine, wrap that part in econode.Unchecked, or use"
     ' Executor(checks="none")'
 )
 
@@ -35,48 +37,79 @@ class Comparer:
         self._endings = endings
         self._review = endings.review
         self._tolerance = tolerance
+        self._warned_of_files: set[Workload] = set()
+        """Functions that only sellers run, and whose written files need no further study."""
 
     def judge(self, call: Call, theirs: Outcome, runs: Sequence[Run]) -> Verdict:
         """Raises NotReproducible if the results differ, or the error of a run that has failed."""
         if self._review.may_differ(call, read_result(call, theirs)):
             return Verdict.INCONCLUSIVE
-        outcomes = {run.is_imitation: run.outcome for run in runs if run.outcome is not None}
-        for outcome in outcomes.values():
-            if isinstance(outcome, BaseException):
-                raise FunctionFailed(str(outcome))
-        own, imitated = outcomes.get(False), outcomes.get(True)
-        if imitated is not None:
-            self._compare_imitation(call, own, imitated, theirs)
-        elif own is None:
-            return Verdict.NEEDS_RUN
-        elif _compare(call, own, theirs, self._tolerance):
-            is_far = _compare(call, own, theirs, _OTHER_KERNELS)
-            return Verdict.DOUBTFUL if is_far else Verdict.NEEDS_RUN
+        own = _find_outcome([run for run in runs if not run.is_imitation])
+        imitations = [run for run in runs if run.is_imitation]
+        if (imitated := _find_outcome(imitations)) is None:
+            return self._judge_own(call, own, theirs)
+        is_studied = any(run.is_study for run in runs)
+        if not is_studied and self._differs(call, own, imitated, theirs):
+            return Verdict.DOUBTFUL
+        try:
+            if is_studied:
+                self._conclude(call, own, imitated, theirs)
+        finally:
+            for run in imitations:
+                self._endings.discard(run.outcome.files if isinstance(run.outcome, Outcome) else ())
         return Verdict.PASSED
 
-    def _compare_imitation(
+    def _judge_own(self, call: Call, own: Outcome | None, theirs: Outcome) -> Verdict:
+        if own is None:
+            return Verdict.NEEDS_RUN
+        if not _compare(call, own, theirs, self._tolerance):
+            return Verdict.PASSED
+        is_far = _compare(call, own, theirs, _OTHER_KERNELS)
+        return Verdict.DOUBTFUL if is_far else Verdict.NEEDS_RUN
+
+    def _differs(self, call: Call, own: Outcome | None, imitated: Outcome, theirs: Outcome) -> bool:
+        if self._compare_returned(call, imitated, theirs):
+            return True
+        if own is not None:
+            return bool(_compare(call, own, theirs, _OTHER_KERNELS))
+        if call.program in self._warned_of_files:
+            return False
+        files = list_files(call, imitated)
+        return bool(compare_files(call.program, files, list_files(call, theirs)))
+
+    def _compare_returned(self, call: Call, imitated: Outcome, theirs: Outcome) -> str:
+        """Compare the values, the files that they name, and the number of other written files."""
+        if found := compare_values(call.program, imitated.body, theirs.body, self._tolerance):
+            return found
+        notes = read_result(call, imitated).notes
+        their_notes = read_result(call, theirs).notes
+        if len(imitated.files) != len(theirs.files):
+            return _OTHER_RETURNED
+        files = list_files(call, imitated)
+        for (name, _), path in zip(notes.attached, theirs.files, strict=True):
+            if compare_files(call.program, files, files | {name: path}):
+                return _OTHER_RETURNED
+        if len(notes.left) != len(their_notes.left):
+            return f"{len(their_notes.left)} written files against {len(notes.left)}"
+        return ""
+
+    def _conclude(
         self, call: Call, own: Outcome | None, imitated: Outcome, theirs: Outcome
     ) -> None:
+        """Act on the differences that a study has not explained."""
         program = call.program
-        difference = find_difference(imitated.body, theirs.body, self._tolerance)
-        if not (difference or have_equal_files(imitated, theirs)):
-            difference = "the returned files differ"
-        left, their_left = (read_result(call, each).notes.left for each in (imitated, theirs))
-        self._endings.discard(imitated.files)
-        if not difference and len(left) != len(their_left):
-            difference = f"{len(their_left)} written files against {len(left)}"
-        if difference:
-            raise self._explain(call, theirs, clean(difference))
-        if own is None and left != their_left:
-            told = f"{program.name} writes files that differ from run to run, or by machine"
-            self._endings.dispatcher.warn(told)
+        if difference := self._compare_returned(call, imitated, theirs):
+            raise self._explain(call, theirs, difference)
+        if own is None and self._differs(call, None, imitated, theirs):
+            self._warned_of_files.add(program)
+            self._endings.dispatcher.warn(f"{program.name} {_WRITES_OTHERS}")
         if own is not None and (found := _compare(call, own, theirs, _OTHER_KERNELS)):
             why = (
                 f"gives another result in this program's processes than in new ones ({found});"
                 " set up its state in an `initializer`"
             )
             if found == _OTHER_FILES:
-                why = "writes other files on a partner than on this machine"
+                why = _WRITES_OTHERS
             self._review.tie(program, why)
 
     def _explain(self, call: Call, theirs: Outcome, difference: str) -> NotReproducible:
@@ -93,20 +126,31 @@ class Comparer:
         return error
 
 
-def compare_deliveries(first: Delivery, second: Delivery, tolerance: float) -> str:
+def _find_outcome(runs: Sequence[Run]) -> Outcome | None:
+    """The last outcome of these runs. Raises FunctionFailed if there are only failures."""
+    ended = [run.outcome for run in runs if run.outcome is not None]
+    outcomes = [each for each in ended if isinstance(each, Outcome)]
+    if ended and not outcomes:
+        raise FunctionFailed(str(ended[-1]))
+    return outcomes[-1] if outcomes else None
+
+
+def compare_deliveries(
+    function: Workload, first: Delivery, second: Delivery, tolerance: float
+) -> str:
     """Describe how two sellers' results differ. Returns an empty string if they agree."""
     if first.files != second.files:
-        return "the returned files differ"
+        return _OTHER_RETURNED
     if first.body == second.body:
         return ""
-    return clean(find_difference(first.body, second.body, tolerance) or "")
+    return compare_values(function, first.body, second.body, tolerance)
 
 
 def _compare(call: Call, own: Outcome, theirs: Outcome, tolerance: float) -> str:
     """Describe how a seller's outcome (`theirs`) differs from this machine's (`own`), in the value
     or in the written files. Returns an empty string if they agree."""
-    if difference := find_difference(own.body, theirs.body, tolerance):
-        return clean(difference)
+    if difference := compare_values(call.program, own.body, theirs.body, tolerance):
+        return difference
     own_notes, their_notes = (read_result(call, each).notes for each in (own, theirs))
     written = list_written(theirs, their_notes)
     seen = {*own_notes.wrote, *dict(own_notes.attached)}
@@ -118,8 +162,20 @@ def _compare(call: Call, own: Outcome, theirs: Outcome, tolerance: float) -> str
     # The program has had this machine's result meanwhile, and may have consumed its files.
     folder = call.context.folder
     consumed = {name for name in seen if _has_changed(os.path.join(folder, name), own.ended_ns)}
-    remaining = {name: content for name, content in written.items() if name not in consumed}
-    return "" if have_same_files(folder, remaining) else _OTHER_FILES
+    files = list_files(call, theirs)
+    try:
+        remaining = {name: _locate(folder, name) for name in files.keys() - consumed}
+        return _OTHER_FILES if compare_files(call.program, files | remaining, files) else ""
+    except (InvalidFileList, OSError):
+        return _OTHER_FILES
+
+
+def _locate(folder: str, name: str) -> Path:
+    """Find the file that a seller names. Raises InvalidFileList or OSError."""
+    path = Path(folder, *map(check_name, name.split("/")))
+    if not path.is_file():
+        raise FileNotFoundError(name)
+    return path
 
 
 def _has_changed(path: str, since_ns: int) -> bool:

@@ -1,31 +1,31 @@
 """Resolves disputes: calls for which a seller and its checkers gave different results.
 
-The buyer's own machine runs the call twice. If the two runs agree, the function is reproducible, so
-a seller with another result is wrong. Whether or not the runs agree, the call is then queued for
-the own machine's process pool, which gives the result that the program gets. In the code,
-`executor` and `agent` hold sellers' PeerIds.
+The buyer's own machine studies the call, to find the parts of its result that vary by themselves.
+A task's results are used if only these parts differ. Otherwise a seller with another stable part
+is wrong, and the call is queued for the own machine's process pool, which gives the result that the
+program gets. In the code, `executor` and `agent` hold sellers' PeerIds.
 
 A checker is another seller that ran the call again. Calls travel in auctioned tasks, or in packs:
 batches that go straight to one seller.
 """
 
-import filecmp
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from tempfile import mkdtemp
 
 from econode.errors import FunctionFailed, NotReproducible
 from econode.formats.file_list import decode_with_files
-from econode.pool.calls import Call, Outcome
+from econode.pool.calls import Call, Delivery, Outcome
 from econode.pool.local.own_machine import OwnWorker
 from econode.pool.results.decoding import read_result
 from econode.pool.results.endings import Endings
-from econode.pool.scheduling.events import Cause, Returned, SellerBanned
+from econode.pool.results.variation import compare_values, study
+from econode.pool.scheduling.events import Cause, Returned, SellerBanned, TaskDelivered
+from econode.pool.scheduling.model import BY_BUYER
 from econode.pool.termination import start_thread
-from econode.values import find_difference
 
 Rivals = Mapping[Call, Mapping[str, bytes]]
 """For each disputed call of a direct pack, the outputs that its checkers gave, by PeerId."""
+_Studies = dict[Call, tuple[Outcome, bool]]
 
 
 class Disputes:
@@ -51,13 +51,17 @@ class Disputes:
         self._is_stopped = False
 
     def settle(
-        self, doubted: Sequence[tuple[Call, NotReproducible]], rivals: Rivals | None = None
+        self,
+        doubted: Sequence[tuple[Call, NotReproducible]],
+        rivals: Rivals | None = None,
+        seconds: float = 0.0,
     ) -> None:
-        """Start a thread that resolves the calls of a task or a pack whose results differed."""
+        """Start a thread that resolves the calls of a task or a pack whose results differed.
+        `seconds` is the time that each call of a task took."""
         worker = OwnWorker(self._scratch)
         with self._dispatcher.changed:
             self.workers.add(worker)
-        start_thread(self._run, worker, doubted, rivals)
+        start_thread(self._run, worker, doubted, rivals, seconds)
 
     def stop(self) -> None:
         """Kill the local runs of all disputes, and wait for their threads. On return each disputed
@@ -73,16 +77,22 @@ class Disputes:
         worker: OwnWorker,
         doubted: Sequence[tuple[Call, NotReproducible]],
         rivals: Rivals | None = None,
+        seconds: float = 0.0,
     ) -> None:
         is_reproducible = False
+        studies: _Studies = {}
         try:
+            if rivals is None and self._is_explained(worker, doubted, studies):
+                doubted = [pair for pair in doubted if not self._deliver(*pair, seconds)]
             disputed = [pair for pair in doubted if pair[1].disputed and pair[0].program.runs_here]
             is_reproducible = bool(disputed) and all(
-                self._judge(worker, call, error, (rivals or {}).get(call, {}))
+                self._judge(worker, call, error, (rivals or {}).get(call, {}), studies)
                 for call, error in disputed
             )
         finally:
             worker.close()
+            for outcome, _ in studies.values():
+                self._endings.discard(outcome.files)
             for call, error in doubted:
                 may_leave = is_reproducible and not error.disputed
                 if not call.program.runs_here or self._is_stopped:
@@ -94,33 +104,81 @@ class Disputes:
                 self.workers.discard(worker)
                 self._dispatcher.changed.notify_all()
 
-    def _judge(
-        self, worker: OwnWorker, call: Call, error: NotReproducible, others: Mapping[str, bytes]
-    ) -> bool:
-        """Run a call twice on this machine. If the two runs agree, mark each seller whose output
-        differs from them as wrong.
+    def _study(self, worker: OwnWorker, call: Call, studies: _Studies) -> tuple[Outcome, bool]:
+        if call not in studies:
+            studies[call] = study(worker, call, self._endings, self._tolerance)
+        return studies[call]
 
-        Returns whether the runs agree.
+    def _is_explained(
+        self, worker: OwnWorker, doubted: Sequence[tuple[Call, NotReproducible]], studies: _Studies
+    ) -> bool:
+        """Whether a task's disputed results vary by themselves, and are right in their stable
+        parts. The network's checkers compare all parts."""
+        disputed = [pair for pair in doubted if pair[1].disputed]
+        if not (disputed and self._dispatcher.scheduler.state.policy.workers):
+            return False
+        try:
+            return all(self._only_varies(worker, *pair, studies) for pair in disputed)
+        except (FunctionFailed, OSError, ValueError):
+            return False
+
+    def _only_varies(
+        self, worker: OwnWorker, call: Call, error: NotReproducible, studies: _Studies
+    ) -> bool:
+        program = call.program
+        files, body = decode_with_files(error.output or b"")
+        if files or not program.is_installed:
+            return False
+        if program.variation.parts:
+            own = worker.check(call, self._endings.make_path)
+            self._endings.discard(own.files)
+            if not self._differ(call, own, body):
+                return True
+        own, _ = self._study(worker, call, studies)
+        return bool(program.variation.parts) and not self._differ(call, own, body)
+
+    def _deliver(self, call: Call, error: NotReproducible, seconds: float) -> bool:
+        """Pass on a result of a task whose dispute is explained. Returns False if there is none."""
+        try:
+            files, body = decode_with_files(error.output or b"")
+        except ValueError:
+            return False
+        is_full = self._dispatcher.scheduler.state.policy.checks == "all"
+        if files or (is_full and not error.disputed):
+            return False
+        label = "all_within_tolerance" if is_full else BY_BUYER
+        result = Delivery([], body, label, error.task, error.executor)
+        self._dispatcher.tell(TaskDelivered(error.executor, {call: result}, label, seconds))
+        return True
+
+    def _judge(
+        self,
+        worker: OwnWorker,
+        call: Call,
+        error: NotReproducible,
+        others: Mapping[str, bytes],
+        studies: _Studies,
+    ) -> bool:
+        """Mark each seller as wrong whose output differs from this machine's in a stable part.
+
+        Returns False if this machine cannot tell.
         """
         try:
-            first, second = (worker.check(call, self._make_path) for _ in range(2))
+            own, is_stable = self._study(worker, call, studies)
         except (FunctionFailed, OSError):
             return False
         review = self._endings.review
-        if self._differ(first.body, second.body) or not have_equal_files(first, second):
+        if not is_stable or (own.files and call.program.variation.parts):
             review.pin(call.program, f"gives another result in each run; {error.remedy}")
             return False
-        may_differ = review.may_differ(call, read_result(call, second))
+        may_differ = review.may_differ(call, read_result(call, own))
         for seller, output in {error.executor: error.output, **others}.items():
-            if not may_differ and self._is_contradicted(call, second, output):
+            if not may_differ and self._is_contradicted(call, own, output):
                 self._dispatcher.tell(SellerBanned(seller))
         return True
 
-    def _make_path(self, name: str) -> Path:
-        return Path(mkdtemp(dir=self._scratch), name)
-
-    def _differ(self, reference: bytes, other: bytes) -> bool:
-        return find_difference(reference, other, self._tolerance) is not None
+    def _differ(self, call: Call, own: Outcome, body: bytes) -> bool:
+        return bool(compare_values(call.program, own.body, body, self._tolerance))
 
     def _is_contradicted(self, call: Call, own: Outcome, output: bytes | None) -> bool:
         try:
@@ -130,11 +188,6 @@ class Disputes:
                 return False  # the seller lacked files, packages or programs
             sizes = [each.stat().st_size for each in own.files]
             has_other_files = not self._sealed and sizes != [each.size for each in files]
-            return has_other_files or self._differ(own.body, body)
+            return has_other_files or self._differ(call, own, body)
         except ValueError:  # the bytes cannot be decoded as a result
             return True
-
-
-def have_equal_files(first: Outcome, second: Outcome) -> bool:
-    pairs = zip(first.files, second.files, strict=True)
-    return all(filecmp.cmp(*pair, shallow=False) for pair in pairs)

@@ -61,7 +61,7 @@ class Intake:
         for (seller, label), results in delivered.items():
             self._dispatcher.tell(TaskDelivered(seller, results, label, seconds))
         if doubted:
-            self._disputes.settle(doubted)
+            self._disputes.settle(doubted, seconds=seconds)
 
     def _compare(self, action: Compare) -> None:
         check = action.check
@@ -103,7 +103,7 @@ class Intake:
             detail = "a result of its pack differs between two sellers"
             if is_disputed:
                 rival = next(iter(action.rivals.values()))
-                difference = compare_deliveries(result, rival, self._tolerance)
+                difference = compare_deliveries(item.workload, result, rival, self._tolerance)
                 detail = f"its result differs between two sellers ({difference})"
             found = (result.executor, is_disputed, difference, _encode(result), ())
             error = NotReproducible("", f"{item.workload.name}: {detail}", *found)

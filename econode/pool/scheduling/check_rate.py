@@ -8,7 +8,7 @@ its key starts with frequent checks again.
 """
 
 ONE_IN_MAX = 32
-"""The lowest rate of checks: a fully trusted seller has one result in this many checked."""
+"""The lowest rate of checks: a proven seller has one result in this many checked."""
 _STEP_CHECKS = 10
 """The rate of checks halves each time that a seller has passed this many further checks."""
 _SUSPECT_STEP_CHECKS = 50

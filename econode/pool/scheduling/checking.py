@@ -5,7 +5,10 @@ shows which items were drawn. A result is released once these have passed:
 
 - the sample of its own pack;
 - a first check of its seller for this workload, unless that would undo the gain;
-- unless the seller is trusted, the samples of all packs that the seller has delivered before.
+- unless the seller is proven, the samples of all packs that the seller has delivered before.
+
+Nobody is blamed for a difference before a study, in which this machine runs the item twice to find
+the parts of its result that vary by themselves.
 """
 
 from collections.abc import Callable, Sequence
@@ -19,6 +22,7 @@ from econode.pool.scheduling.actions import Compare, Dispute, Distrust, Release,
 from econode.pool.scheduling.events import Cause, Compared, Failed, Verdict
 from econode.pool.scheduling.model import (
     BY_BUYER,
+    TRUSTED,
     UNCHECKED,
     Account,
     Batch,
@@ -30,14 +34,15 @@ from econode.pool.scheduling.model import (
     Presence,
     Run,
     Stage,
+    Workload,
 )
 from econode.pool.scheduling.records import Records, weigh
 from econode.pool.scheduling.roster import Roster
 from econode.pool.scheduling.sampling import SHORT_SECONDS, Sampling, estimate_seconds
 from econode.pool.scheduling.state import State
 
-Agree = Callable[[Any, Any], bool]
-"""Whether two sellers' results are equal, within the job's tolerance."""
+Agree = Callable[[Workload, Any, Any], bool]
+"""Whether two sellers' results are equal in their stable parts, within the job's tolerance."""
 
 
 class Checking:
@@ -68,7 +73,8 @@ class Checking:
         checker = self._sampling.choose_first_checker(
             account, item_s, is_direct=True, is_late=is_late
         )
-        if checker is Checker.HOME and item_s >= SHORT_SECONDS and self._copy_running(account):
+        is_for_home = checker is Checker.HOME or self._sampling.wants_repeat(account)
+        if is_for_home and item_s >= SHORT_SECONDS and self._copy_running(account):
             return
         drawn = [check for check in account.checks if check.checker is checker]
         undrawn = [item for item in items if item.check is None]
@@ -89,7 +95,7 @@ class Checking:
         seller = account.seller
         runs = [x for x in state.runs if x.item.workload is account.workload and not x.item.attempt]
         runs = [run for run in runs if run.item.stage is Stage.AT_HOME]
-        if not (runs and seller.packs < seller.slots and self._records.is_trusted(seller.peer)):
+        if not (runs and seller.packs < seller.slots and self._sampling.is_reliable(account)):
             return False
         run = self._records.choose(runs)
         state.move(run.item, Stage.IN_PACK)
@@ -182,11 +188,11 @@ class Checking:
 
     def release_passed(self) -> None:
         for account in list(self._holding):
-            if any(check.is_doubtful for check in account.checks):
+            if any(check.is_doubtful or check.needs_study for check in account.checks):
                 continue
-            is_trusted = self._records.is_trusted(account.seller.peer)
+            is_proven = self._records.is_proven(account.seller.peer)
             for batch in list(account.held):
-                if batch.checks and is_trusted:
+                if batch.checks and is_proven:
                     continue
                 if batch.checks or (batch.results and self._awaits_first(batch)):
                     break
@@ -224,6 +230,13 @@ class Checking:
         mode = self._state.policy.checks
         if mode == "none":
             return UNCHECKED
+        if self._sampling.is_trusted(account) and not batch.label:
+            return TRUSTED
+        if account.workload.variation.is_total:
+            name = account.workload.name
+            told = f"{name} gives another result or file in each run, which nobody can check"
+            self._state.actions.append(Warn(told, f"{name} varies"))
+            return UNCHECKED
         if batch.label or mode == "all":
             return batch.label or "all_within_tolerance"
         has_others = batch.is_direct and self._sampling.list_others(account)
@@ -242,13 +255,15 @@ class Checking:
     def _release(self, batch: Batch, item: Item, label: str) -> None:
         self._state.actions.append(Release(item, batch.results[item], label))
         self._state.move(item, Stage.RELEASED)
+        batch.account.released += not label.startswith("all")
         batch.account.seller.released += not label.startswith("all")
 
     def _pass(self, check: Check, seconds: float) -> None:
         account = check.account
-        self.passed += not (check.batch and check.batch.label)
+        if not account.workload.variation.is_total:
+            self.passed += not (check.batch and check.batch.label)
+            self._records.note_passed(account.seller.peer, seconds)
         account.passed_by.add(check.checker)
-        self._records.note_passed(account.seller.peer, seconds)
         self._state.close_check(check)
         for other in [each for each in account.checks if each.is_first]:
             if other.checker is check.checker or check.checker is Checker.HOME or check.is_first:
@@ -267,8 +282,11 @@ class Checking:
                 state.close_check(check)
                 continue
             item = check.item
-            is_useful = item.workload.runs_here and item in item.workload.out
+            is_useful = (
+                item.workload.runs_here and item in item.workload.out and not check.needs_study
+            )
             check.run = Run(item, state.now, False, check, is_imitation=not is_useful)
+            check.run.is_study = check.needs_study
             state.start_run(check.run)
             return True
         return False
@@ -276,9 +294,22 @@ class Checking:
     def note_run(self, check: Check, run: Run) -> None:
         check.run = None
         check.runs.append(run)
+        if run.is_study:
+            self._reconsider(check)
         # The check of a workload's last item is closed by now, but its pass still counts.
-        if check.batch is not None and (check.is_open or not run.is_imitation):
+        elif check.batch is not None and (check.is_open or not run.is_imitation):
             self._compare(check)
+
+    def _reconsider(self, studied: Check) -> None:
+        """Judge a check after its study, and those that may need no study of their own now."""
+        waiting = self._state.home_checks
+        alike = [x for x in waiting if x.needs_study and x.item.workload is studied.item.workload]
+        checks = [check for check in (studied, *alike) if check.is_open]
+        for check in checks:
+            waiting.pop(check, None)
+            if check.checker is Checker.HOME:
+                self._compare(check)
+        self._count_votes([check for check in checks if check.checker is Checker.SELLER])
 
     def _compare(self, check: Check) -> None:
         if not check.is_comparing:
@@ -292,6 +323,7 @@ class Checking:
         account = check.account
         check.is_comparing = False
         check.is_doubtful = verdict is Verdict.DOUBTFUL
+        check.needs_study = check.is_doubtful
         account.workload.being_read.discard(check)
         if verdict is Verdict.DIFFERS and check.is_open and self._can_vote(check):
             check.checker = Checker.SELLER
@@ -304,6 +336,10 @@ class Checking:
             self._pass(check, check.runs[0].seconds)
         elif not check.is_open:
             self._warn_if_doubtful(check)
+        elif check.needs_study and not self._sampling.may_study(check):
+            self._warn_unstudied(account)
+            account.passed_by.add(Checker.HOME)
+            state.close_check(check)
         elif verdict in (Verdict.NEEDS_RUN, Verdict.DOUBTFUL):
             if runs < len(check.runs):
                 self._compare(check)
@@ -323,19 +359,29 @@ class Checking:
         account.held.clear()
 
     def _warn_if_doubtful(self, check: Check) -> None:
-        seller = check.account.seller
-        if check.is_doubtful and seller.released and check.account.workload.error is None:
-            told = (
-                f"{check.item.workload.name} gives another result on worker {seller.peer} than on"
-                f" this machine; {seller.released} of that worker's results were used before"
-            )
-            self._records.note_failed(seller.peer, is_outvoted=False)
-            self._state.actions += [Distrust(seller.peer), Warn(told)]
+        account = check.account
+        if check.is_doubtful and account.released and account.workload.error is None:
+            self._doubt(account)
+            self._warn_unstudied(account)
+
+    def _warn_unstudied(self, account: Account) -> None:
+        told = (
+            f"{account.workload.name} gives another result on worker {account.seller.peer} than on"
+            " this machine, and that worker's results are used: there was no time to find the"
+            " cause; wrap timings in econode.Unchecked, and make settings in an `initializer`"
+        )
+        self._state.actions.append(Warn(told))
+
+    def _doubt(self, account: Account) -> None:
+        if not self._sampling.is_trusted(account):
+            self._records.note_failed(account.seller.peer, is_outvoted=False)
+            self._state.actions.append(Distrust(account.seller.peer))
 
     def _can_vote(self, check: Check) -> bool:
         """Whether other sellers can decide on a result that differs from this machine's. Else one
         liar could fail a job that only sellers run."""
-        if check.item.workload.runs_here or check.asked:
+        workload = check.item.workload
+        if workload.runs_here or check.asked or workload.variation.in_attachments:
             return False
         return bool(
             check.batch and check.batch.is_direct and self._sampling.list_others(check.account)
@@ -349,6 +395,7 @@ class Checking:
         self._state.close_check(check)
         items = [check.item] if check.item in batch.results else []
         is_checked = bool(batch.label) or self._state.policy.checks == "all"
+        is_checked = is_checked or self._sampling.is_trusted(check.account)
         if verdict is Verdict.UNCHECKABLE:
             items = [item for item in batch.results if item.check is None]
             if items and not is_checked:
@@ -363,8 +410,7 @@ class Checking:
         workload.error = workload.error or error
         placement = Placement.HOME if workload.runs_here else Placement.NOWHERE
         state.place(workload, placement, "gave another result on a partner")
-        self._records.note_failed(account.seller.peer, is_outvoted=False)
-        state.actions.append(Distrust(account.seller.peer))
+        self._doubt(account)
         for each in workload.accounts.values():
             state.discard_held(each)
         if not workload.runs_here:
@@ -374,16 +420,16 @@ class Checking:
     # --- checks by other sellers ------------------------------------------------------------------
 
     def _ask_seller(self, checks: list[Check]) -> None:
-        """Send checks to the least busy other seller, and to a trusted one if there is any."""
+        """Send checks to the least busy other seller, and to a reliable one if there is any."""
         asked = {seller for check in checks for seller in check.asked}
         able = [x for x in self._sampling.list_others(checks[0].account) if x.seller not in asked]
-        trusted = [each for each in able if self._records.is_trusted(each.seller.peer)]
+        reliable = [each for each in able if self._sampling.is_reliable(each)]
         if not able:
             for check in checks:
                 self._do_without_seller(check)
             return
         account = min(
-            trusted or able, key=lambda x: (x.seller.busy_turns, x.seller.packs / x.seller.slots)
+            reliable or able, key=lambda x: (x.seller.busy_turns, x.seller.packs / x.seller.slots)
         )
         pack = Pack(account, [check.item for check in checks], self._state.now, checks)
         for check in checks:
@@ -421,19 +467,36 @@ class Checking:
         rivals = check.rivals
         for peer in [peer for peer in rivals if sellers[peer].presence is Presence.BANNED]:
             del rivals[peer]
-        differing = [peer for peer in rivals if not self._agree(check.result, rivals[peer])]
+        differing = [x for x in rivals if not self._agree(workload, check.result, rivals[x])]
+        if differing and self._bring_home(check):
+            return True
         if len(differing) < len(rivals):
-            if check.runs:
+            if check.is_doubtful:
                 told = f"two partners agree on a result of {workload.name} that differs here"
                 self._state.actions.append(Warn(f"{told}; theirs is used"))
             self._pass(check, min(estimate_seconds(workload), check.account.item_s or 0.0))
             for peer in differing:
                 self._roster.ban(peer)
-        elif any(self._agree(*pair) for pair in combinations(rivals.values(), 2)):
+        elif any(self._agree(workload, *pair) for pair in combinations(rivals.values(), 2)):
             self._roster.ban(check.account.seller.peer)
         elif rivals and workload.runs_here:
             self._dispute(check)
         return not check.is_open
+
+    def _bring_home(self, check: Check) -> bool:
+        """Have this machine examine a difference between sellers. Returns False if votes decide."""
+        workload = check.account.workload
+        if not self._sampling.can_check_here(workload):
+            return False
+        if workload.variation.in_attachments:
+            check.checker = Checker.HOME
+            self._compare(check)
+            return True
+        if any(run.is_study for run in check.runs):
+            return False
+        check.needs_study = True
+        self._state.home_checks[check] = self._state.now
+        return True
 
     def _do_without_seller(self, check: Check) -> None:
         state = self._state

@@ -3,7 +3,8 @@
 The node stores the records. An Executor works on a copy, and reports its own findings back.
 
 A check runs a seller's call again and compares the results. A seller is outvoted if other runs
-agree on a different result. It is then a suspect, which needs more passed checks to be trusted.
+agree on a different result. It is then a suspect, which needs more passed checks to be proven,
+that is, to be checked at the lowest rate.
 """
 
 import random
@@ -35,11 +36,11 @@ class Records:
         self._passed = Counter[str]()
         self._failed: dict[str, str] = {}
 
-    def is_trusted(self, seller: str) -> bool:
+    def is_proven(self, seller: str) -> bool:
         return seller not in self._known or find_one_in(*self._known[seller]) == ONE_IN_MAX
 
     def is_suspect(self, seller: str) -> bool:
-        return not self.is_trusted(seller) and self._known[seller][1]
+        return not self.is_proven(seller) and self._known[seller][1]
 
     def draw(self, seller: str, items: Sequence[T], pending: int, one_in_min: float) -> list[T]:
         """Choose a random sample of a seller's items to check, at most one in `one_in_min`.
@@ -47,7 +48,7 @@ class Records:
         The more checks a seller has passed, the smaller the share. The `pending` checks and those
         drawn here count as passed, or a big seller's whole first wave would be run twice.
         """
-        if self.is_trusted(seller):
+        if self.is_proven(seller):
             one_in = max(ONE_IN_MAX, one_in_min)
             return [each for each in items if self._chance.random() * one_in < 1]
         passed, is_suspect = self._known[seller]

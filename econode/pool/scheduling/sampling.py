@@ -2,6 +2,9 @@
 
 A seller's record sets the rate. Checks of items that are not tiny are thinned further, so that they
 cost a bounded share and the checkers keep up. A suspect seller gets no such relief.
+
+A seller that the user trusts is not sampled. One of its first results is still repeated where that
+does not prolong the job, because the workload may depend on state that did not travel.
 """
 
 from math import ceil, inf
@@ -16,6 +19,8 @@ _ONE_IN_MIN = 4
 _BACKLOG_SECONDS = 0.5
 _ROUNDS_MIN = 4
 """With fewer long items for each worker, one check on this machine would undo the gain."""
+_STUDY_WAVES = 3
+"""A study waits for a worker, and then runs its item twice."""
 
 
 class Sampling:
@@ -26,18 +31,38 @@ class Sampling:
     def can_check_here(self, workload: Workload) -> bool:
         return workload.is_installed and self._state.policy.workers > 0
 
+    def is_trusted(self, account: Account) -> bool:
+        return account.seller.peer in self._state.policy.trusted
+
+    def is_reliable(self, account: Account) -> bool:
+        return self.is_trusted(account) or self._records.is_proven(account.seller.peer)
+
+    def wants_repeat(self, account: Account) -> bool:
+        """Whether a trusted seller's result has yet to be compared with the program's own."""
+        return self.is_trusted(account) and account.workload.runs_here and not account.passed_by
+
+    def may_study(self, check: Check) -> bool:
+        """Whether results may be held for a study. A trusted seller's long items do not wait."""
+        workload = check.account.workload
+        if not self.is_trusted(check.account) or estimate_seconds(workload) <= LONG_SECONDS:
+            return True
+        return self._count_waves(workload) >= _STUDY_WAVES
+
     def list_others(self, account: Account) -> list[Account]:
         return [each for each in self._state.list_able(account.workload) if each is not account]
 
     def choose_checker(self, account: Account, item_s: float, is_direct: bool) -> Checker | None:
         """Choose who checks the sample. A long check at another seller would take a slot from the
         job, while this machine's cores are idle or give a usable result."""
+        if self.is_trusted(account):
+            return None
         workload = account.workload
+        is_direct = is_direct and not workload.variation.in_attachments
         others = self.list_others(account) if is_direct else []
         if not self.can_check_here(workload):
             return Checker.SELLER if others else None
         if workload.runs_here:  # two new sellers may be one dishonest party
-            others = [each for each in others if self._records.is_trusted(each.seller.peer)]
+            others = [each for each in others if self.is_reliable(each)]
         return Checker.SELLER if others and item_s < SHORT_SECONDS else Checker.HOME
 
     def choose_first_checker(
@@ -54,6 +79,9 @@ class Sampling:
             return None
         has_others = is_direct and bool(self.list_others(account))
         is_short = item_s < SHORT_SECONDS
+        if self.is_trusted(account):
+            is_cheap = is_short or self._count_waves(workload) > is_late
+            return Checker.HOME if is_cheap and self.wants_repeat(account) else None
         if workload.runs_here:
             rounds = workload.burst.submitted / self._state.policy.workers
             is_cheap = is_short or rounds >= _ROUNDS_MIN
@@ -88,7 +116,9 @@ class Sampling:
         """Whether a check has waited so long for this machine that it would prolong the job."""
         workload = check.account.workload
         item_s = estimate_seconds(workload)
-        if check.is_first or check.runs or self._records.is_suspect(check.account.seller.peer):
+        if check.is_first or check.runs or check.rivals:
+            return False
+        if self._records.is_suspect(check.account.seller.peer):
             return False
         return item_s >= TINY_SECONDS and waited_s > 0.1 * item_s and not workload.waiting
 
@@ -96,7 +126,7 @@ class Sampling:
         return sum(account.seller.slots for account in self._state.list_able(workload))
 
     def _count_waves(self, workload: Workload) -> int:
-        return ceil(len(workload.waiting) / self._count_slots(workload))
+        return ceil(len(workload.waiting) / max(1, self._count_slots(workload)))
 
     def _count_backlog_rounds(self) -> int:
         state = self._state

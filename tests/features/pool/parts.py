@@ -1,7 +1,5 @@
 """Parts of an Executor for tests without a node."""
 
-from operator import eq
-
 from econode.pool.dispatcher import Dispatcher
 from econode.pool.results.endings import Endings
 from econode.pool.results.review import Review
@@ -9,7 +7,7 @@ from econode.pool.scheduling.model import Policy, Stage
 
 
 def make_endings(folder, cache=None, arrivals=None, *, trusted=(), workers=0):
-    dispatcher = Dispatcher(Policy(workers), eq)
+    dispatcher = Dispatcher(Policy(workers), lambda _, first, second: first == second)
     return Endings(folder, cache, dispatcher, Review(dispatcher, (), trusted), arrivals)
 
 

@@ -20,6 +20,7 @@ from econode.formats.direct_packs import SUBPROTOCOL
 from econode.pool.local.own_machine import OwnWorker
 from econode.pool.remote.partners import PATH
 from tests.features.native.seller import needs_landlock
+from tests.features.pool.placing import send_calls_away
 from tests.features.pool.test_pair_on_nodes import lab, make_work, node  # noqa: F401
 from tests.system.page_steps import make_address
 from tests.waiting import wait_until
@@ -118,6 +119,26 @@ def test_a_seller_that_leaves_out_the_files_is_found(lab, open_pool):
 
     with open_pool() as pool, pytest.raises(econode.NotReproducible, match="0 written files"):
         pool.submit(write).result()
+
+
+@pytest.mark.filterwarnings("error::UserWarning")
+def test_timings_and_dates_keep_the_partner(open_pool, monkeypatch):
+    def work(number):
+        import gzip
+
+        Path(f"{number}.csv.gz").write_bytes(gzip.compress(b"%d" % number, mtime=time.time()))
+        return number, time.perf_counter()
+
+    send_calls_away(monkeypatch.setattr)
+    with open_pool(local=1) as pool:
+        assert [number for number, _ in pool.map(work, range(12))] == list(range(12))
+    assert pool.checks["spot_by_buyer"]
+
+
+def test_a_trusted_seller_is_not_checked(node, open_pool):
+    with open_pool(trust=list(list_sellers(node))) as pool:
+        assert list(pool.map(abs, range(100))) == list(range(100))
+    assert (pool.checks, pool.check_rate) == ({"trusted": 100}, 0)
 
 
 def test_a_large_file_that_a_call_leaves_arrives(open_pool):

@@ -174,6 +174,12 @@ def test_a_coin_is_not_reproducible_and_the_error_names_the_way_out(open_pool):
         assert 0 <= pool.submit(toss).result() < 1
 
 
+def test_a_timing_that_partners_dispute_fails_no_task(open_pool):
+    with open_pool(checks="all") as pool:
+        assert pool.submit(lambda: (7, time.perf_counter_ns())).result()[0] == 7
+    assert pool.checks == {"all_within_tolerance": 1}
+
+
 def test_a_coin_that_partners_dispute_is_tossed_at_home(open_pool, monkeypatch):
     send_calls_away(monkeypatch.setattr)
     with pytest.warns(UserWarning, match="in each run"), open_pool(local=1, checks="all") as pool:

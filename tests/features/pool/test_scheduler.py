@@ -234,3 +234,50 @@ def test_one_line_says_why_a_partner_was_idle(kind, count, reason):
     world = run([40] * count, seller(kind, slots=32), runs_here=True)
     assert reason in explaining.explain_idleness(world.scheduler)
     assert reason in explaining.list_notes(world.scheduler)[0]
+
+
+def trusted(kind="honest"):
+    return seller(kind, slots=32, is_trusted=True, keeps_runs=True)
+
+
+def list_studies(world):
+    return [each.run for each in list_actions(world, actions.StartRun) if each.run.is_study]
+
+
+@pytest.mark.parametrize("runs_here", [False, True])
+@pytest.mark.parametrize(("count", "checks"), [(1, "spot"), (3, "spot"), (3, "all")])
+def test_a_timing_is_studied_once_and_blames_nobody(count, checks, runs_here):
+    sellers = [seller(slots=8)] * count
+    world = run([0.5] * 400, *sellers, checks=checks, runs_here=runs_here, has_timing=True)
+    assert is_right(world)
+    assert 1 <= len(list_studies(world)) <= world.plan.workers
+    assert not list_actions(world, (actions.Distrust, actions.Warn, actions.Dispute))
+
+
+def test_a_timing_hides_no_liar_from_other_sellers():
+    world = run([0.1] * 300, seller(), seller(), seller("lies"), has_timing=True)
+    assert is_right(world)
+    assert world.scheduler.list_banned() == ["lies2"]
+
+
+@pytest.mark.parametrize("has_timing", [False, True])
+@pytest.mark.parametrize("count", [3, 20, 34, 35, 66, 300])
+def test_a_trusted_seller_delays_no_long_job(count, has_timing):
+    job = [3_600] * count, trusted()
+    world = run(*job, runs_here=True, has_timing=has_timing)
+    assert world.seconds < 1.01 * run(*job, runs_here=True, checks="none").seconds
+    assert {each.label for each in list_actions(world, actions.Release)} == {"trusted"}
+    assert len({each.check for each in list_actions(world, actions.Compare)}) <= 1
+
+
+@pytest.mark.parametrize(("seconds", "count"), [(0.5, 60), (10, 20), (3_600, 300)])
+def test_a_setting_that_a_trusted_seller_lacks_is_found_and_not_held_against_it(seconds, count):
+    world = run([seconds] * count, trusted("lies"), runs_here=True)
+    assert is_right(world)
+    assert not list_actions(world, actions.Distrust)
+    assert not world.scheduler.records.has_news
+
+
+def test_a_difference_without_time_for_a_study_is_reported():
+    world = run([3_600] * 20, trusted("lies"), runs_here=True)
+    assert "no time to find the cause" in list_actions(world, actions.Warn)[0].text

@@ -1,0 +1,102 @@
+"""Finds the parts of a function's results that differ from run to run, such as timings.
+
+A study runs one call twice on the buyer's machine, each time in a new process that imitates a
+sandbox, and the second time with skewed clocks. Only what differs between these two runs is left
+out of later comparisons, so nothing that a seller sends can exempt a part.
+"""
+
+import time
+from collections.abc import Iterator
+from itertools import chain
+
+from econode.errors import FunctionFailed
+from econode.pool.calls import Call, Outcome
+from econode.pool.local.own_machine import Interrupted, OwnWorker
+from econode.pool.results.archives import Blob
+from econode.pool.results.arrivals import list_written
+from econode.pool.results.decoding import read_result
+from econode.pool.results.differences import Differ, Difference
+from econode.pool.results.endings import Endings
+from econode.pool.results.notes import clean
+from econode.pool.scheduling.model import Variation, Workload
+
+PARTS_MAX = 200_000
+"""The most varying parts that are remembered from a function's earlier studies."""
+_DATE_STEP_SECONDS = 2
+"""The resolution of the dates in a zip file."""
+_FILE_CLOCK_LAG_SECONDS = 0.02
+
+
+def study(
+    worker: OwnWorker, call: Call, endings: Endings, tolerance: float
+) -> tuple[Outcome, bool]:
+    """Run a call twice, and add the parts that differ to its function's `variation`.
+
+    Returns the first run's outcome, and whether the runs agree in all other parts. Raises
+    FunctionFailed. One worker makes both runs: else a result that holds the working folder's path
+    would seem to vary, and a partner's path would be accepted.
+    """
+    worker.close_checks()
+    first = worker.check(call, endings.make_path)
+    next_date_s = (time.time() // _DATE_STEP_SECONDS + 1) * _DATE_STEP_SECONDS
+    worker.close_checks()
+    try:
+        second = worker.check(call, endings.make_path, next_date_s + _FILE_CLOCK_LAG_SECONDS)
+    except Interrupted:
+        raise
+    except FunctionFailed:  # the first run can still show that a seller is wrong
+        return first, False
+    finally:
+        worker.close_checks()
+    found = find_variation(call, first, second, tolerance)
+    endings.discard(second.files)
+    dispatcher = endings.dispatcher
+    if found is None or (found.is_total and dispatcher.scheduler.state.policy.checks == "all"):
+        return first, False
+    with dispatcher.changed:
+        call.program.variation = _merge(call.program.variation, found)
+    return first, True
+
+
+def find_variation(
+    call: Call, first: Outcome, second: Outcome, tolerance: float
+) -> Variation | None:
+    """Compare two runs on this machine. Returns None if they do not correspond part by part, as
+    when only one has raised an exception."""
+    differ = Differ(tolerance, is_first_own=True)
+    in_value = differ.compare_bodies(first.body, second.body)
+    in_files = list(differ.compare_files(list_files(call, first), list_files(call, second)))
+    parts = frozenset(each.address for each in chain(in_value, in_files))
+    if () in parts:
+        return None
+    is_total = bool(parts) and (differ.has_opaque_file or not differ.has_equal_data)
+    return Variation(parts, is_total, in_attachments=bool(in_files and first.files))
+
+
+def _merge(known: Variation, found: Variation) -> Variation:
+    return Variation(
+        found.parts | known.parts if len(known.parts) <= PARTS_MAX else found.parts,
+        known.is_total or found.is_total,
+        known.in_attachments or found.in_attachments,
+    )
+
+
+def list_files(call: Call, outcome: Outcome) -> dict[str, Blob]:
+    """The files that a run in a sandbox, or an imitation of one, has written."""
+    written = list_written(outcome, read_result(call, outcome).notes)
+    return {name: content or b"" for name, content in written.items() if not name.endswith("/")}
+
+
+def compare_values(function: Workload, first: bytes, second: bytes, tolerance: float) -> str:
+    """Describe how two encoded replies differ in their stable parts; empty if they agree."""
+    return _describe(Differ(tolerance, function.variation.parts).compare_bodies(first, second))
+
+
+def compare_files(function: Workload, first: dict[str, Blob], second: dict[str, Blob]) -> str:
+    """Describe how two runs' files differ in their stable parts; empty if they agree."""
+    differ = Differ(0.0, function.variation.parts, is_first_own=True)
+    return _describe(differ.compare_files(first, second))
+
+
+def _describe(differences: Iterator[Difference]) -> str:
+    return next((clean(each.text) for each in differences), "")
