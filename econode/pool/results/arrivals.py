@@ -12,7 +12,6 @@ import errno
 import filecmp
 import os
 import shutil
-from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -290,11 +289,3 @@ def _write(path: Path, content: bytes | Path, *, replaces: bool = False) -> Path
         with suppress(FileNotFoundError):
             fresh.unlink()
     return path
-
-
-def have_same_files(folder: str, written: Mapping[str, Content]) -> bool:
-    """Whether the program's folder holds these files with these contents."""
-    files = ((name, x) for name, x in written.items() if not name.endswith("/"))
-    with suppress(InvalidFileList):
-        return all(is_there(Path(folder) / _check_path(name), content) for name, content in files)
-    return False
