@@ -229,6 +229,11 @@ class Layout:
             laid = self._laid
             return {name: laid[name].stamp if name in laid else None for name in self._touched}
 
+    def list_all(self) -> dict[str, Stamp | None]:
+        """Like `list_touched`, as if the call had touched everything."""
+        stamps = {name: laid.stamp for name, laid in self._laid.items()}
+        return {**dict.fromkeys(os.listdir(self._work)), **stamps}
+
     def is_given(self, found: os.stat_result) -> bool:
         """Whether `found` is an entry that the layout created, and has not grown since."""
         _, size = self._given.get(found.st_ino, ("", -1))

@@ -141,12 +141,15 @@ class Program(Workload):
     sources: frozenset[Source]
     reads_here: bool = False
     """Whether the function's results may depend on something that only this machine has."""
+    keeps_history: bool = False
+    """Whether a call's result has depended on the earlier calls of its process."""
     used_results: int = 0
     """The number of sellers' results that have reached the program."""
     raises: set[str] = field(default_factory=set)
     """The names of the exception classes that a call raised both in a sandbox and locally."""
     missed: set[str] = field(default_factory=set)
     """The offered files that a call has opened before their content was sent."""
+    first_missed: tuple[str, ...] = ()
     common: tuple[str, ...] = ()
     """The first few files that were missed twice. All further calls get them."""
     read_last: frozenset[str] = frozenset()

@@ -97,7 +97,7 @@ class Attachments:
         """For each file, whether the result named it by its absolute path."""
 
     def __call__(self, path: PurePath) -> int | None:
-        found = Path(os.path.abspath(path))
+        found = Path(SANDBOX.redirect(os.path.abspath(path)))
         is_new = os.path.isfile(found) and self._is_written(str(found))
         is_inside = found.is_relative_to(self.folder) and SHARED_FOLDER not in found.parts
         is_plain = path.is_absolute() or Path.cwd() == self.folder

@@ -36,6 +36,8 @@ from econode.runtime.surroundings import OTHER, SURROUNDINGS, WRITE
 from econode.runtime.working_folder import WorkingFolder
 from econode.values.tree import Tree, split_tree
 
+HOLDS_OWN_PATHS = OTHER, "absolute paths in its result or its files"
+
 
 class Parcel(NamedTuple):
     """A pickle, with the global variables and the names of the buyer's classes that it needs."""
@@ -226,7 +228,7 @@ def _take_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -> d
         places.append(os.fsencode(folder.path))
     parts = map(bytes, filter(None, [*(split_tree(returned) if returned else ()), *left.values()]))
     if any(place in part for part in parts for place in places):
-        read.insert(0, (OTHER, "absolute paths in its result or its files"))
+        read.insert(0, HOLDS_OWN_PATHS)
     return {
         "output": OUTPUT.events,
         "read": read,

@@ -31,6 +31,8 @@ class SandboxFacts:
     buyers_folder: str = ""
     list_touched: Callable[[], Mapping[str, Sequence[int] | None]] | None = None
     """Asks for `Layout.list_touched`, if the working folder holds files of the buyer."""
+    redirect: Callable[[str], str] = str
+    """In a check on the buyer's machine: where the file for an absolute path was written."""
 
 
 SANDBOX = SandboxFacts()

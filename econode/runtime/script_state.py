@@ -30,6 +30,7 @@ class ScriptChanged(Exception):
 class ScriptState:
     def __init__(self) -> None:
         self._functions: dict[CodeType, FunctionType] = {}
+        self._caches: dict[tuple[FunctionType, str], Any] = {}
         self._digests: dict[Hashable, bytes] = {}
         """For each function, class and name of a global: a digest of its state on arrival."""
         self._last_function: tuple[bytes, FunctionType | None] = b"", None
@@ -45,7 +46,7 @@ class ScriptState:
 
     def load(self, data: bytes, *, is_compared: bool = True) -> Any:
         """Unpickle a value. After any exception, such as ScriptChanged, drop this object."""
-        arrival = _Arrival(self._functions, set(self._digests))
+        arrival = _Arrival(self._functions, set(self._digests), self._make_cached)
         value = loading.load(data, arrival.list_hooks())
         if arrival.is_torn():
             raise ScriptChanged
@@ -54,6 +55,11 @@ class ScriptState:
             if self._digests.setdefault(key, digest) != digest:
                 raise ScriptChanged
         return value
+
+    def _make_cached(self, make: Callable[..., Any], function: Any, parameters: Any) -> Any:
+        cached = make(function, parameters)
+        key = function, repr(parameters)
+        return self._caches.setdefault(key, cached) if self._is_kept(function) else cached
 
     def _is_kept(self, value: Any) -> bool:
         return type(value) is FunctionType and self._functions.get(value.__code__) is value
@@ -91,7 +97,13 @@ class ScriptState:
 class _Arrival:
     """The unpickling of one value. It takes the place of some of cloudpickle's functions."""
 
-    def __init__(self, functions: dict[CodeType, FunctionType], known: set[Hashable]) -> None:
+    def __init__(
+        self,
+        functions: dict[CodeType, FunctionType],
+        known: set[Hashable],
+        make_cached: Callable[..., Any],
+    ) -> None:
+        self._make_cached = make_cached
         self._functions = functions
         self._known = known
         self.states: dict[tuple[Hashable, int], Any] = {}
@@ -105,6 +117,7 @@ class _Arrival:
             (_PICKLER, "_make_function"): self._make_function,
             (_PICKLER, "_function_setstate"): self._fill_function,
             (_PICKLER, "_class_setstate"): self._fill_class,
+            (loading.__name__, "make_cached"): self._make_cached,
             (loading.__name__, "load_file"): self._load_file,
         }
 

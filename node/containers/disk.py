@@ -89,4 +89,4 @@ class Disk:
             self._lowest_loss = loss
         if self._growth + held > limit:
             what = f"{self._spec.subject} used too much disk space: {self._growth + held} bytes"
-            raise RunFailed("crashed", name_limit(what, "disk_bytes", limit))
+            raise RunFailed("crashed", name_limit(what, self._spec.disk_setting, limit))

@@ -66,7 +66,8 @@ class Spec:
     is_pinned: bool = True
     """Whether the container is bound to `cores` CPUs. That suits none that is often idle."""
     subject: str = "the command"
-    """The name of the container's program in messages."""
+    disk_setting: str = "disk_bytes"
+    """The names that messages give the container's program, and its limit on disk space."""
 
 
 def is_within(path: str, *folders: str) -> bool:

@@ -159,6 +159,8 @@ def _count_missed(call: Call, names: Collection[str]) -> None:
     call.reads.missed = call.reads.missed.union(names)
     repeated = sorted(program.missed.intersection(names).difference(program.common))
     program.common = (*program.common, *repeated)[:_COMMON_MAX]
+    if len(program.missed) < _COMMON_MAX:
+        program.first_missed = (*program.first_missed, *names)
     program.missed.update(names)
 
 

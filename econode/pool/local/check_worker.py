@@ -12,34 +12,41 @@ import sys
 import tempfile
 import time
 from collections.abc import Collection, Mapping
-from functools import lru_cache
+from contextlib import suppress
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from econode.formats.folder_listing import FOLDER, Listing
+from econode.machine.folder_layout import Content, Layout, Wanted
+from econode.machine.folder_watch import Overflow
 from econode.pool.calls import Context
+from econode.pool.capture.offer_listing import Listed
+from econode.pool.local.redirected_writes import Redirection
 from econode.pool.local.skewed_clocks import skew_clocks
 from econode.pool.local.worker_loop import Reply, serve
-from econode.runtime.function_call import Function
+from econode.runtime.function_call import SHARED_FOLDER, Function
+from econode.runtime.sandbox import SANDBOX
 from econode.runtime.surroundings import SURROUNDINGS
+from econode.runtime.working_folder import Stamp
 
 _FUNCTIONS_MAX = 16
+_KEPT_ENTRIES_MIN = 200
 
 
 class Check(NamedTuple):
     """A request to run a call again in `folder`.
 
-    `links` maps each shared file's path in a sandbox to its path on this machine. `listing`
-    describes the files of the program's folder; only the files in `sent` get their real content. No
-    call may change the `protected` files. With `skew_at_s`, the call waits until that Unix time,
-    and the process's clocks are skewed from then on.
+    `links` maps each shared file's path in a sandbox to its path on this machine. `listed` has
+    the files of the program's folder, or is None if they are those of the last check. Only the
+    files in `sent` get their real content. No call may change the `protected` files. With
+    `skew_at_s`, the call waits until that Unix time, and the clocks are skewed from then on.
     """
 
     code: str
     arguments: bytes
     links: Mapping[str, str]
     protected: Collection[str]
-    listing: Listing
+    listed: Listed | None
     sent: Collection[str]
     context: Context
     folder: Path
@@ -51,38 +58,71 @@ def _load(path: str) -> Function:
     return Function(Path(path).read_bytes())
 
 
-def _lay_out(check: Check) -> None:
-    shutil.rmtree(check.folder, ignore_errors=True)  # the last call's files have been moved by now
-    check.folder.mkdir(parents=True)
-    tempfile.tempdir = str(check.folder.parent)  # the Executor removes it
-    os.chdir(check.folder)
-    for link, target in check.links.items():
-        Path(link).parent.mkdir(parents=True, exist_ok=True)
-        Path(link).symlink_to(target)
-    for name, entry in check.listing.items():
-        if entry == FOLDER:
-            os.mkdir(name)
-            continue
-        with open(name, "wb") as file:
-            file.truncate(entry.size)
-        if name in check.sent:
-            shutil.copyfile(os.path.join(check.context.folder, name), name)
-        os.utime(name, ns=(entry.changed_ns,) * 2)
+class _Checker:
+    def __init__(self) -> None:
+        self._redirection = Redirection()
+        self._listed = Listed({})
+        self._layout: Layout | None = None
+
+    def answer(self, check: Check) -> Reply:
+        sys.path[:] = check.context.path
+        os.environ.clear()
+        os.environ.update(check.context.variables)
+        if check.skew_at_s:  # the dates of files cannot be skewed
+            time.sleep(max(0.0, check.skew_at_s - time.time()))
+            skew_clocks()
+        self._listed = check.listed or self._listed
+        self._lay_out(check)
+        self._link_shared(check)
+        SURROUNDINGS.protected = check.protected
+        self._redirection.begin(check.context.folder, str(check.folder))
+        try:
+            body, files = _load(check.code).call(check.arguments)
+        finally:
+            self._redirection.end()
+        return "done", body, [check.folder / each for each in files]
+
+    def _lay_out(self, check: Check) -> None:
+        listing = self._listed.entries
+        paths = {name: Path(check.context.folder, name) for name in check.sent if name in listing}
+        contents = {name: Content(x, 0, listing[name].size) for name, x in paths.items()}
+        wanted = Wanted(listing, contents, self._listed.executables)
+        if self._layout is not None:
+            with suppress(OSError, Overflow):  # then the folder is made anew
+                self._layout.apply(wanted)
+                return
+        with suppress(OSError):  # without inotify, each check gets a new folder
+            if len(listing) >= _KEPT_ENTRIES_MIN:
+                self._make_folder(check.folder, wanted, is_kept=True)
+                return
+        self._make_folder(check.folder, wanted, is_kept=False)
+
+    def _make_folder(self, folder: Path, wanted: Wanted, *, is_kept: bool) -> None:
+        if self._layout is not None:
+            self._layout.close()
+        shutil.rmtree(folder, ignore_errors=True)  # the last call's files have been moved by now
+        folder.mkdir(parents=True)
+        layout = Layout(folder, watched=is_kept)
+        self._layout = layout if is_kept else None
+        SANDBOX.list_touched = partial(_list_touched, layout) if is_kept else None
+        layout.apply(wanted)
+
+    def _link_shared(self, check: Check) -> None:
+        tempfile.tempdir = str(check.folder.parent)  # the Executor removes it
+        os.chdir(check.folder)
+        shutil.rmtree(SHARED_FOLDER, ignore_errors=True)
+        for link, target in check.links.items():
+            Path(link).parent.mkdir(parents=True, exist_ok=True)
+            Path(link).symlink_to(target)
 
 
-def _answer(check: Check) -> Reply:
-    sys.path[:] = check.context.path
-    os.environ.clear()
-    os.environ.update(check.context.variables)
-    if check.skew_at_s:
-        time.sleep(max(0.0, check.skew_at_s - time.time()))  # the dates of files cannot be skewed
-        skew_clocks()
-    _lay_out(check)
-    SURROUNDINGS.protected = check.protected
-    body, files = _load(check.code).call(check.arguments)
-    return "done", body, [check.folder / each for each in files]
+def _list_touched(layout: Layout) -> Mapping[str, Stamp | None]:
+    try:
+        return layout.list_touched()
+    except Overflow:  # nothing reads the events during a check
+        return layout.list_all()
 
 
 def work(channel: Any) -> None:
     """Answer the requests on a `multiprocessing` connection until the pool ends the process."""
-    serve(channel, _answer)
+    serve(channel, _Checker().answer)

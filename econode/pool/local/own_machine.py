@@ -21,7 +21,7 @@ from econode.errors import FunctionFailed
 from econode.formats.file_list import decode_with_files
 from econode.machine.numeric_profile import NUMERIC_PROFILE, list_missing_flags
 from econode.pool.calls import Call, Context, Outcome
-from econode.pool.capture.offer_listing import read_entry
+from econode.pool.capture.offer_listing import Listed, read_entry
 from econode.pool.local import check_worker
 from econode.pool.local.process_tree import freeze_descendants, send_signal
 from econode.pool.local.starters import Child, start_interpreter
@@ -160,6 +160,7 @@ class OwnWorker:
         self._checking = _Process(partial(start_interpreter, check_worker.work, variables))
         self._pooled, self._calls_max = start and _Process(start), calls_max
         self._context: Context | None = None
+        self._listed: Listed | None = None
         self._lock = threading.Lock()
         self._running: tuple[Call, _Process] | None = None
         self._has_dropped = False
@@ -198,9 +199,14 @@ class OwnWorker:
         paths = {**call.paths, **{file: copy.get() for file, copy in call.copies.items()}}
         links = {str(locate(file)): str(paths[file]) for file in named[2:]}
         code = named[1] if reads.is_uploaded else call.program.code
+        is_known = self._checking.requests and reads.listed is self._listed
+        self._listed = reads.listed
+        # The seller's process may have read these files for an earlier call.
+        earlier = (x for x in call.program.first_missed if Path(call.context.folder, x).is_file())
         check = check_worker.Check(
             *(str(paths[code]), arguments, links, _list_protected(call, links)),
-            *(reads.listing, set(reads.sent)),
+            None if is_known else reads.listed,
+            reads.sent.union(earlier),
             call.context._replace(variables=call.context.variables | self._profile),
             self._folder,
             skew_at_s,

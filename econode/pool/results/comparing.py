@@ -13,12 +13,14 @@ from pathlib import Path
 from econode.errors import FunctionFailed, NotReproducible
 from econode.formats.file_list import InvalidFileList, check_name
 from econode.pool.calls import Call, Delivery, Outcome
+from econode.pool.results.archives import Blob
 from econode.pool.results.arrivals import list_written
 from econode.pool.results.decoding import read_result
 from econode.pool.results.endings import Endings
 from econode.pool.results.variation import compare_files, compare_values, list_files
 from econode.pool.scheduling.events import Verdict
 from econode.pool.scheduling.model import Run, Workload
+from econode.runtime.job import HOLDS_OWN_PATHS
 
 _OTHER_KERNELS = 1e-5
 """The tolerance for comparing floats from the local process pool with floats from a sandbox. The
@@ -48,6 +50,8 @@ class Comparer:
         imitations = [run for run in runs if run.is_imitation]
         if (imitated := _find_outcome(imitations)) is None:
             return self._judge_own(call, own, theirs)
+        if own is None and HOLDS_OWN_PATHS in read_result(call, imitated).notes.read:
+            raise FunctionFailed("its result holds the working folder's path, which a check lacks")
         is_studied = any(run.is_study for run in runs)
         if not is_studied and self._differs(call, own, imitated, theirs):
             return Verdict.DOUBTFUL
@@ -74,7 +78,7 @@ class Comparer:
             return bool(_compare(call, own, theirs, _OTHER_KERNELS))
         if call.program in self._warned_of_files:
             return False
-        files = list_files(call, imitated)
+        files = _list_in_place(call, imitated, theirs) | list_files(call, imitated)
         return bool(compare_files(call.program, files, list_files(call, theirs)))
 
     def _compare_returned(self, call: Call, imitated: Outcome, theirs: Outcome) -> str:
@@ -89,7 +93,7 @@ class Comparer:
         for (name, _), path in zip(notes.attached, theirs.files, strict=True):
             if compare_files(call.program, files, files | {name: path}):
                 return _OTHER_RETURNED
-        if len(notes.left) != len(their_notes.left):
+        if len(notes.left) + len(_list_in_place(call, imitated, theirs)) != len(their_notes.left):
             return f"{len(their_notes.left)} written files against {len(notes.left)}"
         return ""
 
@@ -98,6 +102,13 @@ class Comparer:
     ) -> None:
         """Act on the differences that a study has not explained."""
         program = call.program
+        if program.keeps_history:
+            self._review.tie(program, "gives results that depend on its process's earlier calls")
+            return
+        if own is not None and HOLDS_OWN_PATHS in read_result(call, imitated).notes.read:
+            if found := _compare(call, own, theirs, _OTHER_KERNELS):
+                self._review.tie(program, f"gives another result on a partner ({found})")
+            return
         if difference := self._compare_returned(call, imitated, theirs):
             raise self._explain(call, theirs, difference)
         if own is None and self._differs(call, None, imitated, theirs):
@@ -124,6 +135,17 @@ class Comparer:
         if program.runs_here:
             self._review.pin(program, f"{told}; {_REMEDY}")
         return error
+
+
+def _list_in_place(call: Call, imitated: Outcome, theirs: Outcome) -> dict[str, Blob]:
+    """The seller's files that an imitation seems to have written into the program's own folder, as
+    compiled code does by an absolute path."""
+    found: dict[str, Blob] = {}
+    for name in list_files(call, theirs).keys() - list_files(call, imitated).keys():
+        with suppress(InvalidFileList, OSError):
+            if not call.reads.is_older(path := _locate(call.context.folder, name)):
+                found[name] = path
+    return found
 
 
 def _find_outcome(runs: Sequence[Run]) -> Outcome | None:
@@ -164,7 +186,9 @@ def _compare(call: Call, own: Outcome, theirs: Outcome, tolerance: float) -> str
     consumed = {name for name in seen if _has_changed(os.path.join(folder, name), own.ended_ns)}
     files = list_files(call, theirs)
     try:
-        remaining = {name: _locate(folder, name) for name in files.keys() - consumed}
+        remaining: dict[str, Blob] = {
+            name: _locate(folder, name) for name in files.keys() - consumed
+        }
         return _OTHER_FILES if compare_files(call.program, files | remaining, files) else ""
     except (InvalidFileList, OSError):
         return _OTHER_FILES

@@ -2,7 +2,8 @@
 
 A study runs one call twice on the buyer's machine, each time in a new process that imitates a
 sandbox, and the second time with skewed clocks. Only what differs between these two runs is left
-out of later comparisons, so nothing that a seller sends can exempt a part.
+out of later comparisons, so nothing that a seller sends can exempt a part. If the call is
+short or nothing varies, the second process repeats it, to see whether earlier calls matter.
 """
 
 import time
@@ -22,6 +23,7 @@ from econode.pool.scheduling.model import Variation, Workload
 
 PARTS_MAX = 200_000
 """The most varying parts that are remembered from a function's earlier studies."""
+_SHORT_SECONDS = 10.0
 _DATE_STEP_SECONDS = 2
 """The resolution of the dates in a zip file."""
 _FILE_CLOCK_LAG_SECONDS = 0.02
@@ -37,25 +39,32 @@ def study(
     would seem to vary, and a partner's path would be accepted.
     """
     worker.close_checks()
+    began_s = time.monotonic()
     first = worker.check(call, endings.make_path)
+    is_short = time.monotonic() - began_s < _SHORT_SECONDS
     next_date_s = (time.time() // _DATE_STEP_SECONDS + 1) * _DATE_STEP_SECONDS
     worker.close_checks()
     try:
         second = worker.check(call, endings.make_path, next_date_s + _FILE_CLOCK_LAG_SECONDS)
+        found = find_variation(call, first, second, tolerance)
+        if found is not None and (is_short or not found.parts):
+            third = worker.check(call, endings.make_path)
+            endings.discard(third.files)
+            changes = Differ(tolerance, found.parts).compare_bodies(second.body, third.body)
+            call.program.keeps_history |= bool(_describe(changes))
     except Interrupted:
         raise
     except FunctionFailed:  # the first run can still show that a seller is wrong
         return first, False
     finally:
         worker.close_checks()
-    found = find_variation(call, first, second, tolerance)
     endings.discard(second.files)
     dispatcher = endings.dispatcher
     if found is None or (found.is_total and dispatcher.scheduler.state.policy.checks == "all"):
         return first, False
     with dispatcher.changed:
         call.program.variation = _merge(call.program.variation, found)
-    return first, True
+    return first, not call.program.keeps_history
 
 
 def find_variation(

@@ -130,6 +130,7 @@ class ContainedSandbox(Sandbox):
             is_given=self.files.is_given,
             is_pinned=False,
             subject="the function",
+            disk_setting="file_bytes_max",
         )
 
     def _prepare_python(self, executable: str) -> tuple[str, list[Mount], list[str]]:

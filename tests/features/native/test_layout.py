@@ -67,7 +67,7 @@ async def test_a_call_gets_what_was_sent_and_the_buyer_hears_of_the_rest(tmp_pat
     [
         lambda: subprocess.run(["cat", "data/b.txt"], check=False).returncode,
         lambda: os.rename("data/b.txt", "moved") or Path("moved").read_text(),
-        lambda: os.rename("data", "moved") or Path("moved/b.txt").read_text(),
+        lambda: os.rename("data", "moved"),
         lambda: os.remove("data/b.txt"),
         lambda: open("data/b.txt") and os._exit(3),  # noqa: SIM115
     ],
@@ -75,7 +75,7 @@ async def test_a_call_gets_what_was_sent_and_the_buyer_hears_of_the_rest(tmp_pat
 )
 async def test_no_way_to_a_placeholder_goes_unnoticed(tmp_path, touch):
     async with selling(tmp_path) as seller:
-        assert await run(seller, touch) == (MISSING, ["data/b.txt"])
+        assert await run(seller, touch, {"data/a.txt": b"a"}) == (MISSING, ["data/b.txt"])
 
 
 async def test_no_call_sees_the_changes_of_the_last_or_misleads_the_node(tmp_path):

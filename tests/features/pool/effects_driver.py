@@ -53,7 +53,7 @@ def run(way):
     with warnings.catch_warnings(record=True) as warned, open_pool(way, main) as pool:
         try:
             result = repr(main.run(pool))
-        except econode.Error as error:
+        except (econode.Error, OSError) as error:
             result = f"failed: {error}"
     report = {
         "result": result,

@@ -88,6 +88,15 @@ def test_without_own_processes_the_call_fails_with_the_reason(lab, tmp_path, nam
     assert found.warns in found.result
 
 
+@pytest.mark.parametrize("name", ["timed_write_beside_the_script", "hundreds_of_files_in_one_call"])
+def test_without_own_processes_checks_pass_and_leave_no_trace(lab, tmp_path, name):
+    expected, found = (run(lab, tmp_path, name, way) for way in ("plain", "partner"))
+    if found.warns:
+        assert found.warnings
+    else:
+        assert (found.result, found.files, found.warnings) == (expected.result, expected.files, [])
+
+
 @pytest.mark.parametrize("is_direct", [True, False])
 def test_a_missed_package_is_sent(lab, monkeypatch, is_direct):
     monkeypatch.setattr(econode.Executor, "_goes_direct", is_direct)
