@@ -87,21 +87,21 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         _Accounts,
         Meta(
             max_length=BLOCKED_MAX,
-            description="PeerIds of accounts whose commands may reach the public internet.",
+            description="PeerIds of accounts whose containers may reach the public internet.",
         ),
     ] = ()
     gpu: Annotated[
         _Accounts,
         Meta(
             max_length=BLOCKED_MAX,
-            description="PeerIds of accounts whose commands may use this machine's GPUs.",
+            description="PeerIds of accounts whose containers may use this machine's GPUs.",
         ),
     ] = ()
     folders: Annotated[
         tuple[Annotated[str, Meta(pattern=rf"^\w+:{FOLDER_NAME}=/", max_length=4_096)], ...],
         Meta(
             max_length=BLOCKED_MAX,
-            description="Each is PEERID:NAME=FOLDER. That account's commands can read the folder at"
+            description="Each is PEERID:NAME=FOLDER. That account can read the folder at"
             " /shared/NAME.",
         ),
     ] = ()
