@@ -94,6 +94,7 @@ def test_auctions_and_their_bids(network, scene, open_page, tmp_path):
     assert check_elsewhere(page, network, tmp_path)["result"]["auction"] == scene.sold
 
 
+@pytest.mark.full
 def test_an_account(network, scene, open_page, tmp_path):
     node = network.nodes[0]
     node.client.cells.write("limits/speed", b"80 <b>")
@@ -181,6 +182,7 @@ def test_anything_is_found_by_a_part_of_its_name(network, scene, open_page, text
     )
 
 
+@pytest.mark.full
 def test_what_is_not_there_is_said_without_an_error(open_page, scene):
     page = open_page()
     go(page, "find/ffffffffffffffff")

@@ -75,6 +75,7 @@ def test_it_is_said_why_there_is_no_result(network, scene, open_page):
     shoot(page, "order-failed")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("button", "grade"), [("Pay for it", "excellent"), ("Reject it", "poor")])
 def test_what_nobody_else_checks_is_judged_here(network, scene, open_page, tmp_path, button, grade):
     name = f"rev-{grade}"

@@ -62,6 +62,7 @@ def tab_to(page, text):
     pytest.fail(f"the keyboard does not reach {text!r}")
 
 
+@pytest.mark.full
 def test_a_node_that_hangs_is_told_from_one_that_needs_nothing(open_page):
     page = open_page()
     page.get_by_text(CALM).wait_for()
@@ -142,6 +143,7 @@ def test_why_did_this_fail(own, open_page):
     assert not re.search("excellent|satisfactory", page.locator("main").inner_text())
 
 
+@pytest.mark.full
 def test_a_job_that_waits_or_whose_function_raised_says_so(own, open_page):
     page, run = open_page(), {"run": "ab" * 16}
     own.ask("POST", "/v1/jobs", body=run | {"name": "means", "kind": "executor", "total": 9})

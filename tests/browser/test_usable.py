@@ -62,6 +62,7 @@ def test_everything_has_a_name_and_headings_have_an_order(open_page, scene):
         assert table.locator("thead th:not([scope])").count() == 0
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_text_stands_out_from_its_ground(open_page, scene, scheme):
     """WCAG 2.2, 1.4.3: 4.5 to 1."""

@@ -38,6 +38,7 @@ def halted(open_page, network, scene):
     return open_halted
 
 
+@pytest.mark.full
 def test_a_halt_stands_wherever_its_tasks_do(halted, scene):
     page, clock = halted()
     alerts = page.locator("section", has=page.get_by_role("heading", name="Attention"))
@@ -52,6 +53,7 @@ def test_a_halt_stands_wherever_its_tasks_do(halted, scene):
     assert f"It waits: its market is halted until {clock}" in page.locator("main").inner_text()
 
 
+@pytest.mark.full
 def test_a_phone_shows_all_of_a_task_without_scrolling_aside(halted, scene):
     page, clock = halted(size=PHONE)
     show(page, "Tasks")

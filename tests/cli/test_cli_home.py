@@ -103,6 +103,7 @@ cli.main()
 """
 
 
+@pytest.mark.full
 def test_an_init_killed_anywhere_can_be_run_again(tmp_path):
     killed = 0
     for step in range(40):

@@ -43,6 +43,7 @@ def test_it_holds_now(path):
     assert run_world(read(path).plan).judge.violations == []
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("path", BITING, ids=lambda path: path.stem)
 def test_it_fails_with_its_defect(path):
     crasher = read(path)

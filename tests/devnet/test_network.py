@@ -75,6 +75,7 @@ def test_a_signal_while_the_nodes_start_leaves_nobody(tmp_path, number):
     wait_until_nobody_is_left(folder)
 
 
+@pytest.mark.full
 def test_nobody_outlives_a_devnet_that_was_killed(tmp_path):
     folder = tmp_path / "net"
     devnet = start("--home", str(folder), "--nodes", "3")

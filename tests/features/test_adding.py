@@ -70,6 +70,7 @@ def test_its_files_keep_the_rules(path, monkeypatch):
         assert rule(PurePosixPath(path), FILES[path]) == []
 
 
+@pytest.mark.full
 @pytest.mark.networks
 def test_its_command_route_service_metric_and_client_work(tmp_path):
     root = tmp_path / "source"

@@ -16,6 +16,7 @@ SPOT = "protocols.economy.tasks.spot"
 TOLERANCE = "protocols.economy.tasks.tolerance"
 
 
+@pytest.mark.full
 def test_attacks_on_packs_break_no_rule_and_blatant_ones_lose_at_once():
     """Small lies lose only on average: `econode sim market --packs` runs enough seeds for that."""
     report = run_pack_seeds(0, 2, 1, lambda _: None)

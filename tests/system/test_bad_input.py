@@ -45,6 +45,7 @@ def fail(node: RealNode, kind: str, *arguments: object, code: int = 1):
     return error
 
 
+@pytest.mark.full
 def test_work_that_cannot_be_done(unchanged: Network, tmp_path):
     node = unchanged.nodes[0]
     file = tmp_path / "input"

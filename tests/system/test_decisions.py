@@ -39,6 +39,7 @@ def wait_counted(node, poll):
     wait_until(lambda: node.python.polls.get(poll)["ballot"]["position"], "a counted ballot", 120)
 
 
+@pytest.mark.full
 def test_a_result_verifies_offline_and_cannot_be_altered(town, tmp_path):
     (light,), first = town.outside, town.nodes[0]
     (names := tmp_path / "voters.txt").write_text(
@@ -61,6 +62,7 @@ def test_a_result_verifies_offline_and_cannot_be_altered(town, tmp_path):
         econode.check_proof(proof.replace(b"[2,0]", b"[0,2]"), genesis)
 
 
+@pytest.mark.full
 def test_the_opener_withdraws_a_poll_before_its_first_ballot(town):
     (light,), first = town.outside, town.nodes[0]
     voters = [light.peer_id, first.peer_id]
@@ -100,6 +102,7 @@ def test_a_representative_carries_the_ballot_of_a_voter_that_has_gone(town):
     wait_counted(light, poll["id"])
 
 
+@pytest.mark.full
 def test_two_members_and_a_standing_consent_change_the_fee_for_all(town):
     (light,), (first, second, *_) = town.outside, town.nodes
     assert "from 1 to 20" in first.econode("rules", "propose", "operation_fee=500").err

@@ -85,6 +85,7 @@ def check_liars(report: dict) -> None:
     assert max(report["scores"][liar] for liar in report["liars"]) < min(honest)
 
 
+@pytest.mark.full
 def test_the_default_job_with_a_liar():
     report = run("--nodes", 4, "--byzantine", 1)
     assert report["tasks"] >= 60

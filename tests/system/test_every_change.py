@@ -460,9 +460,8 @@ def walk(folder: Path, client, *, is_largest: bool) -> None:
     assert not [node for node in network.nodes if "Traceback" in node.read_log()]
 
 
-@pytest.mark.parametrize(
-    "client", [ask_as_person, pytest.param(ask_as_program, marks=pytest.mark.full)]
-)
+@pytest.mark.full
+@pytest.mark.parametrize("client", [ask_as_person, ask_as_program])
 def test_each_change_whose_response_is_lost_is_done_once(tmp_path, client):
     walk(tmp_path, client, is_largest=False)
 

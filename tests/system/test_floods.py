@@ -8,6 +8,7 @@ SECONDS = (5.0, 30.0)
 """On a busy machine a short flood may end before any peer has sent enough to be banned."""
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("misdeed", ["forged"])
 def test_honest_users_are_served_while_others_are_kept_out(misdeed, tmp_path):
     """Times are the benchmark's matter: this machine may have other work."""

@@ -30,6 +30,7 @@ def heir(tmp_path):
     node.end()
 
 
+@pytest.mark.full
 def test_a_committee_outlives_one_home_after_another(village, newcomer, heir):
     first, second, third, gone = village.nodes
     line, other_line, lost = village.invite(GUEST), village.invite(HEIR), gone.peer_id

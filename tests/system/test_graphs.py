@@ -59,8 +59,9 @@ def look(node, graph):
     return shown
 
 
+@pytest.mark.full
 @pytest.mark.timeout(400)  # starts six processes, on a machine that may be busy
-@pytest.mark.parametrize("lines", [6, pytest.param(49, marks=pytest.mark.full)])
+@pytest.mark.parametrize("lines", [6, 49])
 def test_a_graph_outlives_kills_and_is_paid_once(network, tmp_path, lines):
     requester, executor = network.nodes[2], network.nodes[3]
     with econode.connect(requester.home.path) as node:

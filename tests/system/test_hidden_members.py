@@ -59,6 +59,7 @@ def find_link(members, number, other):
     return next(peer for peer in peers if peer.peer_id == members[other][0].peer_id)
 
 
+@pytest.mark.full
 def test_two_hidden_members_need_no_relay_once_they_met(machines, network):
     """Their routers let in what looks like an answer."""
     members = start(network, machines)
@@ -85,6 +86,7 @@ def test_two_hidden_members_need_no_relay_once_they_met(machines, network):
         assert is_direct(one, other)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("machines", [(4, HIDDEN_MACHINES, {3})], indirect=True)
 def test_two_hidden_members_survive_the_loss_of_another(machines, network):
     """They are linked through the two others, since the router of one is strict. The one that dies
@@ -117,6 +119,7 @@ def test_two_hidden_members_survive_the_loss_of_another(machines, network):
     pay(*members[2], position + 3)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("machines", [(5, {5})], indirect=True)
 def test_a_newcomer_behind_a_router_earns_and_becomes_a_member(machines, network, newcomer):
     """By one command on a machine that nobody can dial."""

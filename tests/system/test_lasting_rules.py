@@ -36,6 +36,7 @@ def wait_settled(node, tasks: list[str]) -> None:
         wait_until(lambda task=task: node.client.task(task).state == "settled", task, s_max=90)
 
 
+@pytest.mark.full
 def test_it_switches_while_tasks_run_and_fees_go_round(network):
     first, *others = network.nodes
     assert "semantics" not in msgspec.json.decode(first.home.genesis_path.read_bytes())

@@ -106,6 +106,7 @@ async def test_what_is_refused_costs_nothing_and_says_why(client, network):
     assert node.client.stake(node.peer_id).accounts == before
 
 
+@pytest.mark.full
 async def test_it_outlives_its_node(client, network):
     node = network.nodes[0]
     node.kill()

@@ -19,6 +19,7 @@ def four(tmp_path):
     network.end()
 
 
+@pytest.mark.full
 def test_founders_that_moved_find_each_other(four, newcomer):
     """One after the other, until none is where the genesis says: nobody edits a configuration. An
     invitation tells a newcomer where they are."""

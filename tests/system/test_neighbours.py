@@ -40,6 +40,7 @@ def members(lan, tmp_path_factory):
     network.end()
 
 
+@pytest.mark.full
 def test_members_that_all_move_at_once_find_each_other(lan, members):
     """While they run, and no name or card says where they are then."""
     wait_until(lambda: are_linked(members, lost=0), "all links")
@@ -59,6 +60,7 @@ def are_linked(members, lost):
     )
 
 
+@pytest.mark.full
 def test_who_has_no_invitation_sees_the_network(members):
     """And of its nodes those that speak."""
     asker, _, silent = members

@@ -46,6 +46,7 @@ def test_a_restore_loads_libp2p_where_its_resolver_fails(offline):
     assert "NoResolverConfiguration" in done.stderr
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("offline", ["missing"], indirect=True)
 def test_two_owners_found_and_join_a_network(offline, tmp_path):
     with closing(Lab(tmp_path, ["ann", "bob"], offline)) as lab:

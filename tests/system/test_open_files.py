@@ -5,11 +5,14 @@ import os
 import resource
 import socket
 
+import pytest
+
 from tests.system.network import Network, wait_until
 
 LIMIT = 80
 
 
+@pytest.mark.full
 def test_clients_that_close_nothing_do_not_use_up_a_node(tmp_path):
     network = Network(tmp_path, 1)
     node = network.nodes[0]

@@ -10,6 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 import httpx
+import pytest
 
 from devnet.bench.jobs.lab import Lab
 from devnet.manifest import choose_ports
@@ -82,6 +83,7 @@ def share_the_multicast_port():
     trio.run(talk)
 
 
+@pytest.mark.full
 def test_nodes_work_without_what_only_linux_has(tmp_path):
     if sys.platform != "linux":
         return use_two_nodes(tmp_path)

@@ -48,6 +48,7 @@ NOT_RUN = {
     "python -m devnet.experiments": "it takes minutes",
 }
 """By the beginning of a command."""
+SLOW_EXTRAS = ("graphs.md", "dask.md", "scripts.md", "integrations.md")
 SHARING = (
     *("programs.md", "packs.md", "scripts.md", "graphs.md", "integrations.md"),
     *("models.md", "calls.md", "dask.md", "jobs.md", "dashboard.md", "owner.md"),
@@ -104,7 +105,9 @@ def test_a_page(page, town, tmp_path):
     follow(page, town, tmp_path)
 
 
-@pytest.mark.parametrize("name", SHARING)
+@pytest.mark.parametrize(
+    "name", [pytest.param(x, marks=[pytest.mark.full] * (x in SLOW_EXTRAS)) for x in SHARING]
+)
 def test_a_page_on_the_shared_network(name, shared_town, tmp_path):
     (page,) = (each for each in PAGES if each.name == name)
     follow(page, shared_town, tmp_path)
@@ -154,6 +157,7 @@ def test_two_owners_follow_the_first_tutorial_and_the_readme(tmp_path):
         assert desk.out.strip()
 
 
+@pytest.mark.full
 def test_the_first_program_prints_on_a_devnet_what_its_page_says(tmp_path):
     program, command = list_run(DEVNET)
     (tmp_path / ".venv").symlink_to(ROOT / ".venv")

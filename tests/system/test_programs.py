@@ -62,6 +62,7 @@ def test_a_buyer_that_looks_at_price_and_result(network):
     assert result == "10"
 
 
+@pytest.mark.full
 def test_an_mcp_client(network):
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"  # where `econode` is
     assert run(network.nodes[0], "mcp_client", path=path) == ["['summary', 'word-count']", "6"]

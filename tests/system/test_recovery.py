@@ -40,6 +40,7 @@ def find_gap(node: RealNode, position: int) -> dict:
         position = page["next"]
 
 
+@pytest.mark.full
 def test_a_node_that_was_down_fetches_the_state_and_serves_on(network):
     sleeper, *others = reversed(network.nodes)
     order(network, 1, 0, 5)
@@ -75,6 +76,7 @@ def test_a_node_that_was_down_fetches_the_state_and_serves_on(network):
     assert [len(report["held"]) for report in reports] == [1, 1, 1, 2]
 
 
+@pytest.mark.full
 def test_a_new_follower_begins_with_the_state(network):
     """A node without a ledger that is far behind: its log has the genesis and what follows the
     state."""

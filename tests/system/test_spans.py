@@ -4,6 +4,8 @@ their spans to one collector."""
 import subprocess
 import sys
 
+import pytest
+
 import econode
 from tests.system.network import make_environment, wait_until
 
@@ -57,6 +59,7 @@ def test_a_trace_leads_from_the_caller_through_the_nodes(network, collector):
     assert (link.trace_id, link.span_id) == (whole.span.trace_id, whole.span.span_id)
 
 
+@pytest.mark.full
 def test_a_collector_that_is_away_costs_spans_and_nothing_else(network, collector):
     node = network.nodes[0]
     collector.is_away = True

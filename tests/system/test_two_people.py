@@ -29,6 +29,7 @@ def do(node: RealNode, *arguments: object):
     return json.loads(done.out)
 
 
+@pytest.mark.full
 def test_two_people_found_a_network_by_hand(people, tmp_path):
     alice, bob = people
     for person in people:

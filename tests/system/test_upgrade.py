@@ -85,6 +85,7 @@ def read_fees(node) -> list[tuple[int, int]]:
     ]
 
 
+@pytest.mark.full
 def test_one_newer_member_changes_nothing(network, newer):
     first, *_, last = network.nodes
     with pytest.raises(Problem, match="unknown field `note`"):
@@ -101,6 +102,7 @@ def test_one_newer_member_changes_nothing(network, newer):
     network.check_alive([node.pid for node in network.nodes])
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("number", [1, 2])
 def test_members_are_replaced_while_tasks_run(network, newer, number):
     node, last = network.nodes[number], network.nodes[-1]
@@ -110,6 +112,7 @@ def test_members_are_replaced_while_tasks_run(network, newer, number):
     assert [each.client.status().faults for each in network.nodes] == [0, 0, 0, 0]
 
 
+@pytest.mark.full
 def test_the_new_rule_holds_from_the_switch_on_everywhere(network):
     first, second, third, last = network.nodes
     for node in (first, second):
@@ -139,6 +142,7 @@ def test_the_new_rule_holds_from_the_switch_on_everywhere(network):
     assert f"from position {switch.position + 1} on the log follows version {NEXT}" in refused.err
 
 
+@pytest.mark.full
 def test_the_one_left_behind_stands_still_and_says_why(network):
     first, *_, node = network.nodes
     wait_until(lambda: node.client.status().alarms, "an alarm")
@@ -165,6 +169,7 @@ def test_the_one_left_behind_stands_still_and_says_why(network):
     assert node.client.status().position == position
 
 
+@pytest.mark.full
 def test_it_comes_back_with_the_newer_program(network, newer):
     node = network.nodes[-1]
     assert node.stop() == 0
@@ -178,6 +183,7 @@ def test_it_comes_back_with_the_newer_program(network, newer):
     fail(node, "semantics-passed", "consent", "2")
 
 
+@pytest.mark.full
 def test_there_is_no_way_back(network):
     node = network.nodes[-1]
     older = RealNode(node.home.path)

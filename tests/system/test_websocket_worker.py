@@ -38,6 +38,7 @@ def proxied(tmp_path_factory):
             network.end()
 
 
+@pytest.mark.full
 def test_a_worker_joins_and_works_through_nginx(proxied, newcomer, tmp_path):
     member = proxied.nodes[0].client
     newcomer.environment = proxied.nodes[0].environment
@@ -60,6 +61,7 @@ def test_a_worker_joins_and_works_through_nginx(proxied, newcomer, tmp_path):
     assert "Traceback" not in newcomer.read_log()
 
 
+@pytest.mark.full
 def test_doctor_opens_the_announced_websocket(proxied):
     node, address = proxied.nodes[1], proxied.addresses[1]
     assert f"others dial {address}, which answers from here" in _run_doctor(node)

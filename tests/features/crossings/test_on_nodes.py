@@ -279,6 +279,7 @@ def forge_renewal(town: Town) -> Import:
     return Import(encode_bundle(bundle), ())
 
 
+@pytest.mark.full
 def test_a_contradiction_is_found_and_freezes_the_border(town):
     liar, node = PrivateKey.generate(), town.outside[0]
     work = node.client.at("work")

@@ -71,6 +71,7 @@ main()
 """
 
 
+@pytest.mark.full
 def test_an_executor_that_withholds_its_files_is_not_paid(tmp_path):
     (text := tmp_path / "given.txt").write_bytes(b"a line\n" * 90_000)
     with open_lab(MEMBERS[:2], tmp_path) as lab:

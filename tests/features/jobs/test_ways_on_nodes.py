@@ -110,6 +110,7 @@ def large(tmp_path_factory):
     return path
 
 
+@pytest.mark.full
 def test_a_file_may_be_larger_than_any_input(way, large):
     assert way.cut(large).read_bytes() == large.read_bytes()[-END:]
 

@@ -116,6 +116,7 @@ def test_the_openai_client_chats_streams_and_embeds(network, sell):
     assert not [x for x in network.nodes[1].home.path.glob("*.*") if KEY.encode() in x.read_bytes()]
 
 
+@pytest.mark.full
 def test_the_owner_sees_its_model_and_is_warned_while_the_server_refuses(network, sell):
     def list_warnings():
         return [each for each in seller.client.status().warnings if server.url in each]
@@ -286,6 +287,7 @@ def test_revoking_a_token_ends_its_stream(network, sell, seller):
     wait_until(lambda: server.counts.cut == 1, "the model is stopped")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("victim", ["buyer", "seller"])
 def test_a_kill_in_mid_stream_costs_that_call_alone(network, sell, victim):
     buyer, seller = network.nodes[:2]

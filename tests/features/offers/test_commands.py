@@ -8,6 +8,7 @@ import pytest
 SERVER = Path(__file__).parents[2] / "serving" / "mcp_server.py"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("arguments", "code", "cause"),
     [

@@ -236,6 +236,7 @@ def test_a_node_that_stops_hands_back_its_work_and_loses_nothing(network, folder
         assert serving.end() == 0
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGKILL])
 def test_a_node_that_stops_reveals_its_result_once_it_is_checked(network, folder, number):
     checked = f"checked-{number.value}"  # a new seller would first repeat an earlier task

@@ -69,6 +69,7 @@ async def test_candidates_behind_routers_connect_to_each_other(tmp_path):
             assert not one.node.transport.is_member(other.key.public)
 
 
+@pytest.mark.full
 async def test_partners_go_on_through_one_that_is_no_member(tmp_path):
     async with open_group(tmp_path) as group:
         bob = await group.add("bob")
@@ -145,6 +146,7 @@ async def invite(owner):
     return read_line(service.show(made.id).line)
 
 
+@pytest.mark.full
 async def test_newcomers_join_members_behind_routers_without_the_founder(tmp_path, monkeypatch):
     """The only node that can be dialled is no member, and the genesis names only the founder."""
     async with open_group(tmp_path, checkpoint_batches=10) as group:

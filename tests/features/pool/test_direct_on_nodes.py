@@ -93,6 +93,7 @@ def test_a_job_counts_the_own_machine_beside_the_seller(node, open_pool):
     assert all(began <= ended for each in (own, away) for began, ended in each["spans"])
 
 
+@pytest.mark.full
 def test_the_partner_fits_a_forest_and_a_grid_search(open_pool):
     from sklearn import datasets, ensemble, model_selection, svm
 

@@ -225,6 +225,7 @@ def predict_all(model, given):
     return [x.toarray() if hasattr(x, "toarray") else x for x in outcomes]
 
 
+@pytest.mark.full
 def test_each_estimator_predicts_as_before_or_is_refused():
     from sklearn.utils import all_estimators
 

@@ -97,6 +97,7 @@ def test_a_reloaded_module_reaches_the_process(run):
     assert run(source, rates="def rate(): return 'first'")[0] == ["first", "second one"]
 
 
+@pytest.mark.full
 def test_libraries_that_have_started_threads_do_not_hang(run):
     source = """
         import numpy as np

@@ -197,6 +197,7 @@ def test_ctrl_c_costs_what_spent_says(node, open_pool):
     assert 0 < pool.spent < 10
 
 
+@pytest.mark.full
 @pytest.mark.filterwarnings("ignore:.*this machine alone")
 def test_a_job_ends_while_the_founder_is_frozen(lab, node, open_pool, monkeypatch):
     try:
@@ -271,6 +272,7 @@ def test_a_home_in_place_of_a_client_is_refused():
         econode.Executor(node="~/.econode")
 
 
+@pytest.mark.full
 def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
     def count_failed():
         return len(node.ask("GET", "/v1/tasks", params={"state": "failed"})["tasks"])
@@ -292,6 +294,7 @@ def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
     assert {str(each.message)[:23] for each in recwarn} == {"calls wait for a seller"}
 
 
+@pytest.mark.full
 def test_with_the_founder_off_all_say_so_and_calls_wait(lab, node, recwarn):
     founder = lab.type("seller", "id")["peer_id"]
     lab.wait_trading("buyer")
@@ -317,6 +320,7 @@ def test_with_the_founder_off_all_say_so_and_calls_wait(lab, node, recwarn):
     assert trading["reason"] in waiting
 
 
+@pytest.mark.full
 def test_a_job_goes_on_while_the_second_seller_is_dead(lab, node, recwarn):
     def run():
         (future := pool.submit(abs, -1)).result(60)

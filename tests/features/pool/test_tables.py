@@ -241,6 +241,7 @@ def own(tree):
     )
 
 
+@pytest.mark.full
 @pytest.mark.filterwarnings("ignore")
 @settings(max_examples=300, derandomize=True, deadline=None)
 @given(st.data())

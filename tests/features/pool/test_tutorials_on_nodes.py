@@ -76,7 +76,8 @@ def expected(tmp_path_factory):
 
 
 @pytest.mark.parametrize(
-    "way", ["defaults", "mixed", "partner", pytest.param("tasks", marks=pytest.mark.full)]
+    "way",
+    ["mixed", *(pytest.param(x, marks=pytest.mark.full) for x in ("defaults", "partner", "tasks"))],
 )
 def test_all_tutorials_give_the_same(lab, expected, tmp_path, way):
     names = [name for name in TUTORIALS if way != "partner" or not name.startswith("here_")]

@@ -186,6 +186,7 @@ async def test_going_on_without_a_partner_stops_only_that_partner(tmp_path):
         assert read(ann, ann) == b"not frozen"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("decision", ["founder rejoins", "partner rejoins", "founder resumes"])
 async def test_an_old_copy_of_the_founders_home_stops_both_until_an_owner_decides(
     tmp_path, decision
@@ -384,6 +385,7 @@ async def check_restore(folder, seed):
         assert set().union(*held.values()) - given_up <= await list_amounts(ann)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", range(3))
 async def test_no_payment_is_lost_unasked_and_no_split_is_silent(tmp_path, seed):
     await check_restore(tmp_path, seed)

@@ -61,6 +61,7 @@ def join_from_outside(founder, partner, line):
     wait_until(lambda: founder.client.status().dialable, f"a dial-back: {partner.log_path}")
 
 
+@pytest.mark.full
 def test_with_consent_alone_a_port_is_opened_renewed_and_removed(router, owners):
     founder, _, partner = owners
     assert list_named(up(founder)) == [LOCAL]

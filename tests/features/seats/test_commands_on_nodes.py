@@ -35,6 +35,7 @@ def found_with_earlier_release(ann, bob, program):
     ann.root = bob.root = ROOT
 
 
+@pytest.mark.full
 def test_a_lone_founder_upgrades_and_invitations_carry_its_consent(owners, tmp_path):
     ann, bob, cy, di = owners
     found_with_earlier_release(ann, bob, unpack_release("f276da20", tmp_path))

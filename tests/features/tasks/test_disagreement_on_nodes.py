@@ -149,6 +149,7 @@ def test_a_killed_node_is_told_of_its_pause_and_its_fine(network):
     assert "was paused" in odd.read_log()
 
 
+@pytest.mark.full
 def test_code_that_rejects_every_input_is_paused_by_its_fines(network):
     odd = network.nodes[3]
     (odd.home.path / "broken").touch()

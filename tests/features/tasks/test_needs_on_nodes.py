@@ -22,6 +22,7 @@ def network(tmp_path):
         network.end()
 
 
+@pytest.mark.full
 def test_tasks_go_to_the_machine_that_fits_and_serves_their_buyer(network, tmp_path):
     buyer, large, small, stranger = network.nodes
     echo = ("--command", "cat", "--name", "echo", "--verification", "accepted")

@@ -122,6 +122,7 @@ def test_an_item_that_ends_its_worker_fails_alone_and_fines_nobody(market, buyer
     assert read_free(market, buyer)[1] == burned
 
 
+@pytest.mark.full
 def test_accept_judges_each_item_and_only_refused_ones_go_unpaid(market, buyer):
     seen, burned = [], read_free(market, buyer)[1]
 
@@ -140,6 +141,7 @@ def test_accept_judges_each_item_and_only_refused_ones_go_unpaid(market, buyer):
     assert 10 <= read_free(market, buyer)[1] - burned <= 11 + items  # and the pack's bonus
 
 
+@pytest.mark.full
 def test_a_named_ahead_bounds_the_inputs_in_progress(buyer):
     read, outcomes = [], []
     inputs = (read.append(number) or b"%d" % number for number in range(1_000))
@@ -288,6 +290,7 @@ def check_graph_receipt(market, content):
     return check_receipt(msgspec.convert(content, Receipt), anchor, anchor.time_ms)
 
 
+@pytest.mark.full
 def test_an_item_that_a_graphs_pack_left_out_runs_alone_and_is_in_the_receipt(
     market, buyer, tmp_path
 ):
