@@ -17,6 +17,7 @@ from libp2p.stream_muxer.exceptions import MuxedStreamError
 
 from identity.errors import InvalidBytes
 from node.links.bans import FAULT
+from node.links.bulk_gate import BulkGate
 from node.links.faults import Faults
 from node.links.features import ASK_AGAIN_SECONDS
 from node.links.framing import FrameSplitter, FrameViolation
@@ -47,6 +48,7 @@ peer should get, in bytes. Raises InvalidBytes.
 class _Outbox:
     short: deque[bytes] = field(default_factory=deque)
     long: deque[MakeFrame] = field(default_factory=deque)
+    gate: BulkGate = field(default_factory=BulkGate)
     news: trio.Event = field(default_factory=trio.Event)
     patient: trio.Event = field(default_factory=trio.Event)
     """Set while a frame is held back to share a write with later ones."""
@@ -127,6 +129,11 @@ class SideStreams:
         outbox = self._outboxes.get(peer)
         return sum(map(len, outbox.short)) if outbox else 0
 
+    async def wait_turn(self, peer: bytes, is_urgent: bool, scope: trio.CancelScope | None) -> None:
+        """Wait before sending a piece of bulk data, as `BulkGate.wait` describes."""
+        if (outbox := self._outboxes.get(peer)) is not None:
+            await outbox.gate.wait(is_urgent, scope)
+
     def send(self, peer: bytes, frame: bytes | MakeFrame, *, is_patient: bool = False) -> bool:
         """Queue a frame for the peer; returns False if it is dropped.
 
@@ -143,6 +150,8 @@ class SideStreams:
         if len(queue) >= WAITING_MAX:
             return False
         queue.append(frame)
+        if isinstance(frame, bytes):
+            outbox.gate.note_queued(len(frame))
         outbox.is_idle = False
         (outbox.patient if is_patient else outbox.news).set()
         return True
@@ -167,6 +176,7 @@ class SideStreams:
                 self._declined[connection] = trio.current_time() + ASK_AGAIN_SECONDS
         finally:
             del self._outboxes[peer]
+            outbox.gate.release_all()
             if stream is not None:
                 stream.cut()
         if not is_idle or outbox.short or outbox.long:
@@ -222,12 +232,16 @@ async def _empty(outbox: _Outbox, stream: Any) -> None:
         if outbox.short:
             frames = list(outbox.short)
             outbox.short.clear()
+            await _write_frames(stream, frames)
+            outbox.gate.note_written(sum(map(len, frames)))
         elif outbox.long:
-            frames = [await outbox.long.popleft()()]
+            await _write_frames(stream, [await outbox.long.popleft()()])
         elif outbox.is_over and outbox.is_idle:
             return
         else:
             outbox.news = trio.Event()
             await outbox.news.wait()
-            continue
-        await stream.write(b"".join(part for x in frames for part in (len(x).to_bytes(4), x)))
+
+
+async def _write_frames(stream: Any, frames: list[bytes]) -> None:
+    await stream.write(b"".join(part for x in frames for part in (len(x).to_bytes(4), x)))

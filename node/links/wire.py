@@ -12,8 +12,10 @@ has no socket of its own, and always takes the library's way; so does a WebSocke
 """
 
 import os
+import socket
 import struct
 import time
+from contextlib import suppress
 from typing import Any, Protocol
 
 import trio
@@ -28,6 +30,9 @@ READ_BYTES, PACED_BYTES = 64 * 1024, 8 * 1024
 _PACED_FRAMES_BYTES = 32 * 1024
 PLAIN_BYTES_MAX = 65_535 - 16
 """The most plaintext in one Noise message, beside its authentication tag."""
+_UNSENT_BYTES = 64 * 1024
+"""The data that may wait in the kernel, beside that in flight. No message can overtake it, and
+without a limit it is seconds' worth on a slow line."""
 _WRITE_AGAIN_SECONDS = 0.5
 _LENGTH_BYTES = 2
 _NONCE = struct.Struct("<4xQ")
@@ -105,6 +110,8 @@ class DirectWire:
     def __init__(self, secured: Any) -> None:
         tcp = find_tcp(secured)
         self._socket: trio.socket.SocketType = tcp.stream.socket
+        with suppress(OSError):  # the connection has ended already, or the kernel lacks the option
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES)
         self._framing = tcp.framing if isinstance(tcp, WebSocketStream) else None
         noise = secured.conn.noise_state.noise_protocol
         self._inward, self._outward = noise.cipher_state_decrypt, noise.cipher_state_encrypt

@@ -18,7 +18,7 @@ from node.features.calls.exchanges import BoughtRun, Deal, Exchange, Paid, Unpai
 from node.features.calls.market import Market, make_plain
 from node.features.calls.record_file import RecordFile
 from node.features.calls.totals import Totals
-from node.features.calls.wire import Wire, split
+from node.features.calls.wire import Wire, is_interactive, split
 from node.logger.lines import about
 from node.machine.beat import read_trio_ms
 from node.machine.clock import read_clock_ms
@@ -275,8 +275,9 @@ class Deals:
     ) -> None:
         """Send a call's input from the byte `start` on, for as long as the session lasts."""
         run = exchange.run
+        is_urgent = is_interactive(len(exchange.data or b""), exchange.meter.is_timed)
         for piece, more in split((exchange.data or b"")[start:]):
-            await self._wire.wait_room(deal.seller, len(piece))
+            await self._wire.wait_room(deal.seller, len(piece), is_urgent=is_urgent)
             has_ended = exchange.end is not None or exchange.cancelled_at is not None
             if session is None or deal.session != session or has_ended:
                 return

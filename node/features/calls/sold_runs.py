@@ -15,7 +15,7 @@ from node.features.calls.billing import CHARGE_MS, UNSIGNED_MS_MAX, Billing
 from node.features.calls.kept_results import KEPT_MS, KeptResults
 from node.features.calls.sales import Customer, Follower, SoldRun
 from node.features.calls.wares import CallFailed, Ware, Work
-from node.features.calls.wire import Wire, split
+from node.features.calls.wire import Wire, is_interactive, split
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from protocols.calls import messages
@@ -185,7 +185,8 @@ class SoldRuns:
             while (unsent := self._count_unsent(run)) and not self._billing.withholds(run):
                 run.output = run.output or await self.kept.read(run)
                 size = min(unsent, PIECE_BYTES_MAX)
-                await self._wire.wait_room(run.customer.buyer, size, run.scope)
+                is_urgent = is_interactive(run.output_bytes, run.is_timed)
+                await self._wire.wait_room(run.customer.buyer, size, run.scope, is_urgent=is_urgent)
                 self._send_piece(run)
         except (OSError, InvalidBytes):
             run.failed = CallFailed("failed", "its disk has lost the result")

@@ -23,11 +23,12 @@ from protocols.calls.messages import (
     decode_call_message,
 )
 
-SHORT_WAITING_MAX, LONG_WAITING_MAX = 1_024, 16
-"""A short or a long piece of a body waits while this many frames are queued for the peer. That
+SHORT_WAITING_MAX = 1_024
+"""A short piece of a body waits while this many frames are queued for the peer. That
 keeps space in the queue for bills and signed totals.
 """
 _SHORT_BYTES = 4_096
+_URGENT_BYTES = 1 << 20
 _PAUSE_SECONDS = 0.002
 _IN_FLIGHT_BYTES = 4 << 20
 _M_contra = TypeVar("_M_contra", contravariant=True)
@@ -88,11 +89,18 @@ class Wire:
         self._streams.note_wanted(peer, size, messages)
 
     async def wait_room(
-        self, peer: bytes, size: int, scope: trio.CancelScope | None = None
+        self,
+        peer: bytes,
+        size: int,
+        scope: trio.CancelScope | None = None,
+        *,
+        is_urgent: bool = False,
     ) -> None:
         """Wait until a piece of this size may be sent, or its call's `scope` is cancelled."""
-        waiting_max = SHORT_WAITING_MAX if size <= _SHORT_BYTES else LONG_WAITING_MAX
-        while self._streams.count_waiting(peer) >= waiting_max:
+        if size > _SHORT_BYTES:
+            await self._streams.wait_turn(peer, is_urgent, scope)
+            return
+        while self._streams.count_waiting(peer) >= SHORT_WAITING_MAX:
             if scope is not None and scope.cancel_called:
                 return
             await trio.sleep(_PAUSE_SECONDS)
@@ -113,6 +121,11 @@ class Wire:
                 self.seller.on_away(peer)
             finally:
                 self._is_breaking = False
+
+
+def is_interactive(body_bytes: int, is_timed: bool) -> bool:
+    """Whether a body goes before bulk data, as a chat's does. Functions are paid by time."""
+    return not is_timed and body_bytes <= _URGENT_BYTES
 
 
 def split(data: bytes) -> Iterator[tuple[bytes, bool]]:

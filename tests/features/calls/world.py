@@ -105,6 +105,9 @@ class Streams:
     def note_wanted(self, *_):
         pass
 
+    async def wait_turn(self, *_):
+        pass
+
     def count_waiting(self, peer):
         return 0
 
