@@ -54,9 +54,11 @@ from node.service_set import ServiceSet
 from node.work.executor import Executor
 from protocols import blob_messages
 from protocols.bounded import put_newest
+from protocols.calls.messages import FEATURE as CALLS
 from protocols.committee import Committee
 from protocols.economy.chain import Chain
 from protocols.economy.operations.receipts import check_receipt
+from protocols.files.messages import FEATURE as FILES
 from protocols.genesis import MAIN_COMMITTEE, Founding, Genesis, compute_committee_id
 from protocols.messages import FRAME_BYTES_MAX, Hop
 from protocols.pbft.core import Core
@@ -144,6 +146,7 @@ class NodeContext:
             relay_limits=_read_limits(self.config),
             list_own=self._list_direct,
             is_bonded=self._is_bonded,
+            compressed=(CALLS, FILES) if self.config.network.compress else (),
         )
 
     @property

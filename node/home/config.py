@@ -115,6 +115,13 @@ class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " buys and sells tasks, and does nothing else. `econode join --light` sets it.",
         ),
     ] = False
+    compress: Annotated[
+        bool,
+        Meta(
+            description="Compress files, and the inputs and results of calls, on connections where"
+            " that is faster. Both ends must allow it.",
+        ),
+    ] = True
 
 
 class RelaySection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):

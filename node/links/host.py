@@ -598,16 +598,19 @@ class Host:
         """Call `handler` with each stream of `protocol` that a peer opens."""
         self.libp2p.set_stream_handler(TProtocol(protocol), handler)
 
-    async def open_stream(self, connection: Any, protocol: str) -> Any:
-        """A stream of `protocol` on `connection`; raises DialError."""
+    async def open_stream(self, connection: Any, protocol: str, *older: str) -> Any:
+        """A stream of `protocol`, or else of the first accepted of `older`; raises DialError."""
         stream = await connection.new_stream()
         try:
-            await self.libp2p.multiselect_client.select_one_of(
-                [TProtocol(protocol)], MultiselectCommunicator(stream), STREAM_OPEN_SECONDS_MAX
+            chosen = await self.libp2p.multiselect_client.select_one_of(
+                [TProtocol(each) for each in (protocol, *older)],
+                MultiselectCommunicator(stream),
+                STREAM_OPEN_SECONDS_MAX,
             )
         except Exception as error:  # as in `dial`
             await stream.reset()
             raise DialError(f"{NO_STREAM}: {name_cause(error)}") from error
+        stream.set_protocol(chosen)
         return stream
 
     async def close(self) -> None:

@@ -9,6 +9,7 @@ import logging
 from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -22,9 +23,11 @@ from node.links.faults import Faults
 from node.links.features import ASK_AGAIN_SECONDS
 from node.links.framing import FrameSplitter, FrameViolation
 from node.links.host import STREAM_OPEN_SECONDS_MAX, Host, read_public_key
-from node.links.wire import READ_BYTES
+from node.links.speed import BULK_BYTES
+from node.links.wire import READ_BYTES, measure_rate
 from node.links.yamux import BYTE_SECONDS, READ_SECONDS, SILENCE_SECONDS_MAX
 from node.logger.lines import about
+from protocols import compression
 
 logger = logging.getLogger("econode.links")
 
@@ -33,6 +36,9 @@ WAITING_MAX = 2_048
 IDLE_SECONDS = 60.0
 """A stream that is idle for this long is closed, at the latest after twice the time."""
 PATIENT_SECONDS = 0.005
+FAST_BYTES_PER_SECOND = 100_000_000
+"""On a faster connection, compressing data takes longer than sending it."""
+_READ_BYTE_SECONDS = BYTE_SECONDS + READ_SECONDS / READ_BYTES
 
 MakeFrame = Callable[[], Awaitable[bytes]]
 """A function that builds a long frame just before it is written, so that queued long frames take no
@@ -55,12 +61,14 @@ class _Outbox:
     is_idle: bool = False
     """Whether nothing was sent since the last idle check."""
     is_over: bool = False
+    may_compress: bool = False
 
 
 class SideStreams:
     """One feature's streams to all peers.
 
-    `on_away` is called with a peer that cannot be reached, or whose stream broke.
+    `on_away` is called with a peer that cannot be reached, or whose stream broke. With
+    `compresses`, frames may be compressed if the peer agrees; they must then be CBOR.
     """
 
     def __init__(
@@ -72,6 +80,7 @@ class SideStreams:
         frame_bytes_max: int,
         on_frame: OnFrame,
         on_away: Callable[[bytes], None],
+        compresses: bool = False,
     ) -> None:
         self._host, self._protocol, self._allow, self._faults = host, protocol, allow, faults
         self._frame_bytes_max, self._on_frame, self._on_away = frame_bytes_max, on_frame, on_away
@@ -83,6 +92,10 @@ class SideStreams:
         self.meet: Callable[[bytes], Awaitable[None]] | None = None
         """Awaited before an unknown peer is refused; it may find out that the peer is allowed."""
         host.serve(protocol, self._read)
+        self._offered = [protocol]
+        if compresses:
+            self._offered.insert(0, protocol + compression.PROTOCOL_SUFFIX)
+            host.serve(self._offered[0], partial(self._read, may_expand=True))
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Write until cancelled."""
@@ -117,7 +130,7 @@ class SideStreams:
         """
         connection = self._host.get_connection(peer)
         if connection is not None and (pace := connection.muxed_conn.find_pace()) is not None:
-            pace.forgive(size * (BYTE_SECONDS + READ_SECONDS / READ_BYTES) + reads * READ_SECONDS)
+            pace.forgive(size * _READ_BYTE_SECONDS + reads * READ_SECONDS)
 
     def count_waiting(self, peer: bytes) -> int:
         """The short frames that wait for a peer."""
@@ -160,7 +173,9 @@ class SideStreams:
         connection, stream, is_idle = self._host.get_connection(peer), None, False
         began_s = trio.current_time()
         try:
-            stream = (await self._host.open_stream(connection, self._protocol)).muxed_stream
+            opened = await self._host.open_stream(connection, *self._offered)
+            stream = opened.muxed_stream
+            outbox.may_compress = opened.get_protocol() != self._protocol
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(stream.read, 1)  # raises as soon as the stream ends
                 nursery.start_soon(_keep_time, outbox)
@@ -182,7 +197,7 @@ class SideStreams:
         if not is_idle or outbox.short or outbox.long:
             self._on_away(peer)
 
-    async def _read(self, net_stream: Any) -> None:
+    async def _read(self, net_stream: Any, may_expand: bool = False) -> None:
         peer, stream = read_public_key(net_stream.muxed_conn.peer_id), net_stream.muxed_stream
         if peer is not None and self.meet is not None and not self._allow(peer):
             await self.meet(peer)
@@ -199,6 +214,8 @@ class SideStreams:
             with scope:
                 while True:
                     for frame in splitter.feed(await stream.read(self._frame_bytes_max)):
+                        if may_expand and compression.is_compressed(frame):
+                            frame = await _expand(stream, frame, self._frame_bytes_max)
                         stream.widen(await self._on_frame(peer, frame))
         except (FrameViolation, InvalidBytes) as error:
             self._faults.note(peer, f"stream closed: {error}", FAULT)
@@ -232,10 +249,10 @@ async def _empty(outbox: _Outbox, stream: Any) -> None:
         if outbox.short:
             frames = list(outbox.short)
             outbox.short.clear()
-            await _write_frames(stream, frames)
+            await _write_frames(stream, frames, outbox.may_compress)
             outbox.gate.note_written(sum(map(len, frames)))
         elif outbox.long:
-            await _write_frames(stream, [await outbox.long.popleft()()])
+            await _write_frames(stream, [await outbox.long.popleft()()], outbox.may_compress)
         elif outbox.is_over and outbox.is_idle:
             return
         else:
@@ -243,5 +260,29 @@ async def _empty(outbox: _Outbox, stream: Any) -> None:
             await outbox.news.wait()
 
 
-async def _write_frames(stream: Any, frames: list[bytes]) -> None:
-    await stream.write(b"".join(part for x in frames for part in (len(x).to_bytes(4), x)))
+async def _write_frames(stream: Any, frames: list[bytes], may_compress: bool) -> None:
+    plain_bytes = sum(map(len, frames))
+    if may_compress:
+        frames = [await _compress(stream, frame) for frame in frames]
+    data = b"".join(part for x in frames for part in (len(x).to_bytes(4), x))
+    await stream.write(data)
+    if plain_bytes >= BULK_BYTES:
+        stream.conn.speed.note(measure_rate(stream.conn.secured_conn), plain_bytes, len(data))
+
+
+async def _compress(stream: Any, frame: bytes) -> bytes:
+    is_short = len(frame) < compression.PLAIN_BYTES_MIN
+    if is_short or stream.conn.speed.estimate_wire_rate() > FAST_BYTES_PER_SECOND:
+        return frame
+    await trio.lowlevel.checkpoint()  # a frame takes about a millisecond, too little for a thread
+    return compression.compress_if_smaller(frame)
+
+
+async def _expand(stream: Any, frame: bytes, size_max: int) -> bytes:
+    """Decompress a frame. A non-member is charged as if it had sent all those bytes."""
+    if (pace := stream.conn.find_pace()) is None:
+        await trio.lowlevel.checkpoint()
+    else:
+        saved_bytes = compression.read_plain_size(frame, size_max) - len(frame)
+        await pace.wait(max(0, saved_bytes) * _READ_BYTE_SECONDS)
+    return compression.expand(frame, size_max)

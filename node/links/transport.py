@@ -99,6 +99,7 @@ class Transport:
         relay_limits: how far this node relays for allowed peers; not at all without.
         list_own: where others dial this node, if not at the addresses listened on.
         is_bonded: which accounts displace others when this node has no room for all.
+        compressed: the features whose side streams offer and accept compression.
     """
 
     _admits_strangers = _has_taken = False
@@ -122,7 +123,9 @@ class Transport:
         relay_limits: RelayLimits | None = None,
         list_own: Callable[[], Iterable[str]] | None = None,
         is_bonded: Callable[[bytes], bool] = lambda _key: False,
+        compressed: Container[str] = (),
     ) -> None:
+        self._compressed = compressed
         self._seed, self._listen, self._frame_bytes_max = seed, list(listen), frame_bytes_max
         self._allow, self._is_member_key = allow, is_member
         self.public_key = PrivateKey(seed).public
@@ -259,6 +262,11 @@ class Transport:
         """The peers whose link is up, each with the link's connection."""
         return {peer: x.connection for peer, x in self._links.items() if x.connection is not None}
 
+    def estimate_speed(self, peer: bytes) -> int:
+        """The bytes a second at which bulk data has lately gone to a peer; 0 if unknown."""
+        connection = self._host.get_connection(peer)
+        return 0 if connection is None else int(connection.muxed_conn.speed.estimate_data_rate())
+
     def find_dialled(self, peer: bytes) -> str:
         """The address at which this node dialled an open connection to a peer; empty if none."""
         return self._host.find_dialled(peer)
@@ -322,7 +330,14 @@ class Transport:
         """Create separate streams for a feature's frames of up to `bytes_max` bytes."""
         protocol = self.protocol.removesuffix("frames") + feature
         return SideStreams(
-            self._host, protocol, self._allow, self.faults, bytes_max, on_frame, on_away
+            self._host,
+            protocol,
+            self._allow,
+            self.faults,
+            bytes_max,
+            on_frame,
+            on_away,
+            compresses=feature in self._compressed,
         )
 
     def repeat(self, peer: bytes, frame: bytes) -> bool:

@@ -23,6 +23,7 @@ from libp2p.io.exceptions import ConnectionClosedError
 
 from node.links.circuit import RelayedStream
 from node.links.rate import Pace
+from node.links.speed import read_delivery_rate
 from node.links.websocket import WebSocketStream
 
 LIBRARY_VARIABLE = "ECONODE_LIBRARY_LINKS"
@@ -76,6 +77,12 @@ def find_relay(secured: Any) -> str:
     """The address of the relay that the connection goes through; empty for a direct one."""
     below = find_tcp(secured)
     return below.address if isinstance(below, RelayedStream) else ""
+
+
+def measure_rate(secured: Any) -> int:
+    """The connection's delivery rate in bytes a second; 0 if unknown, as through a relay."""
+    below = find_tcp(secured)
+    return 0 if isinstance(below, RelayedStream) else read_delivery_rate(below.stream.socket)
 
 
 def cut(secured: Any) -> None:

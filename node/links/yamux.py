@@ -48,6 +48,7 @@ from libp2p.stream_muxer.yamux.yamux import (
 
 from node.links.poller import Polled
 from node.links.rate import Pace, RateLimit
+from node.links.speed import Speed
 from node.links.stream import HEADER, BoundedStream
 from node.links.wire import DirectWire, cut, find_relay, open_wire
 from node.logger.lines import about
@@ -107,6 +108,7 @@ class BoundedYamux(Yamux):
         send, receive = trio.open_memory_channel[YamuxStream](INBOUND_STREAMS_MAX)
         self.new_stream_send_channel, self.new_stream_receive_channel = send, receive
         self._wire = open_wire(secured_conn)
+        self.speed = Speed()
         self.dialled = ""
         """The address at which this node dialled the peer; empty if it did not."""
         self.relay = find_relay(secured_conn)

@@ -13,6 +13,7 @@ import msgspec
 import zstandard
 
 from identity.errors import InvalidSchema
+from protocols.compression import expand, read_plain_size
 
 FEATURE = "commands"
 WARE = hashlib.sha256(b"econode/commands/1").digest()
@@ -164,21 +165,15 @@ def encode(message: msgspec.Struct, level: int = 3) -> bytes:
 
 def read_size(data: bytes) -> int:
     """The size of a message once it is unpacked. Raises InvalidSchema."""
-    try:
-        size = zstandard.frame_content_size(data)
-    except zstandard.ZstdError as error:
-        raise InvalidSchema(f"a message about a command cannot be read: {error}") from None
-    if not 0 <= size <= MESSAGE_BYTES_MAX:
-        raise InvalidSchema(f"expected at most {MESSAGE_BYTES_MAX} bytes, got {size}")
-    return size
+    return read_plain_size(data, MESSAGE_BYTES_MAX)
 
 
 def decode(data: bytes, kind: Any) -> Any:
     """Decode a message of the type `kind`. Raises InvalidSchema."""
-    read_size(data)
+    plain = expand(data, MESSAGE_BYTES_MAX)
     try:
-        return msgspec.msgpack.decode(zstandard.decompress(data), type=kind)
-    except (zstandard.ZstdError, msgspec.DecodeError, ValueError, RecursionError) as error:
+        return msgspec.msgpack.decode(plain, type=kind)
+    except (msgspec.DecodeError, ValueError, RecursionError) as error:
         raise InvalidSchema(f"a message about a command cannot be read: {error}") from None
 
 

@@ -24,6 +24,7 @@ from node.features.models.response_events import ResponseEvents
 from node.features.models.response_requests import translate_request
 from node.features.models.server_errors import read_rejection
 from node.features.models.usage import read_report
+from protocols import compression
 from protocols.calls import messages
 from protocols.calls.accounts import Account
 from protocols.calls.listing import SellerListing
@@ -175,3 +176,11 @@ def read_response(data):
 def make_responses():
     head = b'[200, {"econode-price": "1"}]\n'
     return [b"\x82\x20" + head + b"ok", b"\x82\x7e\x00\xe6" + head + bytes(200)]
+
+
+def make_compressed() -> list[bytes]:
+    return [compression.compress_if_smaller(each * 8) for each in make_messages()[:4]]
+
+
+def expand_frame(data: bytes) -> None:
+    assert len(compression.expand(data, 65_536)) <= 65_536

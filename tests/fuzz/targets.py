@@ -378,6 +378,7 @@ TARGETS: dict[str, Target] = {
     "following": Target(economy.follow_members, (InvalidBytes,), economy.list_told),
     "briefed_task": Target(load_task, (InvalidBytes,), economy.list_briefed_tasks),
     "file_message": Target(file_messages.decode_file_message, (InvalidBytes,), make_file_messages),
+    "compressed_frame": Target(calls.expand_frame, (InvalidBytes,), calls.make_compressed),
     "call_message": Target(decode_call_message, (InvalidBytes,), calls.make_messages),
     "manifest": Target(decode_manifest, (InvalidBytes,), programs.make_manifests),
     "command_message": Target(programs.read_message, (InvalidBytes,), programs.make_messages),

@@ -26,7 +26,7 @@ async def test_a_side_stream_that_is_reset_at_the_stop():
             write=lambda _: trio.sleep_forever(),
             cut=lambda: cuts.append(True),
         )
-        return SimpleNamespace(muxed_stream=stream)
+        return SimpleNamespace(muxed_stream=stream, get_protocol=lambda: "/side")
 
     connection = Mock(is_closed=False)
     host = SimpleNamespace(
