@@ -122,6 +122,14 @@ class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " that is faster. Both ends must allow it.",
         ),
     ] = True
+    swap_chunks: Annotated[
+        bool,
+        Meta(
+            description="Let sellers that get the same file with direct calls fetch its parts from"
+            " each other. That spares the buyer's uplink, and uses the sellers'. Applies to this"
+            " node in both roles.",
+        ),
+    ] = True
 
 
 class RelaySection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):

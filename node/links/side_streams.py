@@ -114,6 +114,10 @@ class SideStreams:
         until = self._declined.get(connection)
         return until is None or trio.current_time() >= until
 
+    def is_direct(self, peer: bytes) -> bool:
+        """Whether the peer is connected without a relay."""
+        return self._host.get_direct(peer) is not None
+
     def is_responsive(self, peer: bytes) -> bool:
         """Whether the peer is connected and not silent. A dead connection stays open a while."""
         connection = self._host.get_connection(peer)

@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 
 import trio
+from msgspec import UNSET, UnsetType
 
 from crdt.facts.tasks import FileRef
 from identity import schema
@@ -25,6 +26,7 @@ from node.logger.lines import about
 from node.machine.clock import read_timer_ms
 from node.replication import file_store
 from node.replication.file_store import FileStore, NoRoom
+from protocols.bounded import put_newest
 from protocols.files import fetching
 from protocols.files.messages import (
     FEATURE,
@@ -35,8 +37,10 @@ from protocols.files.messages import (
     FileHold,
     FileRefuse,
     FileWant,
+    SwapGroup,
     decode_file_message,
 )
+from protocols.files.swapping import SWAPPED_BYTES_MIN, Recipients, encode_states
 from protocols.files.tree import CHUNK_BYTES, count_chunks
 
 logger = logging.getLogger("econode.blobs")
@@ -54,6 +58,9 @@ OTHERS_BYTES_PER_SECOND_MAX = 64 << 20
 ANSWER_SECONDS_MAX = 3.0
 UNWANTED_SECONDS_MAX = 30.0
 """How long a fetch continues after its last caller has stopped waiting."""
+CO_SELLERS_MAX = 16
+_CO_SELLER_SECONDS = 600.0
+"""Co-sellers stay connected for this long after the last request, for their buyer's next file."""
 _ASLEEP_MS = 2_000
 """A gap of this length between two ticks means that this node was stopped or asleep."""
 _LOOK_SECONDS = 1.0
@@ -71,12 +78,14 @@ class _Job:
     `written` has the indexes of the chunks on disk; it is None until those left by an earlier
     attempt have been verified. `is_patient`: this node needs the file itself, and does not merely
     hold it for another. `outage_waiters` are those of the `waiters` that wait for unreachable
-    holders, and `away_s` is the time that the download has been granted for that.
+    holders, and `away_s` is the time that the download has been granted for that. `buyer` is the
+    holder that may name co-sellers, with which chunks are then swapped.
     """
 
     wanted_at: float
     holders: list[bytes] = field(default_factory=list)
     is_patient: bool = False
+    buyer: bytes | None = None
     waiters: int = 0
     outage_waiters: int = 0
     was_outage_awaited: bool = False
@@ -117,12 +126,23 @@ class _Job:
 
 class FileTransfers:
     """All file transfers of a node. `holds_files` says whether the node is a member of any
-    committee, and so stores files on request.
+    committee, and so stores files on request. `swaps` lets it swap chunks with co-sellers, and
+    introduce its own sellers to each other.
     """
 
     def __init__(
-        self, store: FileStore, transport: Transport, holds_files: Callable[[], bool]
+        self,
+        store: FileStore,
+        transport: Transport,
+        holds_files: Callable[[], bool],
+        swaps: bool = True,
     ) -> None:
+        self._swaps = swaps
+        self.recipients = Recipients()
+        self._co_sellers: dict[bytes, float] = {}
+        """When each co-seller was last needed."""
+        self.on_co_seller: Callable[[], None] = lambda: None
+        """Called when a co-seller has to be dialled."""
         self._store, self._transport, self._holds_files = store, transport, holds_files
         self._streams = transport.open_side(FEATURE, MESSAGE_BYTES_MAX, self._take, self._on_away)
         self._fetches = fetching.Fetches()
@@ -180,6 +200,11 @@ class FileTransfers:
         """The holders of the downloads that have met an outage, and wait it out."""
         return sorted({peer for job in self._jobs.values() if job.away_s for peer in job.holders})
 
+    def list_co_sellers(self) -> list[bytes]:
+        """The co-sellers to stay connected to."""
+        oldest_s = trio.current_time() - _CO_SELLER_SECONDS
+        return sorted(peer for peer, needed_s in self._co_sellers.items() if needed_s > oldest_s)
+
     def count_fetched_bytes(self, file: FileRef) -> int:
         job, entry = self._jobs.get(file), self._store.entries.get(file)
         chunks = len(job.written) if job and job.written else entry.chunks if entry else 0
@@ -193,12 +218,14 @@ class FileTransfers:
         *,
         is_patient: bool = True,
         away_s: float = 0.0,
+        is_from_buyer: bool = False,
     ) -> Path:
         """The path of the whole file, which is fetched unless it is here. Raises FileUnavailable
         or NoRoom.
 
         `away_s` is how long to wait, in all, while no holder is reachable. If it is given, neither
         that time nor this node's sleep counts against the timeouts for holders that send nothing.
+        With `is_from_buyer`, the sponsor may name other sellers that have parts of the file.
         """
         if (path := self._find(file)) is not None:
             return path
@@ -211,6 +238,8 @@ class FileTransfers:
             except OSError as error:
                 raise FileUnavailable(f"it cannot be stored: {error.strerror}") from None
             job = self._jobs[file] = _Job(trio.current_time())
+            if is_from_buyer and self._swaps and file.size >= SWAPPED_BYTES_MIN:
+                job.buyer = sponsor
             self._nursery.start_soon(self._work, file, job)
             self._has_jobs.set()
         known = dict.fromkeys([*job.holders, *holders])
@@ -305,8 +334,7 @@ class FileTransfers:
         for action in actions:
             match action:
                 case fetching.Send(peer, message):
-                    is_sent = self._streams.send(peer, schema.encode(message))
-                    if not is_sent and isinstance(message, FileWant):
+                    if not self._request(peer, message) and isinstance(message, FileWant):
                         away.add(peer)
                 case fetching.Write(chunk):
                     chunks.append(chunk)
@@ -324,6 +352,44 @@ class FileTransfers:
             self._on_away(peer)
         return chunks
 
+    def _request(self, peer: bytes, message: FileAsk | FileWant) -> bool:
+        if self._fetches.is_co_seller(message.file, peer):
+            put_newest(self._co_sellers, peer, trio.current_time(), CO_SELLERS_MAX)
+            if not self._streams.is_direct(peer):  # the relay is usually the buyer itself
+                return False
+        elif isinstance(message, FileAsk) and peer == self._jobs[message.file].buyer:
+            message = FileAsk(message.file, swaps=True)
+        return self._streams.send(peer, schema.encode(message))
+
+    def _answer_ask(self, peer: bytes, ask: FileAsk) -> None:
+        file = ask.file
+        groups = self.recipients.introduce(file, peer) if ask.swaps and self._swaps else {}
+        for seller, group in groups.items():
+            self._streams.send(seller, self._describe(file, group))
+        if self._fetches.is_co_seller(file, peer):
+            chunks = self._count_served(file)
+            further = encode_states(
+                chunks, self._get_written(file), self._fetches.list_coming(file)
+            )
+            self._streams.send(
+                peer, schema.encode(FileHave(file, chunks, file in self._holds, further=further))
+            )
+        elif peer not in groups:
+            self._streams.send(peer, self._describe(file))
+
+    def _take_have(self, peer: bytes, have: FileHave) -> None:
+        self._tell(peer, [have.file], have)
+        job = self._jobs.get(have.file)
+        is_from_buyer = job is not None and peer == job.buyer
+        if (
+            is_from_buyer
+            and have.group
+            and (asks := self._fetches.join_group(have.file, have.group))
+        ):
+            self._do(asks)
+            self.on_co_seller()
+        self._do(self._fetches.on_have(peer, have, read_timer_ms()))
+
     def _on_away(self, peer: bytes) -> None:
         self._tell(peer, list(self._listeners.get(peer, ())), None)
         self._do(self._fetches.on_away(peer, read_timer_ms()))
@@ -340,17 +406,16 @@ class FileTransfers:
         bytes. Raises InvalidBytes.
         """
         match message := decode_file_message(frame):
-            case FileAsk(file):
-                self._streams.send(peer, self._describe(file))
+            case FileAsk():
+                self._answer_ask(peer, message)
             case FileWant(file, index):
                 self._streams.send(peer, partial(self._make_chunk, peer, file, index))
             case FileHold(file):
                 self._streams.send(peer, self._consider(peer, file))
             case FileRefuse(file):
                 self._tell(peer, [file], message)
-            case FileHave(file):
-                self._tell(peer, [file], message)
-                self._do(self._fetches.on_have(peer, message, read_timer_ms()))
+            case FileHave():
+                self._take_have(peer, message)
             case FileChunk():
                 self.received_bytes += len(message.data)
                 for chunk in self._do(self._fetches.on_chunk(peer, message, read_timer_ms())):
@@ -384,11 +449,16 @@ class FileTransfers:
             return 0
         return entry.chunks
 
-    def _describe(self, file: FileRef) -> bytes:
-        return schema.encode(FileHave(file, self._count_served(file), file in self._holds))
+    def _get_written(self, file: FileRef) -> set[int]:
+        """The chunks on disk of a file that is being fetched from a buyer."""
+        job = self._jobs.get(file)
+        return job.written if job and job.buyer and job.written else set()
+
+    def _describe(self, file: FileRef, group: SwapGroup | UnsetType = UNSET) -> bytes:
+        return schema.encode(FileHave(file, self._count_served(file), file in self._holds, group))
 
     async def _make_chunk(self, peer: bytes, file: FileRef, index: int) -> bytes:
-        if index >= self._count_served(file):
+        if index >= self._count_served(file) and index not in self._get_written(file):
             return self._describe(file)
         try:
             path = self._store.locate(file)

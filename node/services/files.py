@@ -53,7 +53,10 @@ class Files:
         self._node, me = node, node.key.public
         quota, is_member = node.config.storage.file_store_bytes_max, self._is_member
         self.store = FileStore(node.home.path / FOLDER, quota, me, is_member, self.list_needed)
-        self.transfers = FileTransfers(self.store, node.transport, partial(is_member, me))
+        self.transfers = FileTransfers(
+            self.store, node.transport, partial(is_member, me), node.config.network.swap_chunks
+        )
+        self.transfers.on_co_seller = self._dial
         self.used: dict[bytes, set[FileRef]] = {}
         """For each open task, the files that must be kept for it: those that its runs returned, and
         the decrypted copies that they read.
@@ -77,9 +80,12 @@ class Files:
                 while True:
                     await trio.sleep(LOOK_SECONDS)
                     self._release()
-                    self._node.dial("files", self.transfers.list_awaited())
+                    self._dial()
         finally:  # a stopped node keeps no decrypted copy
             self._remove_copies(set().union(*self.used.values()))
+
+    def _dial(self) -> None:
+        self._node.dial("files", self.transfers.list_awaited() + self.transfers.list_co_sellers())
 
     def list_samples(self) -> Iterator[Sample]:
         yield "econode_file_store_bytes", (), self.store.count_bytes()

@@ -3,7 +3,7 @@
 The receiver controls the transfer. It asks every possible holder how much it has, and then each for
 the lowest chunks that nobody was asked for. So a file grows from its start, and a node can pass on
 what it has while it fetches the rest. A peer that sends a chunk with a bad Merkle path is dropped
-from that fetch.
+from that fetch. Sellers that share a buyer choose their chunks as `swapping` describes.
 
 Consensus shares the connection, and waits behind the chunks in flight. So each peer's window of
 outstanding chunks grows only while their delay stays near the lowest that was seen.
@@ -13,7 +13,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from crdt.facts.tasks import FileRef
-from protocols.files.messages import FileAsk, FileChunk, FileHave, FileWant
+from protocols.files.messages import GROUP_MAX, FileAsk, FileChunk, FileHave, FileWant, SwapGroup
+from protocols.files.swapping import Swap
 from protocols.files.tree import CHUNK_BYTES, count_chunks, is_chunk
 
 HOLDERS_MAX = 32
@@ -87,6 +88,11 @@ class _Fetch:
     """How often each holder's requests have timed out since the last chunk arrived."""
     asked: dict[int, dict[bytes, int]] = field(default_factory=dict)
     """By index and peer, when the chunk was asked for."""
+    swap: Swap | None = None
+    """Set once there are co-sellers. They stand in `holders` with 0 chunks."""
+
+    def is_co_seller(self, peer: bytes) -> bool:
+        return self.swap is not None and peer in self.swap.held
 
     def is_withheld(self) -> bool:
         """Whether every peer with a missing chunk keeps timing out. Other files then go first."""
@@ -105,10 +111,12 @@ class _Line:
     window: int = 2
     owed: int = 0
     least_ms: int = CHUNK_MS_MAX
+    latest_ms: int = 0
     chunk_ms: int = 0
     """When the last verified chunk from this peer arrived."""
 
     def note_delay(self, delay_ms: int) -> None:
+        self.latest_ms = delay_ms
         self.least_ms = min(self.least_ms, delay_ms)
         if delay_ms <= self.least_ms + QUEUE_MS_MAX:
             self.window = min(self.window + 1, WINDOW_CHUNKS_MAX)
@@ -155,12 +163,37 @@ class Fetches:
             return actions
         fetch.is_patient |= is_patient
         for peer in peers:
+            if fetch.swap is not None:
+                fetch.swap.held.pop(peer, None)  # a co-seller becomes an ordinary holder
             is_known = peer in fetch.holders or peer in fetch.liars
             if not is_known and len(fetch.holders) + len(fetch.liars) < HOLDERS_MAX:
                 fetch.holders[peer] = 0 if fetch.holders else fetch.first + 1
                 fetch.deadline_ms = max(fetch.deadline_ms, now_ms + SEARCH_MS_MAX)
                 actions.append(Send(peer, FileAsk(file)))
         return actions + self._fill(now_ms)
+
+    def join_group(self, file: FileRef, group: SwapGroup) -> list[Action]:
+        """Swap chunks with the co-sellers that the file's buyer has named."""
+        if (fetch := self._fetches.get(file)) is None:
+            return []
+        swap = fetch.swap = fetch.swap or Swap(fetch.have)
+        swap.group = group
+        actions: list[Action] = []
+        for peer in group.others:
+            is_known = peer in fetch.holders or peer in fetch.liars
+            if not is_known and len(swap.held) < GROUP_MAX - 1:
+                fetch.holders[peer] = 0
+                swap.held[peer] = set()
+                actions.append(Send(peer, FileAsk(file)))
+        return actions
+
+    def is_co_seller(self, file: FileRef, peer: bytes) -> bool:
+        return file in self._fetches and self._fetches[file].is_co_seller(peer)
+
+    def list_coming(self, file: FileRef) -> set[int]:
+        """The chunks of a running fetch for which others than co-sellers have been asked."""
+        fetch = self._fetches[file]
+        return {x for x, peers in fetch.asked.items() if not all(map(fetch.is_co_seller, peers))}
 
     def cancel(self, file: FileRef) -> None:
         fetch = self._fetches.pop(file, None)
@@ -174,6 +207,9 @@ class Fetches:
         fetch = self._fetches.get(have.file)
         if fetch is None or peer not in fetch.holders:
             return []
+        if fetch.swap is not None and fetch.is_co_seller(peer):
+            fetch.swap.note_report(peer, have, fetch.first, now_ms)
+            return self._fill(now_ms)
         self._take_back(fetch, peer, have.chunks)
         if have.chunks > fetch.first and not fetch.was_found:
             fetch.was_found, fetch.deadline_ms = True, now_ms + STALL_MS_MAX
@@ -203,13 +239,16 @@ class Fetches:
             self._lines[asked].owed -= 1
             # Another peer was faster. Ask this one for no more chunks until it reports again.
             if asked != peer:
-                self._take_back(fetch, asked)
-                fetch.holders[asked] = 0
+                self._suspend(fetch, asked)
             elif len(chunk.data) == CHUNK_BYTES:
                 self._lines[peer].note_delay(now_ms - asked_ms)
         self._excuse_waiting(peer, now_ms)
         fetch.have[index] = 1
         fetch.left -= 1
+        if fetch.swap is not None:  # while chunks flow, reports soon go stale
+            fetch.swap.note_received(index)
+            fetch.pause_ms = ASK_MS_MIN
+            fetch.ask_ms = min(fetch.ask_ms, now_ms + ASK_MS_MIN)
         fetch.overdue.clear()
         fetch.was_found, fetch.progress_ms, fetch.deadline_ms = True, now_ms, now_ms + STALL_MS_MAX
         if fetch.left:
@@ -224,8 +263,7 @@ class Fetches:
         """
         for fetch in self._fetches.values():
             if peer in fetch.holders:
-                self._take_back(fetch, peer)
-                fetch.holders[peer] = 0
+                self._suspend(fetch, peer)
         self._lines.pop(peer, None)
         return self._fill(now_ms)
 
@@ -250,8 +288,7 @@ class Fetches:
             times = (each for peers in fetch.asked.values() for each in peers.items())
             for peer in sorted({peer for peer, ms in times if now_ms - ms >= CHUNK_MS_MAX}):
                 fetch.overdue[peer] = fetch.overdue.get(peer, 0) + 1
-                self._take_back(fetch, peer)
-                fetch.holders[peer] = 0
+                self._suspend(fetch, peer)
             if now_ms >= fetch.ask_ms:
                 fetch.pause_ms = min(2 * fetch.pause_ms, ASK_MS_MAX)
                 fetch.ask_ms = now_ms + fetch.pause_ms
@@ -276,7 +313,7 @@ class Fetches:
         actions: list[Action] = []
         for fetch in sorted(self._fetches.values(), key=lambda x: (x.is_withheld(), x.left)):
             for peer, has in fetch.holders.items():
-                if has <= fetch.first:
+                if has <= fetch.first and not fetch.is_co_seller(peer):
                     continue
                 line = self._lines.get(peer) or self._lines.setdefault(peer, _Line())
                 while line.owed < line.window or len(fetch.have) == 1:
@@ -287,6 +324,13 @@ class Fetches:
                     line.owed += 1
                     actions.append(Send(peer, FileWant(fetch.file, index)))
         return actions
+
+    def _suspend(self, fetch: _Fetch, peer: bytes) -> None:
+        """Ask a peer for no chunks until it reports again."""
+        self._take_back(fetch, peer)
+        fetch.holders[peer] = 0
+        if fetch.swap is not None:
+            fetch.swap.forget_offers(peer)
 
     def _take_back(self, fetch: _Fetch, peer: bytes, start: int = 0) -> None:
         """Forget the requests to this peer for the chunks from `start` on."""
@@ -300,16 +344,26 @@ class Fetches:
 def _choose(fetch: _Fetch, peer: bytes, line: _Line, now_ms: int) -> int | None:
     """The next chunk to ask this holder for: an unrequested one, or else one that is late."""
     has = fetch.holders[peer]
-    index = fetch.have.find(0, fetch.first, has)
-    while index in fetch.asked:
-        index = fetch.have.find(0, index + 1, has)
-    if index >= 0:
-        return index
-    late_ms = LATE_MS + (2 * line.least_ms if line.least_ms < CHUNK_MS_MAX else 0)
+    late_ms = LATE_MS + 2 * line.latest_ms
+    if fetch.swap is None:
+        chosen = _find_unrequested(fetch, has)
+    elif fetch.is_co_seller(peer):
+        chosen = fetch.swap.choose_for_seller(peer, fetch.asked)
+    else:
+        chosen = fetch.swap.choose_for_buyer(fetch.first, has, fetch.asked, now_ms - late_ms)
+    if chosen is not None:
+        return chosen
     for index, peers in fetch.asked.items():
         if index < has and peer not in peers and now_ms - max(peers.values()) >= late_ms:
             return index
     return None
+
+
+def _find_unrequested(fetch: _Fetch, has: int) -> int | None:
+    index = fetch.have.find(0, fetch.first, has)
+    while index in fetch.asked:
+        index = fetch.have.find(0, index + 1, has)
+    return index if index >= 0 else None
 
 
 def _explain(fetch: _Fetch) -> str:

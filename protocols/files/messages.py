@@ -7,20 +7,27 @@ import msgspec
 from crdt.facts.tasks import FileRef
 from identity import cbor, schema
 from identity.errors import InvalidSchema
-from identity.schema import Digest
+from identity.schema import Digest, Key
 from protocols.files.tree import CHUNK_BYTES, CHUNKS_MAX, FILE_BYTES_MAX, PATH_MAX
 
 FEATURE = "files"
 """The last part of the stream's protocol id. A peer of an earlier release declines it."""
 MESSAGE_BYTES_MAX = CHUNK_BYTES + 4_096
+GROUP_MAX = 8
+"""The most sellers that swap the chunks of a file with each other."""
+AHEAD_CHUNKS_MAX = 256
+"""How far beyond its first missing chunk such a seller fetches and reports."""
 
+_States = Annotated[bytes, msgspec.Meta(max_length=AHEAD_CHUNKS_MAX)]
 _Index = Annotated[int, msgspec.Meta(ge=0, le=CHUNKS_MAX - 1)]
 
 
 class FileAsk(msgspec.Struct, frozen=True, tag="file-ask"):
-    """Asks how much of a file the peer has."""
+    """Asks how much of a file the peer has. With `swaps`, a seller offers its buyer to swap
+    chunks with the file's other sellers."""
 
     file: FileRef
+    swaps: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class FileHold(msgspec.Struct, frozen=True, tag="file-hold"):
@@ -29,13 +36,26 @@ class FileHold(msgspec.Struct, frozen=True, tag="file-hold"):
     file: FileRef
 
 
+class SwapGroup(msgspec.Struct, frozen=True):
+    """The other sellers with which a seller swaps a file's chunks, and its own number."""
+
+    stripe: Annotated[int, msgspec.Meta(ge=0, le=GROUP_MAX - 1)]
+    others: Annotated[tuple[Key, ...], msgspec.Meta(max_length=GROUP_MAX - 1)]
+
+
 class FileHave(msgspec.Struct, frozen=True, tag="file-have"):
     """The sender has the first `chunks` chunks of a file. `coming`: it has agreed to hold the file,
-    and is fetching the rest."""
+    and is fetching the rest.
+
+    A buyer sends `group` to a seller that swaps. Such sellers send each other `further`, the state
+    of each following chunk.
+    """
 
     file: FileRef
     chunks: Annotated[int, msgspec.Meta(ge=0, le=CHUNKS_MAX)]
     coming: bool
+    group: SwapGroup | msgspec.UnsetType = msgspec.UNSET
+    further: _States | msgspec.UnsetType = msgspec.UNSET
 
 
 class FileRefuse(msgspec.Struct, frozen=True, tag="file-refuse"):

@@ -204,7 +204,13 @@ def make_file_messages() -> list[bytes]:
         file_messages.FileHave(file, 1, True),
         file_messages.FileChunk(file, 0, b"abc", (bytes(32),)),
     )
-    return [schema.encode(each) for each in (have, chunk, file_messages.FileWant(file, 0))]
+    report = file_messages.FileHave(
+        file, 0, False, file_messages.SwapGroup(1, (bytes(32),)), b"\1\2"
+    )
+    ask = file_messages.FileAsk(file, swaps=True)
+    return [
+        schema.encode(each) for each in (have, chunk, report, ask, file_messages.FileWant(file, 0))
+    ]
 
 
 def read_file_input(data: bytes) -> None:

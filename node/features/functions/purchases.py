@@ -109,7 +109,8 @@ class Purchases:
 
     def __init__(self, node: NodeContext) -> None:
         self._node, self._buyer, self._jobs = node, node.services[Buyer], node.services[Jobs]
-        self._sellers, self._store = node.services[Sellers], node.services[Files].store
+        self._sellers = node.services[Sellers]
+        self._files = node.services[Files]
         self._prepayments = node.services[Prepayments]
         self._spending = node.services[Spending]
         self._queues = WeakValueDictionary[tuple[bytes, bytes], trio.StrictFIFOLock]()
@@ -127,7 +128,8 @@ class Purchases:
             return await self._resume(purchase) or await self._begin(purchase, job)
         with ExitStack() as pins:
             for root, size in {file[:2] for item in items for file in find_files(item)}:
-                pins.enter_context(self._store.pin(FileRef(root, size)))
+                pins.enter_context(self._files.store.pin(FileRef(root, size)))
+                self._files.transfers.recipients.add(FileRef(root, size), purchase.seller)
             pieces = await self._resume(purchase) or await self._begin(purchase, job)
         with suppress(InvalidPack):  # an invalid result is left to the program to handle
             statuses = read_statuses(pieces[0], len(items) or 1)

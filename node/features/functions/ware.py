@@ -200,15 +200,17 @@ class _Results:
 
 
 def _make_context(files: Files, work: Work, head: Head, pins: ExitStack) -> RunContext:
-    """Make the context of a pack's run. Its files are fetched only from its buyer, and are kept
-    until `pins` closes."""
+    """Make the context of a pack's run. Its files are fetched from its buyer and the sellers that
+    it names, and are kept until `pins` closes."""
     buyer = work.buyer
     away_s = UNFOLLOWED_SECONDS_MAX if work.run else 0.0  # a worker is idle meanwhile
 
     async def fetch(named: NamedFile) -> Path:
         pins.enter_context(files.store.pin(file := FileRef(named.root, named.size)))
         try:
-            return await files.transfers.fetch(file, [buyer], buyer, away_s=away_s)
+            return await files.transfers.fetch(
+                file, [buyer], buyer, away_s=away_s, is_from_buyer=True
+            )
         except EconodeError as error:
             raise RunFailed(NO_FILE, f"cannot get the file {named.name}: {error}") from None
 

@@ -55,7 +55,10 @@ async def parts(tmp_path, nursery):
     key, streams = PrivateKey.generate(), Streams()
     node = Fake(key=key, home=Fake(path=tmp_path), places={0: make_place([key.public])})
     node.config, node.seals = (
-        Fake(storage=Fake(file_store_bytes_max=1 << 20, file_retention_hours=1)),
+        Fake(
+            storage=Fake(file_store_bytes_max=1 << 20, file_retention_hours=1),
+            network=Fake(swap_chunks=True),
+        ),
         Seals(key),
     )
     node.transport = Fake(open_side=lambda *_: streams, is_member=lambda _: False)

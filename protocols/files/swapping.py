@@ -1,0 +1,119 @@
+"""Lets the sellers that fetch one file from one buyer swap chunks, so the buyer sends each once.
+
+The buyer introduces these co-sellers to each other. Each asks the buyer for its own stripe of the
+file first, and gets the other chunks from the co-sellers that report them. A report only postpones
+asking the buyer, so no co-seller can stall a fetch.
+"""
+
+from collections.abc import Container, Iterable
+from dataclasses import dataclass, field
+
+from crdt.facts.tasks import FileRef
+from protocols.bounded import put_newest
+from protocols.files.messages import AHEAD_CHUNKS_MAX, GROUP_MAX, FileHave, SwapGroup
+from protocols.files.tree import CHUNK_BYTES
+
+SWAPPED_BYTES_MIN = 4 * CHUNK_BYTES
+"""A smaller file is under way before its sellers have met."""
+FILES_MAX, RECIPIENTS_MAX = 1_024, 256
+MISSING, COMING, HELD = range(3)
+"""A chunk's state in a report. COMING: the buyer has been asked for it."""
+
+
+@dataclass(slots=True)
+class _Sellers:
+    named: set[bytes] = field(default_factory=set)
+    swapping: list[bytes] = field(default_factory=list)
+
+
+class Recipients:
+    """A buyer's record of the sellers to which it has sent calls that name each file."""
+
+    def __init__(self) -> None:
+        self._files: dict[FileRef, _Sellers] = {}
+
+    def add(self, file: FileRef, seller: bytes) -> None:
+        if file.size >= SWAPPED_BYTES_MIN:
+            sellers = self._files.get(file) or _Sellers()
+            put_newest(self._files, file, sellers, FILES_MAX)
+            if len(sellers.named) < RECIPIENTS_MAX:
+                sellers.named.add(seller)
+
+    def has(self, file: FileRef, peer: bytes) -> bool:
+        return file in self._files and peer in self._files[file].named
+
+    def introduce(self, file: FileRef, seller: bytes) -> dict[bytes, SwapGroup]:
+        """Add a recipient that offers to swap to a group. Returns the news for each member."""
+        if not self.has(file, seller):
+            return {}
+        swapping = self._files[file].swapping
+        is_new = seller not in swapping
+        if is_new:
+            swapping.append(seller)
+        start = swapping.index(seller) // GROUP_MAX * GROUP_MAX
+        members = swapping[start : start + GROUP_MAX]
+        return {
+            member: SwapGroup(stripe, (*members[:stripe], *members[stripe + 1 :]))
+            for stripe, member in enumerate(members)
+            if len(members) > 1 and (is_new or member == seller)
+        }
+
+
+class Swap:
+    """A seller's knowledge of its co-sellers' chunks of one file. `have` flags its own chunks."""
+
+    def __init__(self, have: bytearray) -> None:
+        self._have = have
+        self.group = SwapGroup(0, ())
+        self.held: dict[bytes, set[int]] = {}
+        """For each co-seller, the missing chunks that it offers."""
+        self._reported_ms: dict[int, int] = {}
+        """For each missing chunk, when a co-seller first reported it as coming or held."""
+
+    def note_report(self, peer: bytes, report: FileHave, first: int, now_ms: int) -> None:
+        states = dict(enumerate(report.further or b"", report.chunks))
+        self.held[peer] = set()
+        for index in self._list_missing(first):
+            state = HELD if index < report.chunks else states.get(index, MISSING)
+            if state != MISSING:
+                self._reported_ms.setdefault(index, now_ms)
+            if state == HELD:
+                self.held[peer].add(index)
+
+    def note_received(self, index: int) -> None:
+        self._reported_ms.pop(index, None)
+        for held in self.held.values():
+            held.discard(index)
+
+    def forget_offers(self, peer: bytes) -> None:
+        if peer in self.held:
+            self.held[peer].clear()
+
+    def choose_for_seller(self, peer: bytes, asked: Iterable[int]) -> int | None:
+        return min(self.held[peer].difference(asked), default=None)
+
+    def choose_for_buyer(
+        self, first: int, has: int, asked: Container[int], overdue_ms: int
+    ) -> int | None:
+        """The next of the buyer's `has` chunks to ask it for: one that no co-seller has reported,
+        or else one that was reported by `overdue_ms` and has not come."""
+        wanted = [x for x in self._list_missing(first) if x < has and x not in asked]
+        if unreported := [x for x in wanted if x not in self._reported_ms]:
+            return min(unreported, key=self._rank)
+        return max((x for x in wanted if self._reported_ms[x] <= overdue_ms), default=None)
+
+    def _rank(self, index: int) -> tuple[int, int]:
+        """Others' stripes are taken from the end, which their owners reach last."""
+        distance = (index - self.group.stripe) % (len(self.group.others) + 1)
+        return distance, -index if distance else index
+
+    def _list_missing(self, first: int) -> list[int]:
+        flags = self._have[first : first + AHEAD_CHUNKS_MAX]
+        return [index for index, flag in enumerate(flags, first) if not flag]
+
+
+def encode_states(start: int, held: Container[int], coming: Container[int]) -> bytes:
+    """The field `further` of a report whose `chunks` is `start`."""
+    indexes = range(start, start + AHEAD_CHUNKS_MAX)
+    states = bytes(HELD if x in held else COMING if x in coming else MISSING for x in indexes)
+    return states.rstrip(bytes([MISSING]))
