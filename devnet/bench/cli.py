@@ -9,6 +9,7 @@ import typer
 from devnet.bench.exec_command import commands
 from devnet.bench.jobs.command import jobs
 from devnet.bench.owner_command import owner
+from devnet.bench.transfers_command import transfers
 from devnet.bench.work.scale_command import scale
 from node.commands.common import JsonOption, hint, make_app, show
 
@@ -20,6 +21,7 @@ app.command("jobs")(jobs)
 app.command("owner")(owner)
 app.command("exec")(commands)
 app.command("scale")(scale)
+app.command("transfers")(transfers)
 
 DirectoryOption = Annotated[
     Path | None,

@@ -120,7 +120,7 @@ def _serve_ssh(top: Path, site: Routers) -> Iterator[Run]:
         process.wait()
 
 
-def _make_rows(chance: random.Random, size: int) -> bytes:
+def make_rows(chance: random.Random, size: int) -> bytes:
     rows = bytearray()
     while len(rows) < size:
         numbers = chance.randrange(1, 29), chance.randrange(500), chance.gauss(20, 5)
@@ -132,19 +132,19 @@ def _write_small(project: Path, chance: random.Random, count: int, step: int = 1
     for number in range(0, count, step):
         path = project / str(number // 250) / f"{number}.csv"
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(_make_rows(chance, chance.randrange(500, 3_500)))
+        path.write_bytes(make_rows(chance, chance.randrange(500, 3_500)))
 
 
 def _write_table(project: Path, chance: random.Random) -> None:
     project.mkdir()
-    (project / "table.csv").write_bytes(_make_rows(chance, CSV_BYTES))
+    (project / "table.csv").write_bytes(make_rows(chance, CSV_BYTES))
 
 
 def _change_table(project: Path, chance: random.Random) -> None:
     """Rewrite 1 % of the rows, in ten places."""
     data = bytearray((project / "table.csv").read_bytes())
     for start in range(CSV_BYTES // 20, CSV_BYTES, CSV_BYTES // 10):
-        data[start : start + CSV_BYTES // 1_000] = _make_rows(chance, CSV_BYTES // 1_000)
+        data[start : start + CSV_BYTES // 1_000] = make_rows(chance, CSV_BYTES // 1_000)
     (project / "table.csv").write_bytes(data)
 
 
