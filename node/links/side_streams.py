@@ -133,7 +133,10 @@ class SideStreams:
         estimate for each byte and read. This refunds the estimates.
         """
         connection = self._host.get_connection(peer)
-        if connection is not None and (pace := connection.muxed_conn.find_pace()) is not None:
+        if connection is None:
+            return
+        connection.muxed_conn.expect_more(size)
+        if (pace := connection.muxed_conn.find_pace()) is not None:
             pace.forgive(size * _READ_BYTE_SECONDS + reads * READ_SECONDS)
 
     def count_waiting(self, peer: bytes) -> int:

@@ -31,6 +31,7 @@ WINDOW_WAIT_SECONDS_MAX = 30.0  # a peer may hold back a stream this long
 
 HEADER = struct.Struct("!BBHII")
 _CREDIT_BYTES_MIN = DEFAULT_WINDOW_SIZE // 2
+_TURN_BYTES = 256 << 10
 
 Take = Callable[[bytes], int]
 """Gets newly arrived bytes, and returns how many it consumed from the start. Must not block."""
@@ -101,7 +102,7 @@ class BoundedStream(YamuxStream):
 
     def _credit(self, size: int) -> None:
         self._uncredited += size
-        if self._uncredited >= _CREDIT_BYTES_MIN and not self.recv_closed:
+        if self._uncredited >= max(_CREDIT_BYTES_MIN, self._width // 8) and not self.recv_closed:
             self.recv_window += self._uncredited
             self.conn.reply(TYPE_WINDOW_UPDATE, 0, self.stream_id, self._uncredited)
             self._uncredited = 0
@@ -109,6 +110,8 @@ class BoundedStream(YamuxStream):
     async def write(self, data: bytes) -> None:
         """Hand `data` to the connection; waits for the peer's window. Raises MuxedStreamError."""
         sent, total = 0, len(data)
+        view = memoryview(data)
+        pause_at = _TURN_BYTES
         while sent < total:
             if self.reset_received:
                 raise MuxedStreamReset("the stream was reset")
@@ -120,9 +123,10 @@ class BoundedStream(YamuxStream):
             size = min(self.send_window, DATA_FRAME_BYTES_MAX, total - sent)
             self.send_window -= size
             header = HEADER.pack(0, TYPE_DATA, 0, self.stream_id, size)
-            await self.conn._write_frame(header + data[sent : sent + size])
+            await self.conn._write_frame(header + view[sent : sent + size])
             sent += size
-            if sent < total:  # let other tasks run, even if the socket never blocks
+            if pause_at <= sent < total:  # let other tasks run, even if the socket never blocks
+                pause_at = sent + _TURN_BYTES
                 await trio.lowlevel.checkpoint()
 
     def can_write_now(self, size: int) -> bool:

@@ -23,11 +23,13 @@ from libp2p.io.exceptions import ConnectionClosedError
 
 from node.links.circuit import RelayedStream
 from node.links.rate import Pace
-from node.links.speed import read_delivery_rate
+from node.links.slow_start import postpone_cubic, resume_cubic
+from node.links.speed import BULK_BYTES, read_delivery_rate
 from node.links.websocket import WebSocketStream
 
 LIBRARY_VARIABLE = "ECONODE_LIBRARY_LINKS"
 READ_BYTES, PACED_BYTES = 64 * 1024, 8 * 1024
+_BULK_READ_BYTES = 512 * 1024
 _PACED_FRAMES_BYTES = 32 * 1024
 PLAIN_BYTES_MAX = 65_535 - 16
 """The most plaintext in one Noise message, beside its authentication tag."""
@@ -119,6 +121,7 @@ class DirectWire:
         self._socket: trio.socket.SocketType = tcp.stream.socket
         with suppress(OSError):  # the connection has ended already, or the kernel lacks the option
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES)
+        self._is_cubic_postponed = postpone_cubic(self._socket)
         self._framing = tcp.framing if isinstance(tcp, WebSocketStream) else None
         noise = secured.conn.noise_state.noise_protocol
         self._inward, self._outward = noise.cipher_state_decrypt, noise.cipher_state_encrypt
@@ -129,6 +132,7 @@ class DirectWire:
         self._decrypt = self._inward.cipher.cipher.decrypt
         self._encrypt = self._outward.cipher.cipher.encrypt
         self._partial = bytearray()  # the beginning of a message
+        self._expected_bytes = 0
         self._due = 0  # its length, as far as that is known
         # During the handshake the library may have read more than it needed.
         self._plain: bytes = secured._drain(None) + self._open(bytes(tcp._received))
@@ -148,6 +152,7 @@ class DirectWire:
         that returns the data left over from the handshake.
         """
         size = max(PACED_BYTES, self._due - len(self._partial)) if pace else READ_BYTES
+        size = max(size, self._expected_bytes)
         if pace and self._framing:
             size = min(size, _PACED_FRAMES_BYTES)
         try:
@@ -158,11 +163,16 @@ class DirectWire:
             raise ConnectionClosedError("reset by the peer", transport="tcp") from error
         if not received:
             raise ConnectionClosedError("closed by the peer", transport="tcp")
+        self._expected_bytes = max(0, self._expected_bytes - max(len(received), PACED_BYTES))
         began = time.thread_time() if pace else 0.0
         data = self._open(self._framing.unwrap(received) if self._framing else received)
         if pace:
             pace.owe(time.thread_time() - began)
         return data
+
+    def expect_more(self, size: int) -> None:
+        """Enlarge the next reads, since the peer has just sent `size` bytes that were asked for."""
+        self._expected_bytes = min(self._expected_bytes + 2 * size, _BULK_READ_BYTES)
 
     def fileno(self) -> int:
         return self._socket.fileno()
@@ -194,6 +204,9 @@ class DirectWire:
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     def write_now(self, data: bytes) -> memoryview:
+        if self._is_cubic_postponed and len(data) >= BULK_BYTES:
+            self._is_cubic_postponed = False
+            resume_cubic(self._socket)
         parts: list[bytes] = []
         for at in range(0, len(data), PLAIN_BYTES_MAX):
             nonce = _NONCE.pack(self._outward.n)

@@ -435,6 +435,11 @@ class BoundedYamux(Yamux):
             self.reply(TYPE_WINDOW_UPDATE, 0, self._received_on, 0)
         self._received_bytes = 0
 
+    def expect_more(self, size: int) -> None:
+        """Note that the peer has sent `size` bytes that this node asked for."""
+        if isinstance(self._wire, DirectWire):
+            self._wire.expect_more(size)
+
     def end_if_silent(self) -> None:
         """Cut this connection if it has been silent too long. Called when its peer dials again."""
         if trio.current_time() - self.last_heard > SILENCE_SECONDS_MAX:

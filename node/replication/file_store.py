@@ -25,7 +25,13 @@ from typing import BinaryIO
 from crdt.facts.tasks import FileRef
 from identity.errors import EconodeError
 from protocols.files.messages import FileChunk
-from protocols.files.tree import CHUNK_BYTES, FILE_BYTES_MAX, count_chunks, is_chunk
+from protocols.files.tree import (
+    CHUNK_BYTES,
+    FILE_BYTES_MAX,
+    compute_chunk_size,
+    count_chunks,
+    is_chunk,
+)
 from protocols.state_tree import StateTree, begin_leaf
 
 FOLDER = "files"
@@ -362,6 +368,24 @@ def digest_file(file: BinaryIO) -> bytes:
     return digest.digest()
 
 
+def read_cached_chunk(path: Path, file: FileRef, index: int) -> FileChunk | None:
+    """A chunk of a whole file of several, if it can be read without waiting for the disk."""
+    size = _compute_slot_size(count_chunks(file.size))
+    slot = _read_cached(f"{path}.paths", index * size, size)
+    data = slot and _read_cached(path, index * CHUNK_BYTES, compute_chunk_size(file.size, index))
+    return FileChunk(file, index, data, _decode_slot(slot)) if data else None
+
+
+def _read_cached(path: Path | str, offset: int, size: int) -> bytes:
+    """Returns nothing unless all the bytes are in memory, and the system can tell so."""
+    if hasattr(os, "RWF_NOWAIT"):
+        with suppress(OSError), open(path, "rb", buffering=0) as file:
+            buffer = bytearray(size)
+            if os.preadv(file.fileno(), [buffer], offset, os.RWF_NOWAIT) == size:
+                return bytes(buffer)
+    return b""
+
+
 def read_chunk(path: Path, file: FileRef, index: int) -> FileChunk:
     """A chunk of a whole or a partial file. Raises OSError."""
     count, found = count_chunks(file.size), b""
@@ -382,6 +406,11 @@ def write_chunk(path: Path, chunk: FileChunk) -> None:
     if count > 1:
         slot = _encode_slot(chunk.path, count)
         _write_at(path.with_suffix(".paths"), chunk.index * len(slot), slot)
+
+
+def write_chunks(path: Path, chunks: Iterable[FileChunk]) -> None:
+    for chunk in chunks:
+        write_chunk(path, chunk)
 
 
 def list_proven(path: Path, file: FileRef) -> set[int]:

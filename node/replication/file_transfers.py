@@ -54,10 +54,12 @@ HOLDS_AT_ONCE = 16
 one chunk and larger files each have this limit.
 """
 OTHERS_BYTES_PER_SECOND_MAX = 64 << 20
-"""The rate at which chunks are served to all non-members together."""
+"""The rate at which chunks are served to all non-members together. The first copy of a file
+that this node sends with a call is exempt."""
 ANSWER_SECONDS_MAX = 3.0
 UNWANTED_SECONDS_MAX = 30.0
 """How long a fetch continues after its last caller has stopped waiting."""
+UNWRITTEN_CHUNKS_MAX = 32
 CO_SELLERS_MAX = 16
 _CO_SELLER_SECONDS = 600.0
 """Co-sellers stay connected for this long after the last request, for their buyer's next file."""
@@ -92,12 +94,13 @@ class _Job:
     away_s: float = 0.0
     written: set[int] | None = None
     fault: str = ""
-    has_stopped: trio.Event = field(default_factory=trio.Event)
+    unwritten: list[FileChunk] = field(default_factory=list)
+    news: trio.lowlevel.ParkingLot = field(default_factory=trio.lowlevel.ParkingLot)
     has_ended: trio.Event = field(default_factory=trio.Event)
 
-    def stop(self, fault: str = "") -> None:
+    def stop(self, fault: str) -> None:
         self.fault = self.fault or fault
-        self.has_stopped.set()
+        self.news.unpark()
 
     async def wait(self, away_s: float) -> None:
         """Wait for the download's end. Raises FileUnavailable after outages of `away_s` in all."""
@@ -151,6 +154,8 @@ class FileTransfers:
         """The files that this member has agreed to hold but does not have yet, each with the peers
         that asked for that.
         """
+        self._unwritten_count = 0
+        self._disk_progress = trio.lowlevel.ParkingLot()
         self._hold_counts = Counter[bytes]()
         self._turns: dict[tuple[bytes, bool], trio.CapacityLimiter] = {}
         self._listeners: dict[bytes, dict[FileRef, list[trio.MemorySendChannel[object]]]] = {}
@@ -305,7 +310,7 @@ class FileTransfers:
                 if len(written) < count and store.find(file) is None:
                     self._fetches.begin(file, written, read_timer_ms())
                     self._add_holders(file, job)
-                    await job.has_stopped.wait()
+                    await self._write_arrivals(file, job, written)
                 if len(written) == count and store.find(file) is None:
                     await trio.to_thread.run_sync(file_store.complete, path)
                     store.note_whole(file)
@@ -313,6 +318,7 @@ class FileTransfers:
             job.fault, written = f"it cannot be stored: {error.strerror}", set()
         finally:
             self._fetches.cancel(file)
+            self._unqueue(job, len(job.unwritten))
             del self._jobs[file]
             job.has_ended.set()
         if not written and store.find(file) is None:
@@ -421,27 +427,42 @@ class FileTransfers:
                 for chunk in self._do(self._fetches.on_chunk(peer, message, read_timer_ms())):
                     if self._jobs[chunk.file].is_patient:  # this node needs the file itself
                         self._streams.note_wanted(peer, len(chunk.data))
-                    await self._write(chunk)
+                    await self._queue_write(chunk)
         return fetching.WINDOW_CHUNKS_MAX * MESSAGE_BYTES_MAX * self._fetches.is_owing(peer)
 
-    async def _write(self, chunk: FileChunk) -> None:
-        file = chunk.file
-        job, entry = self._jobs[file], self._store.entries.get(file)
-        assert job.written is not None
-        if entry is None or entry.is_whole:  # a local task has produced the same file meanwhile
-            job.stop()
-            return
-        with trio.CancelScope(shield=True):  # a dropped chunk would not be requested again
+    async def _queue_write(self, chunk: FileChunk) -> None:
+        """Hand a chunk to its download's task. While the disk lags, the peer's stream waits."""
+        job = self._jobs[chunk.file]
+        job.unwritten.append(chunk)
+        self._unwritten_count += 1
+        job.news.unpark()
+        while self._unwritten_count >= UNWRITTEN_CHUNKS_MAX:
+            await self._disk_progress.park()
+
+    async def _write_arrivals(self, file: FileRef, job: _Job, written: set[int]) -> None:
+        """Write chunks in batches while the next ones arrive, until the download ends."""
+        while len(written) < count_chunks(file.size) and not job.fault:
+            if not (batch := list(job.unwritten)):
+                await job.news.park()
+                continue
+            entry = self._store.entries.get(file)
+            if entry is None or entry.is_whole:  # a local task has produced the same file meanwhile
+                return
             try:
-                path = self._store.locate(file)
-                await trio.to_thread.run_sync(file_store.write_chunk, path, chunk)
+                await trio.to_thread.run_sync(
+                    file_store.write_chunks, self._store.locate(file), batch
+                )
             except OSError as error:
                 job.stop(f"it cannot be stored: {error.strerror}")
                 return
-        job.written.add(chunk.index)
-        self._advance(file, job.written)
-        if len(job.written) == count_chunks(file.size):
-            job.stop()
+            written.update(chunk.index for chunk in batch)
+            self._advance(file, written)
+            self._unqueue(job, len(batch))
+
+    def _unqueue(self, job: _Job, count: int) -> None:
+        del job.unwritten[:count]
+        self._unwritten_count -= count
+        self._disk_progress.unpark_all()
 
     def _count_served(self, file: FileRef) -> int:
         entry = self._store.entries.get(file)
@@ -462,11 +483,16 @@ class FileTransfers:
             return self._describe(file)
         try:
             path = self._store.locate(file)
-            chunk = await trio.to_thread.run_sync(file_store.read_chunk, path, file, index)
+            await trio.lowlevel.checkpoint()
+            chunk = file_store.read_cached_chunk(path, file, index)
+            if chunk is None:
+                chunk = await trio.to_thread.run_sync(file_store.read_chunk, path, file, index)
         except OSError:
             self._store.find(file)  # forgets it if it is gone
             return schema.encode(FileHave(file, 0, False))
-        if not self._transport.is_member(peer):
+        if self.recipients.take_due_chunk(file, peer):
+            self._streams.note_wanted(peer, 0, reads=1)
+        elif not self._transport.is_member(peer):
             await self._pace.wait(len(chunk.data))
         self._store.note_use(file)
         self.sent_bytes += len(chunk.data)

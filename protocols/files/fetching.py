@@ -19,9 +19,10 @@ from protocols.files.tree import CHUNK_BYTES, count_chunks, is_chunk
 
 HOLDERS_MAX = 32
 WINDOW_CHUNKS_MAX = 16
-QUEUE_MS_MAX = 30
-"""The delay that chunks in flight may add to a connection."""
-SLOW_MS = 100
+_QUEUE_MS_MIN, QUEUE_MS_MAX = 30, 150
+"""Chunks in flight may double a connection's least delay, within these bounds. With less, the
+jitter of a long line would keep it half empty."""
+SLOW_MS = 600
 """If even a peer's fastest chunk took longer than this, its window may shrink to one chunk."""
 LATE_MS = 1_000
 """After this time an idle holder is asked for a chunk that another one has not delivered."""
@@ -112,16 +113,19 @@ class _Line:
     owed: int = 0
     least_ms: int = CHUNK_MS_MAX
     latest_ms: int = 0
+    shrunk_ms: int = 0
     chunk_ms: int = 0
     """When the last verified chunk from this peer arrived."""
 
-    def note_delay(self, delay_ms: int) -> None:
+    def note_delay(self, asked_ms: int, now_ms: int) -> None:
+        delay_ms = now_ms - asked_ms
         self.latest_ms = delay_ms
         self.least_ms = min(self.least_ms, delay_ms)
-        if delay_ms <= self.least_ms + QUEUE_MS_MAX:
+        if delay_ms <= self.least_ms + min(max(_QUEUE_MS_MIN, self.least_ms), QUEUE_MS_MAX):
             self.window = min(self.window + 1, WINDOW_CHUNKS_MAX)
-        else:
-            self.window = max(self.window - 1, 1 if self.least_ms > SLOW_MS else 2)
+        elif asked_ms >= self.shrunk_ms:  # one lost packet delays a whole window of chunks
+            self.shrunk_ms = now_ms
+            self.window = max(self.window * 3 // 4, 1 if self.least_ms > SLOW_MS else 2)
 
 
 class Fetches:
@@ -241,7 +245,7 @@ class Fetches:
             if asked != peer:
                 self._suspend(fetch, asked)
             elif len(chunk.data) == CHUNK_BYTES:
-                self._lines[peer].note_delay(now_ms - asked_ms)
+                self._lines[peer].note_delay(asked_ms, now_ms)
         self._excuse_waiting(peer, now_ms)
         fetch.have[index] = 1
         fetch.left -= 1

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from crdt.facts.tasks import FileRef
 from protocols.bounded import put_newest
 from protocols.files.messages import AHEAD_CHUNKS_MAX, GROUP_MAX, FileHave, SwapGroup
-from protocols.files.tree import CHUNK_BYTES
+from protocols.files.tree import CHUNK_BYTES, count_chunks
 
 SWAPPED_BYTES_MIN = 4 * CHUNK_BYTES
 """A smaller file is under way before its sellers have met."""
@@ -22,7 +22,8 @@ MISSING, COMING, HELD = range(3)
 
 @dataclass(slots=True)
 class _Sellers:
-    named: set[bytes] = field(default_factory=set)
+    named: dict[bytes, int] = field(default_factory=dict)
+    """For each seller, the number of chunks that it has yet to get of one copy."""
     swapping: list[bytes] = field(default_factory=list)
 
 
@@ -37,14 +38,21 @@ class Recipients:
             sellers = self._files.get(file) or _Sellers()
             put_newest(self._files, file, sellers, FILES_MAX)
             if len(sellers.named) < RECIPIENTS_MAX:
-                sellers.named.add(seller)
+                sellers.named.setdefault(seller, count_chunks(file.size))
 
-    def has(self, file: FileRef, peer: bytes) -> bool:
+    def _has(self, file: FileRef, peer: bytes) -> bool:
         return file in self._files and peer in self._files[file].named
+
+    def take_due_chunk(self, file: FileRef, peer: bytes) -> bool:
+        """Count a chunk for a peer. Returns whether it is part of a recipient's first copy."""
+        if not (self._has(file, peer) and self._files[file].named[peer]):
+            return False
+        self._files[file].named[peer] -= 1
+        return True
 
     def introduce(self, file: FileRef, seller: bytes) -> dict[bytes, SwapGroup]:
         """Add a recipient that offers to swap to a group. Returns the news for each member."""
-        if not self.has(file, seller):
+        if not self._has(file, seller):
             return {}
         swapping = self._files[file].swapping
         is_new = seller not in swapping

@@ -83,6 +83,15 @@ def test_a_slow_link_is_not_filled():
     assert simulate({b"a": "honest"}, chunk_ms=200)[4] <= 3 * 200
 
 
+def test_one_lost_packet_does_not_close_the_window():
+    line = fetching._Line()
+    for _ in range(fetching.WINDOW_CHUNKS_MAX):
+        line.note_delay(0, 120)
+    for _ in range(fetching.WINDOW_CHUNKS_MAX):
+        line.note_delay(120, 700)
+    assert fetching.WINDOW_CHUNKS_MAX / 2 < line.window < fetching.WINDOW_CHUNKS_MAX
+
+
 def test_a_fetch_waits_for_a_member_that_is_getting_the_file():
     assert len(simulate({b"a": "late"})[0]) == len(CHUNKS)
 

@@ -39,7 +39,7 @@ class Host:
         self.on_frame = on_frame
         return self
 
-    def can_reach(self, *_):
+    def can_reach(self, *_, **__):
         return True
 
     is_member = note_wanted = can_reach
