@@ -23,6 +23,13 @@ _STALL_FACTOR = 10
 class Call(Item):
     number: int
     seconds: float
+    size: int = 0
+
+    def measure_bytes(self) -> tuple[int, int]:
+        return 0, self.size
+
+    def count_unshared_bytes(self, other: Item) -> int:
+        return 0 if other is self else self.size
 
 
 class Result(NamedTuple):
@@ -40,6 +47,7 @@ class Market:
         self._budget = plan.budget
         self._free_s = {each.peer: [0.0] * each.slots for each in plan.sellers}
         self._ready_s: dict[str, float] = {}
+        self._link_free_s = dict.fromkeys(self.sellers, 0.0)
         self.gone: set[str] = set()
 
     @property
@@ -48,7 +56,7 @@ class Market:
 
     def list_quotes(self) -> list[Quote]:
         return [
-            Quote(x.peer, x.slots, RATE, keeps_runs=x.keeps_runs)
+            Quote(x.peer, x.slots, RATE, bytes_per_s=x.bytes_per_s, keeps_runs=x.keeps_runs)
             for x in self.sellers.values()
             if x.peer not in self.gone
         ]
@@ -72,7 +80,9 @@ class Market:
         pack = send.pack
         seller = self.sellers[pack.account.seller.peer]
         kind = seller.kind if now >= seller.turns_s else "honest"
-        start_s = self._find_start(seller, now)
+        sending_s = sum(item.measure_bytes()[1] for item in pack.items) / seller.bytes_per_s
+        self._link_free_s[seller.peer] = max(now, self._link_free_s[seller.peer]) + sending_s
+        start_s = self._find_start(seller, self._link_free_s[seller.peer])
         answers: list[Result | Failed | None] = [None] * len(pack.items)
         if kind == "busy" or self._free_s[seller.peer][0] > now + send.patience_s:
             return now + send.patience_s, PackEnded(pack, answers)

@@ -22,6 +22,7 @@ class SellerPlan:
     round_trip_s: float = 0.01
     start_s: float = 0.0
     passed: int = 0
+    bytes_per_s: int = 50_000_000
     keeps_runs: bool = False
     """Whether its packs outlive their allowance. The simulated budget does not cover that."""
     is_trusted: bool = False
@@ -43,6 +44,8 @@ class Plan:
     """The share of checked results whose files cannot be fetched."""
     has_timing: bool = False
     """Whether each result has a part that differs from run to run."""
+    call_bytes: int = 0
+    """The size of the argument that each call has for itself."""
 
     def compute_home_seconds(self) -> float:
         """The job's time in a process pool."""

@@ -54,7 +54,7 @@ class World:
         policy = Policy(plan.workers, plan.checks, trusted=trusted)
         self.scheduler = Scheduler(policy, records, self._agree)
         self.workload = Workload(runs_here=plan.runs_here)
-        self.calls = [Call(*each) for each in enumerate(plan.seconds)]
+        self.calls = [Call(*each, plan.call_bytes) for each in enumerate(plan.seconds)]
         self.ends: dict[Item, Any] = {}
         self.log: list[tuple[float, actions.Action]] = []
         self._timers: list[tuple[float, int, Callable[[], None]]] = []

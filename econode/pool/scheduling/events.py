@@ -95,6 +95,7 @@ class Quote(NamedTuple):
     is_avoided: bool = False
     keeps_runs: bool = False
     rank: int = 0
+    bytes_per_s: int = 0
 
 
 class SellersListed(NamedTuple):

@@ -58,5 +58,6 @@ def _expect_end(item: Item, own_s: float) -> float:
         return item.since_s + (own_s + _START_SECONDS if item.stage is Stage.IN_TASK else 0.0)
     account = item.pack.account
     if account.item_s is None:
-        return item.since_s + _START_SECONDS + own_s * len(item.pack.items)
-    return item.since_s + account.delay_s + account.item_s * len(item.pack.items)
+        return item.since_s + item.pack.sending_s + _START_SECONDS + own_s * len(item.pack.items)
+    delay_s = max(account.delay_s, item.pack.sending_s)
+    return item.since_s + delay_s + account.item_s * len(item.pack.items)

@@ -166,6 +166,10 @@ class Item:
         """The size of the item within a pack, and the size of the files that it needs."""
         return 0, 0
 
+    def count_unshared_bytes(self, other: "Item") -> int:
+        """The size of the files that this item needs, and `other` does not."""
+        return 0
+
 
 @dataclass(slots=True, eq=False)
 class Seller:
@@ -182,6 +186,10 @@ class Seller:
     """Its place by price, expected finish and reputation; lower is better."""
     keeps_runs: bool = False
     """Whether its packs outlive their allowance and their connection."""
+    bytes_per_s: int = 0
+    """The measured speed of the link to it; 0 if unknown."""
+    link_free_s: float = 0.0
+    """When its latest pack is expected to have arrived."""
     packs: int = 0
     busy_turns: int = 0
     """The number of packs in a row for which it had no free worker."""
@@ -222,6 +230,8 @@ class Pack:
     is_retry: bool = False
     """Whether its item has already failed at another seller."""
     is_cancelled: bool = False
+    sending_s: float = 0.0
+    """The expected time until its items and their files have reached the seller."""
 
 
 @dataclass(slots=True, eq=False)

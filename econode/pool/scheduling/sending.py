@@ -3,6 +3,7 @@
 from math import ceil, inf
 
 from econode.pool.scheduling import timing as timings
+from econode.pool.scheduling import uplink
 from econode.pool.scheduling.actions import CancelPack
 from econode.pool.scheduling.model import Account, Item, Pack, Placement, Presence, Stage, Workload
 from econode.pool.scheduling.state import State
@@ -15,8 +16,6 @@ BACKLOG_SECONDS = 5.0
 """Sellers that take only tasks help once the others have work for more than this time."""
 TRIAL_SECONDS = 20.0
 """For this long, a workload gets few tasks unless one of its items has ended."""
-SENT_BYTES_PER_SECOND = 50_000_000
-"""The assumed upload speed. Work that is done before its files would arrive is not sent."""
 PACK_BYTES = 1 << 20
 _NEEDLESS_SECONDS = 2.0
 """How long a needless pack may go on. Cancelling it ends a sandbox that later packs could use."""
@@ -30,7 +29,8 @@ def count_spare(state: State, workload: Workload, worth_s: float) -> int:
         return count
     sending_s = 0.0
     if not workload.has_worked:
-        sending_s = next(reversed(workload.waiting)).measure_bytes()[1] / SENT_BYTES_PER_SECOND
+        size = next(reversed(workload.waiting)).measure_bytes()[1]
+        sending_s = size / uplink.NODE_BYTES_PER_SECOND
     if state.now < (due_s := workload.first_s + ALONE_SECONDS + sending_s):
         state.wake_at(due_s)
         return 0
@@ -102,6 +102,7 @@ def send_pack(state: State, workload: Workload) -> Pack | None:
         item.pack = pack
         pack.items.append(item)
         size += item.measure_bytes()[0]
+    uplink.book(pack)
     state.send(pack)
     return pack
 
@@ -123,10 +124,11 @@ def _plan_pack(state: State, workload: Workload, spare: int) -> tuple[Account, i
     if not (roomy := [each for each in able if each.seller.packs < depth * each.seller.slots]):
         return None
 
-    def rank(account: Account) -> tuple[int, bool, int, float, int]:
+    def rank(account: Account) -> tuple[int, int, bool, int, float, int]:
         seller = account.seller
         is_cold = not timing.has_run_at(seller.peer)
-        return seller.busy_turns, is_cold, seller.rank, seller.rate, seller.packs
+        whole_seconds = int(uplink.estimate_next_wait(account, state.now))
+        return seller.busy_turns, whole_seconds, is_cold, seller.rank, seller.rate, seller.packs
 
     is_little = spare * (timing.call_s or 0) < timings.PACK_SECONDS and not workload.runs_here
     share = ceil(spare / (max(1, free) if is_little else slots))
@@ -134,13 +136,19 @@ def _plan_pack(state: State, workload: Workload, spare: int) -> tuple[Account, i
 
 
 def is_too_slow(state: State, account: Account) -> bool:
-    """Whether this machine would end all waiting items before the seller ends one. Short items
-    do not count, since their first bills are mostly imports."""
+    """Whether this machine would end all waiting items before the seller has received and ended
+    one. The run time of short items does not count, since their first bills are mostly imports."""
     workload = account.workload
     own_s = workload.timing.own_s or 0.0
-    if not workload.runs_here or own_s < ALONE_SECONDS or account.item_s is None:
+    if not workload.runs_here or not own_s:
         return False
-    return account.item_s > own_s * (1 + ceil(len(workload.waiting) / state.policy.workers))
+    away_s = uplink.estimate_next_wait(account, state.now)
+    if own_s >= ALONE_SECONDS:
+        away_s += account.item_s or 0.0
+    # A brief wait proves nothing, since the waiting items may be far longer than the first ones.
+    return away_s > ALONE_SECONDS and away_s > own_s * (
+        1 + ceil(len(workload.waiting) / state.policy.workers)
+    )
 
 
 def send_elsewhere(state: State, failed: Pack, item: Item) -> bool:

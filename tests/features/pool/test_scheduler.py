@@ -281,3 +281,23 @@ def test_a_setting_that_a_trusted_seller_lacks_is_found_and_not_held_against_it(
 def test_a_difference_without_time_for_a_study_is_reported():
     world = run([3_600] * 20, trusted("lies"), runs_here=True)
     assert "no time to find the cause" in list_actions(world, actions.Warn)[0].text
+
+
+def hide_speeds(monkeypatch):
+    monkeypatch.setattr("econode.pool.scheduling.uplink._compute_seconds", lambda *_: 0.0)
+
+
+def test_large_arguments_take_the_faster_link(monkeypatch):
+    sellers = seller(slots=8, bytes_per_s=10**5), seller(slots=8, bytes_per_s=10**7)
+    options = {"call_bytes": 10**7, "checks": "none"}
+    assert count_sent(run([5] * 6, *sellers, **options)) == {"honest1": 6}
+    hide_speeds(monkeypatch)
+    assert count_sent(run([5] * 6, *sellers, **options))["honest0"]
+
+
+def test_a_slow_link_gets_only_the_calls_that_it_can_carry_in_time(monkeypatch):
+    partner = seller(slots=32, bytes_per_s=10**6)
+    options = {"call_bytes": 10**7, "checks": "none", "runs_here": True}
+    assert 1 <= count_sent(run([1] * 100, partner, **options)).total() <= 6
+    hide_speeds(monkeypatch)
+    assert count_sent(run([1] * 100, partner, **options)).total() >= 32

@@ -1,0 +1,45 @@
+"""Estimates when items reach a seller, from the speed that the node has measured on its link.
+
+Files that items share never keep them at home: the seller may have these from an earlier job.
+"""
+
+from econode.pool.scheduling.model import Account, Item, Pack, Seller, Workload
+
+NODE_BYTES_PER_SECOND = 50_000_000
+"""The speed at which nodes store and pass on data. It stands in for a link that is unmeasured."""
+
+
+def _compute_seconds(seller: Seller, size: int) -> float:
+    return size / min(seller.bytes_per_s or NODE_BYTES_PER_SECOND, NODE_BYTES_PER_SECOND)
+
+
+def count_own_bytes(workload: Workload, item: Item) -> int:
+    """The bytes that travel for this item alone, judged by comparison with one other item."""
+    others = (x for items in (workload.waiting, workload.out) for x in items if x is not item)
+    other = next(others, item)
+    return item.measure_bytes()[0] + item.count_unshared_bytes(other)
+
+
+def estimate_wait(seller: Seller, size: int, now_s: float) -> float:
+    """The seconds until `size` more bytes have reached a seller, behind its earlier packs."""
+    sending_s = _compute_seconds(seller, size)
+    # Packs that have ended are off the link, even if they were expected to take longer.
+    return sending_s + min(max(0.0, seller.link_free_s - now_s), seller.packs * sending_s)
+
+
+def estimate_next_wait(account: Account, now_s: float) -> float:
+    """The seconds until a waiting item would have reached the account's seller."""
+    item = next(reversed(account.workload.waiting), None)
+    size = 0 if item is None else count_own_bytes(account.workload, item)
+    return estimate_wait(account.seller, size, now_s)
+
+
+def book(pack: Pack) -> None:
+    """Note the time that a pack which is about to be sent will spend on its seller's link."""
+    account = pack.account
+    item = pack.items[0]
+    own_bytes = count_own_bytes(account.workload, item)
+    pack.sending_s = estimate_wait(account.seller, own_bytes * len(pack.items), pack.sent_s)
+    account.seller.link_free_s = pack.sent_s + pack.sending_s
+    if account.item_s is None:
+        pack.sending_s += _compute_seconds(account.seller, sum(item.measure_bytes()) - own_bytes)
