@@ -237,6 +237,10 @@ class Call(Item):
     def measure_bytes(self) -> tuple[int, int]:
         return len(self.data), sum(file.size for file in self.paths)
 
+    def count_unshared_bytes(self, other: Item) -> int:
+        assert isinstance(other, Call)
+        return sum(file.size for file in self.paths if file not in other.paths)
+
 
 class Delivery(NamedTuple):
     """A seller's result, before the `files` that it names are downloaded.

@@ -81,6 +81,7 @@ class Partners:
                 each["avoided"],
                 each.get("keeps_runs", False),
                 each.get("rank", 0),
+                each.get("bytes_per_s", 0),
             )
             for each in found["sellers"]
             if each["peer"] not in avoided

@@ -47,6 +47,7 @@ class Roster:
             seller.slots = quote.slots or seller.slots
             seller.rate = quote.rate
             seller.rank = quote.rank
+            seller.bytes_per_s = quote.bytes_per_s
             seller.keeps_runs = quote.keeps_runs
             if not quote.slots:
                 self._set(seller, Presence.ABSENT, quote.note)

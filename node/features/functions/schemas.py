@@ -37,6 +37,7 @@ class FunctionSeller(Answer, frozen=True):
     counts its passed checks. It is `suspect` if it or an account that invited it was outvoted, and
     `avoided` for a week after that. `rank` is its place in the list, from 0 for the best, by price,
     expected finish and reputation. If it `keeps_runs`, its packs outlive their connection.
+    `bytes_per_s` is the speed at which this node has lately sent it bulk data; 0 if unknown.
     """
 
     peer: str
@@ -48,6 +49,7 @@ class FunctionSeller(Answer, frozen=True):
     avoided: bool
     rank: int = 0
     keeps_runs: bool = False
+    bytes_per_s: int = 0
 
 
 class FunctionSellers(Answer, frozen=True):

@@ -232,4 +232,5 @@ class Sellers:
             note,
             *self._records.read(seller),
             keeps_runs=bool(record and record.quote and record.quote.keeps_runs),
+            bytes_per_s=self._node.transport.estimate_speed(seller),
         )
