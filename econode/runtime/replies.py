@@ -11,14 +11,20 @@ import io
 import os
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from pathlib import PurePath
+from pathlib import Path, PurePath
 from typing import Any
 
 from econode import values
+from econode.formats.file_list import FILES_MAX
 from econode.runtime.function_call import PICKLED, RETURNED, TEXT_CHARS_MAX, Attachments
 from econode.runtime.loading import keep
 from econode.values.classes import name_class as name_class
-from econode.values.tree import Tree, write_tree
+from econode.values.tree import Tree, read_tree, split_tree, write_tree
+
+INLINE_BYTES_MAX = 63 << 20
+"""A longer reply might not fit into a result, together with its list of files."""
+STORED = "stored"
+_STORED_PATH = Path("econode-result.value")
 
 
 def describe_value(
@@ -42,6 +48,21 @@ def write_reply(head: Tree, notes: dict[str, Any], attach: Attachments, is_check
     told = values.Unchecked({key: note for key, note in notes.items() if note})
     tree = [*head, values.describe(told)]
     return write_tree(tree if is_checked else ["unchecked", tree])
+
+
+def store_if_large(body: bytes, attach: Attachments) -> bytes:
+    """Move the head of a large reply into a last attached file, and return `(STORED, notes)`.
+
+    The notes stay out of the file, because other sellers compare files byte by byte.
+    """
+    if len(body) <= INLINE_BYTES_MAX or len(attach.files) == FILES_MAX:
+        return body
+    tree = read_tree(body)
+    notes = (tree[1] if tree[0] == "unchecked" else tree).pop()
+    with (attach.folder / _STORED_PATH).open("xb") as file:
+        file.writelines(split_tree(tree))
+    attach.files.append(_STORED_PATH)
+    return write_tree(["tuple", STORED, notes])
 
 
 def dump_result(

@@ -5,7 +5,9 @@ import io
 import tarfile
 import zipfile
 
+from econode import values
 from econode.pool.results.differences import Differ
+from econode.pool.results.large_values import join_reply
 from econode.values.tree import write_tree
 
 _TEXT = b"score 7 in 0.5 s"
@@ -32,3 +34,12 @@ def make_files() -> list[bytes]:
 def compare_file(data: bytes) -> bool | None:
     differ = Differ(0.0, is_first_own=True)
     return differ.has_equal_data if list(differ.compare_files({"a": _GZIP}, {"a": data})) else None
+
+
+def make_stored() -> list[bytes]:
+    head = ("returned", [1.5, b"abc"])
+    return [values.encode(head), values.encode(values.Unchecked(head))]
+
+
+def read_stored(data: bytes) -> None:
+    join_reply(values.encode(("stored", {})), data)

@@ -385,6 +385,7 @@ TARGETS: dict[str, Target] = {
     "briefed_task": Target(load_task, (InvalidBytes,), economy.list_briefed_tasks),
     "file_message": Target(file_messages.decode_file_message, (InvalidBytes,), make_file_messages),
     "compressed_frame": Target(calls.expand_frame, (InvalidBytes,), calls.make_compressed),
+    "stored_value": Target(results.read_stored, (values.InvalidValue,), results.make_stored),
     "call_message": Target(decode_call_message, (InvalidBytes,), calls.make_messages),
     "manifest": Target(decode_manifest, (InvalidBytes,), programs.make_manifests),
     "command_message": Target(programs.read_message, (InvalidBytes,), programs.make_messages),

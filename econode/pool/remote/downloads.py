@@ -19,6 +19,7 @@ from econode.jobs.feeder import is_away
 from econode.node import Node
 from econode.pool.calls import Delivery, Outcome
 from econode.pool.results.endings import Endings
+from econode.pool.results.large_values import restore_value
 from econode.pool.scheduling.events import SellerBanned
 from econode.pool.termination import start_thread
 
@@ -86,13 +87,16 @@ class Downloads:
         paths: list[Path] = []
         try:
             is_whole = all(self._download(is_needed, result, file, paths) for file in result.files)
+            outcome = Outcome(result.body, paths, result.checks, result.task, result.executor)
+            if is_whole:
+                outcome = restore_value(outcome)
         except Exception as error:  # a future that never ends would hang its program
             self._endings.discard(paths)
             self._note_failure(result.executor, error)
             then(error)
             return
         if is_whole:
-            then(Outcome(result.body, paths, result.checks, result.task, result.executor))
+            then(outcome)
         else:
             self._endings.discard(paths)
 

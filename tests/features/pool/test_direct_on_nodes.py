@@ -79,6 +79,16 @@ def test_calls_need_no_task_and_a_new_seller_is_checked_often(lab, node, open_po
     assert next(iter(list_sellers(node).values()))["passed"] > first
 
 
+def test_values_above_64_mib_travel_and_the_link_is_measured(node, open_pool):
+    data = bytes(range(256)) * (65 << 12)
+    with open_pool() as pool:
+        for _ in range(2):  # the first result's file must not stay in the sandbox
+            is_equal = pool.submit(bytes, data).result() == data
+            assert is_equal
+    assert pool.checks == {"spot_by_buyer": 2}
+    assert next(iter(list_sellers(node).values()))["bytes_per_s"] > 0
+
+
 def test_a_job_counts_the_own_machine_beside_the_seller(node, open_pool):
     with open_pool(local=1) as pool:
         futures = []

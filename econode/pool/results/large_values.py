@@ -1,0 +1,65 @@
+"""Puts back into its reply a value that was too large for it, and came as the reply's last file."""
+
+import os
+from dataclasses import replace
+from pathlib import Path
+
+from econode.errors import FunctionFailed
+from econode.pool.calls import Outcome
+from econode.runtime.replies import STORED
+from econode.values import InvalidValue
+from econode.values.tree import LABEL, read_tree, write_tree
+
+_TEXT_START = len(LABEL) + 4
+_MARK = f'["tuple","{STORED}",'.encode()
+_BYTE_COST, _TEXT_BYTE_COST = 4, 32
+"""The memory that decoding may take for each byte of a value, and for each byte of its text."""
+
+
+def is_stored(body: bytes) -> bool:
+    return body.startswith(_MARK, _TEXT_START)
+
+
+def restore_value(outcome: Outcome) -> Outcome:
+    """Return the outcome with its whole reply, and delete the value's file.
+
+    Raises FunctionFailed or OSError.
+    """
+    if not (outcome.files and is_stored(outcome.body)):
+        return outcome
+    *files, path = outcome.files
+    try:
+        return replace(outcome, body=join_reply(outcome.body, _read(path)), files=files)
+    except InvalidValue:
+        raise FunctionFailed("the file of a large result holds no valid value") from None
+    finally:
+        path.unlink()
+
+
+def join_reply(body: bytes, stored: bytes) -> bytes:
+    """Undo `replies.store_if_large`. Raises InvalidValue."""
+    match read_tree(body), read_tree(stored):
+        case [_, _, notes], ["unchecked", list(head)]:
+            tree = ["unchecked", [*head, notes]]
+        case [_, _, notes], list(head):
+            tree = [*head, notes]
+        case _:
+            raise InvalidValue("expected the notes and the head of a reply")
+    try:
+        return write_tree(tree)
+    except RecursionError:
+        raise InvalidValue("the value is nested too deeply") from None
+
+
+def _read(path: Path) -> bytes:
+    size = path.stat().st_size
+    with path.open("rb") as file:
+        text_bytes = min(size, int.from_bytes(file.read(_TEXT_START)[len(LABEL) :]))
+    needed = _BYTE_COST * size + _TEXT_BYTE_COST * text_bytes
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    if needed > memory:
+        raise FunctionFailed(
+            f"a result of {size} bytes may need {needed} bytes of memory, and this machine has"
+            f" {memory}; write it to a file, and return its path"
+        )
+    return path.read_bytes()
