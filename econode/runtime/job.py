@@ -89,6 +89,8 @@ class Job(Runner):
     initializer: bytes = b""
     calls_max: int | None = None
     carried: Carried = Carried()  # noqa: RUF009 (a tuple)
+    may_store: bool = True
+    """Whether a large value may return as a file. Earlier releases leave it unset."""
 
     def run(self, arguments: bytes) -> tuple[bytes, list[Path]]:
         seed, SEEDS.number, function, settings, given = pickle.loads(arguments)
@@ -128,7 +130,10 @@ class Job(Runner):
                 folder.look_again()
         notes["unloaded"] = not notes.pop("began", False)
         notes |= _take_notes(folder, attach, [] if "error" in notes else head)
-        return replies.write_reply(head, notes, attach, self.is_checked), attach.files
+        body = replies.write_reply(head, notes, attach, self.is_checked)
+        if getattr(self, "may_store", False):
+            body = replies.store_if_large(body, attach)
+        return body, attach.files
 
     def _begin(self, settings: Settings, variables: tuple[Variable, ...]) -> tuple[int, int]:
         settings.apply()

@@ -26,6 +26,7 @@ from econode.pool.local import check_worker
 from econode.pool.local.process_tree import freeze_descendants, send_signal
 from econode.pool.local.starters import Child, start_interpreter
 from econode.pool.local.worker_loop import HAS_SHOWN, INTERRUPT
+from econode.pool.results.large_values import restore_value
 from econode.runtime.function_call import locate
 from econode.runtime.output import Event
 
@@ -213,7 +214,7 @@ class OwnWorker:
         )
         body, files = self._ask(self._checking, call, (check,), lambda _: None)
         moved = {each: shutil.move(each, make_path(each.name)) for each in set(files)}
-        return Outcome(body, [Path(moved[each]) for each in files])
+        return restore_value(Outcome(body, [Path(moved[each]) for each in files]))
 
     def _ask(
         self, process: _Process, call: Call, request: tuple[Any, ...], listen: Listen

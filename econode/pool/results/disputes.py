@@ -18,10 +18,12 @@ from econode.pool.calls import Call, Delivery, Outcome
 from econode.pool.local.own_machine import OwnWorker
 from econode.pool.results.decoding import read_result
 from econode.pool.results.endings import Endings
+from econode.pool.results.large_values import is_stored
 from econode.pool.results.variation import compare_values, study
 from econode.pool.scheduling.events import Cause, Returned, SellerBanned, TaskDelivered
 from econode.pool.scheduling.model import BY_BUYER
 from econode.pool.termination import start_thread
+from econode.runtime.replies import INLINE_BYTES_MAX
 
 Rivals = Mapping[Call, Mapping[str, bytes]]
 """For each disputed call of a direct pack, the outputs that its checkers gave, by PeerId."""
@@ -183,6 +185,8 @@ class Disputes:
     def _is_contradicted(self, call: Call, own: Outcome, output: bytes | None) -> bool:
         try:
             files, body = decode_with_files(output or b"")
+            if is_stored(body):  # its file is not here, so only a far smaller value refutes it
+                return len(own.body) < INLINE_BYTES_MAX // 2
             reply = read_result(call, Outcome(body, [Path(each.name) for each in files]))
             if reply.missing is not None or self._endings.review.list_lacks(call, reply):
                 return False  # the seller lacked files, packages or programs
