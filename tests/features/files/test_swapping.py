@@ -14,6 +14,7 @@ from node.replication.file_store import Draft, FileStore
 from node.replication.file_transfers import FileTransfers
 from protocols.files.messages import FileChunk, FileHave, SwapGroup, decode_file_message
 from protocols.files.tree import CHUNK_BYTES
+from tests.features.calls.world import pass_time
 
 CHUNKS = 60
 DATA = random.Random(0).randbytes(CHUNKS * CHUNK_BYTES)
@@ -59,11 +60,11 @@ class Host:
             task_status.started()
             async for peer, make in self._queued:
                 frame = await make()
-                await trio.sleep(len(frame) / self.rate)
+                await pass_time(len(frame) / self.rate)
                 self.send(peer, frame)
 
     async def _deliver(self, peer, frame):
-        await trio.sleep(0.02)
+        await pass_time(0.02)
         message = decode_file_message(frame)
         if peer == BUYER or (message := self.tamper(message)):
             self.hosts[peer].heard.add(self.key)
