@@ -136,7 +136,7 @@ class NodeContext:
         self.driver = Driver(Router(), vote_log, ledger, self.transport)
 
     def _make_transport(self) -> Transport:
-        return Transport(
+        transport = Transport(
             self.key.seed,
             list(self.config.network.listen),
             network_id=self.network,
@@ -146,8 +146,10 @@ class NodeContext:
             relay_limits=_read_limits(self.config),
             list_own=self._list_direct,
             is_bonded=self._is_bonded,
-            compressed=(CALLS, FILES) if self.config.network.compress else (),
         )
+        if self.config.network.compress:
+            transport.compressed = CALLS, FILES
+        return transport
 
     @property
     def main(self) -> "Place":

@@ -99,12 +99,13 @@ class Transport:
         relay_limits: how far this node relays for allowed peers; not at all without.
         list_own: where others dial this node, if not at the addresses listened on.
         is_bonded: which accounts displace others when this node has no room for all.
-        compressed: the features whose side streams offer and accept compression.
     """
 
     _admits_strangers = _has_taken = False
     awaited: frozenset[bytes] = frozenset()
     """Peers from `set_peers` that are redialled often, however long they are unreachable."""
+    compressed: Container[str] = ()
+    """The features whose side streams offer and accept compression. Set it before `open_side`."""
     witnesses: Container[bytes] = ()
     """Peers without a known account that have shown a ledger history of this network. They may send
     any frame.
@@ -123,9 +124,7 @@ class Transport:
         relay_limits: RelayLimits | None = None,
         list_own: Callable[[], Iterable[str]] | None = None,
         is_bonded: Callable[[bytes], bool] = lambda _key: False,
-        compressed: Container[str] = (),
     ) -> None:
-        self._compressed = compressed
         self._seed, self._listen, self._frame_bytes_max = seed, list(listen), frame_bytes_max
         self._allow, self._is_member_key = allow, is_member
         self.public_key = PrivateKey(seed).public
@@ -337,7 +336,7 @@ class Transport:
             bytes_max,
             on_frame,
             on_away,
-            compresses=feature in self._compressed,
+            compresses=feature in self.compressed,
         )
 
     def repeat(self, peer: bytes, frame: bytes) -> bool:

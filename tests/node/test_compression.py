@@ -33,8 +33,10 @@ async def test_frames_arrive_unchanged(monkeypatch, sender, receiver, rate, comp
 
     monkeypatch.setattr(side_streams, "measure_rate", lambda _: rate)
     monkeypatch.setattr(side_streams.compression, "expand", note_expansion)
-    one = make(1, compressed=sender)
-    other = make(2, compressed=receiver)
+    one = make(1)
+    one.compressed = sender
+    other = make(2)
+    other.compressed = receiver
     streams = one.open_side("x", len(TEXT), take, lambda _: None)
     other.open_side("x", len(TEXT), take, lambda _: None)
     async with running(one, other), trio.open_nursery() as nursery:
