@@ -338,7 +338,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
     def _reduce_shared(self, value: Any) -> Any:
         """Keep the pickle on this machine. Local workers get another one, which has the value."""
-        self._notes.obstacle = f"it shares state with other processes ({type(value).__name__})"
+        self._notes.obstacle = f"it {shared_state.explain(type(value).__name__)}"
         self._notes.has_main = True
         return object, ()
 

@@ -37,6 +37,12 @@ _BUFFERS = {_ARRAY, _C_DATA, "builtins.memoryview", "mmap.mmap"}
 _CANDIDATES = {*_NAMED_HANDLES, *_OTHER_HANDLES, *_BUFFERS, _TENSOR, "_io.TextIOWrapper"}
 
 
+def explain(what: str) -> str:
+    """Say why a function stays on this machine, and how its program can still use a partner."""
+    remedy = "`econode exec -- python SCRIPT` runs the whole program on a partner"
+    return f"shares state with other processes ({what}); {remedy}"
+
+
 def _name_base(value: object) -> str:
     """Name the base class that may make a value shared state, without importing its library."""
     kind: type = type(value)

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from econode.pool.calls import Call
-from econode.pool.capture import modules, sources
+from econode.pool.capture import modules, shared_state, sources
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.results.notes import Notes
 from econode.runtime import failures
@@ -92,7 +92,7 @@ def explain_missing(call: Call, name: str, rules: OfferRules) -> str:
     if is_offered(call, name, rules):
         return f"uses {shown}, which was made after the call had left"
     if name.startswith("/dev/shm/"):
-        return f"shares state with other processes ({shown})"
+        return shared_state.explain(shown)
     if name.endswith((".py", ".pyc")):
         return f"needs {shown}; a module travels only if an import statement names it"
     remedy = '`files="."` lets them read it'
