@@ -64,6 +64,7 @@ nav:
           - reference/dashboard.md
       - Work:
           - reference/functions.md
+          - reference/multiprocessing.md
           - reference/jobs.md
           - reference/calls.md
           - reference/sellers.md

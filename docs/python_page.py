@@ -43,7 +43,7 @@ each, and the [API reference](api.md) lists their keys.
 SECTIONS = {
     "Connecting": ["econode.connect", "econode.connection.Connection"],
     "The client": ["econode.async_node.AsyncNode", "econode.node.Node"],
-    "Running your own functions": ["econode.Executor", "econode.Unchecked"],
+    "Running your own functions": ["econode.Executor", "econode.Pool", "econode.Unchecked"],
     "Offering functions": ["econode.capability", "econode.offering.Capability", "econode.progress"],
     "LangGraph": ["econode.langgraph.EconodeStore", "econode.langgraph.NoteItem"],
     "Text files": ["econode.plain_text.decode", "econode.plain_text.NotText"],
@@ -109,7 +109,7 @@ class Entry:
             if self.module in NOT_IMPORTED:
                 return next(found) if self.title == NOT_IMPORTED[self.module] else None
             kind = getattr(importlib.import_module(self.module), self.definition.name)
-            is_made = issubclass(kind, Exception) or self.title == "Executor"
+            is_made = issubclass(kind, Exception) or self.title in ("Executor", "Pool")
             return next(found, None) if is_made else None
         return None
 

@@ -43,9 +43,15 @@ if TYPE_CHECKING:
     from econode.connection import Connection
     from econode.offering import capability
     from econode.pool.executor import Executor
+    from econode.pool.process_pool import Pool
     from econode.values import Unchecked
 
-_LAZY = {"capability": "offering", "Executor": "pool.executor", "Unchecked": "values"}
+_LAZY = {
+    "capability": "offering",
+    "Executor": "pool.executor",
+    "Pool": "pool.process_pool",
+    "Unchecked": "values",
+}
 """The modules of the names that are imported on first use, so that `import econode` stays fast."""
 _FOLDERS = ("client", "formats", "gateways", "machine", "runtime", "selling")
 
@@ -61,6 +67,7 @@ __all__ = [
     "NoAnswer",
     "NotReproducible",
     "NotRunning",
+    "Pool",
     "Refused",
     "TaskFailed",
     "Unchecked",

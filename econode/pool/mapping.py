@@ -27,10 +27,10 @@ def make_calls(
     if chunksize == 1:
         yield from (make_call(args, {}) for args in coming)
     while chunk := list(islice(coming, chunksize)):
-        yield from _make_chunk(make_call, chunk)
+        yield from make_chunk(make_call, chunk)
 
 
-def _make_chunk(make_call: Callable[..., Call], chunk: list[Any]) -> list[Call]:
+def make_chunk(make_call: Callable[..., Call], chunk: list[Any]) -> list[Call]:
     """Make one call of a chunk, or several if it names more shared files than a call may."""
     try:
         return [make_call((chunk,), {})]
@@ -38,7 +38,7 @@ def _make_chunk(make_call: Callable[..., Call], chunk: list[Any]) -> list[Call]:
         if error.type != "too-many-files" or len(chunk) == 1:
             raise
     half = len(chunk) // 2
-    return [*_make_chunk(make_call, chunk[:half]), *_make_chunk(make_call, chunk[half:])]
+    return [*make_chunk(make_call, chunk[:half]), *make_chunk(make_call, chunk[half:])]
 
 
 def unchunk(chunks: Generator[Any, None, None]) -> Iterator[Any]:

@@ -142,6 +142,16 @@ def test_a_trusted_seller_is_not_checked(node, open_pool):
     assert (pool.checks, pool.check_rate) == ({"trusted": 100}, 0)
 
 
+def test_a_pool_runs_at_the_partner_and_its_end_stops_the_calls_there(lab, node):
+    with econode.Pool(local=0, node=lab.connect("buyer")) as pool:
+        assert pool.starmap(pow, [(x, 2) for x in range(300)]) == [x * x for x in range(300)]
+        wait_under_way(node, 0)
+        pool.imap(time.sleep, [3_600])
+        wait_under_way(node, 1)
+    wait_under_way(node, 0)
+    assert list(pool.executor.checks) == ["spot_by_buyer"]
+
+
 def test_a_large_file_that_a_call_leaves_arrives(open_pool):
     with open_pool() as pool:
         pool.submit(lambda: Path("film.raw").write_bytes(bytes(9 << 20))).result()

@@ -1,0 +1,172 @@
+"""The Executor behind `econode.Pool`: it feeds calls in, and hands their results to the handles.
+
+One thread hands over all results. So callbacks never overlap, and may use or terminate the pool.
+"""
+
+import atexit
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future
+from dataclasses import dataclass
+from functools import partial
+from itertools import islice
+from math import inf
+from queue import SimpleQueue
+from typing import Any
+
+from econode.client.transport import finish
+from econode.pool import mapping, termination
+from econode.pool.calls import Call
+from econode.pool.executor import Executor
+from econode.pool.pending import AsyncResult, IMapIterator, Monitor
+from econode.pool.pickling import Seen
+
+_PARTNER_CORES_MIN = 32
+"""Work is divided for at least so many cores of partners, who may connect during the job."""
+
+
+@dataclass(slots=True, eq=False)
+class Order:
+    """The work of one call of a Pool's method. It keeps its `pool` from being collected."""
+
+    pool: object
+    handle: AsyncResult[Any] | IMapIterator[Any]
+    submitted: int = 0
+    ended: int = 0
+    is_fed: bool = False
+
+
+class PoolExecutor(Executor):
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self.slots = self._own + max(finish(self._market.count_cores()), _PARTNER_CORES_MIN)
+        self.monitor = Monitor()
+        self.is_running = True
+        self._orders: set[Order] = set()
+        self._due: SimpleQueue[Callable[[], object]] = SimpleQueue()
+        self._has_handed_over = threading.Event()
+        self._handler = threading.Thread(target=self._hand_over, name="econode", daemon=True)
+        self._handler.start()
+        # A program's end waits for an Executor's calls, but terminates a Pool.
+        termination.register(self._stop, lambda: None)
+        atexit.register(self.terminate)
+
+    def check_running(self) -> None:
+        if self._is_inherited:
+            raise RuntimeError("this Pool belongs to the parent process; make a new one here")
+        if not self.is_running:
+            raise ValueError("Pool not running")
+
+    def accept(self, order: Order) -> Order:
+        """Register an order, which must then be fed. Raises ValueError."""
+        with self.monitor.changed:
+            self.check_running()
+            self._orders.add(order)
+        return order
+
+    def submit_each(
+        self, function: Callable[..., Any], items: Iterable[Any], chunksize: int, is_starred: bool
+    ) -> Iterator[Future[Any]]:
+        """Pickle the function now. The returned iterator submits a call for each item or chunk."""
+        seen: Seen = {}
+        is_steady = mapping.is_steady(items)
+        try:
+            bound = self._programs.bind(
+                function, seen, is_chunked=chunksize > 1, is_steady=is_steady
+            )
+        except Exception as error:  # the user's classes may raise anything
+            return iter([_make_failed(error)])
+        arguments = map(tuple, items) if is_starred else mapping.zip_arguments([items], seen)
+        return self._submit_chunks(bound, arguments, chunksize, is_steady)
+
+    def _submit_chunks(
+        self, bound: Callable[..., Call], arguments: Iterator[Any], chunksize: int, has_more: bool
+    ) -> Iterator[Future[Any]]:
+        while chunk := list(islice(arguments, chunksize)):
+            try:
+                calls = mapping.make_chunk(bound, chunk) if chunksize > 1 else [bound(chunk[0], {})]
+            except Exception as error:  # an item that cannot be pickled fails alone
+                yield _make_failed(error)
+            else:
+                yield from (self._submit(call, has_more=has_more) for call in calls)
+        self._dispatcher.tick_if_due()
+
+    def feed(self, order: Order, futures: Iterator[Future[Any]], open_max: float = inf) -> None:
+        """Follow an order's futures, and take the next only while fewer than `open_max` run."""
+        try:
+            for future in futures:
+                self._follow(order, future)
+                self.monitor.wait(lambda: order.submitted - order.ended < open_max)
+                if self.monitor.is_terminated:
+                    break
+        except BaseException as error:  # the user's iterator may raise anything
+            self._follow(order, _make_failed(error))
+            if not isinstance(error, Exception):
+                raise
+        finally:
+            self._due.put(partial(self._note_fed, order))
+
+    def _follow(self, order: Order, future: Future[Any]) -> None:
+        take = partial(self._take, order, order.submitted)
+        order.submitted += 1
+        future.add_done_callback(lambda ended: self._due.put(partial(take, ended)))
+
+    def _take(self, order: Order, index: int, future: Future[Any]) -> None:
+        if not self.monitor.is_terminated:
+            order.handle._take(index, future)
+            order.ended += 1
+            self._report(order)
+
+    def _note_fed(self, order: Order) -> None:
+        order.is_fed = True
+        self._report(order)
+
+    def _report(self, order: Order) -> None:
+        if order.is_fed and order.ended == order.submitted and not self.monitor.is_terminated:
+            order.handle._finish()
+            order.pool = None
+            self._orders.discard(order)
+        with self.monitor.changed:
+            self.monitor.changed.notify_all()
+
+    def _hand_over(self) -> None:
+        while (self.is_running or self._orders) and not self.monitor.is_terminated:
+            self._due.get()()
+        self.shutdown()
+        atexit.unregister(self.terminate)
+        self._has_handed_over.set()
+
+    def close(self) -> None:
+        with self.monitor.changed:
+            self.is_running = False
+        self._due.put(lambda: None)
+
+    def abandon(self) -> None:
+        """Close the pool from a finalizer, which must take no lock."""
+        self._due.put(self.close)
+
+    def terminate(self) -> None:
+        if self._is_inherited:
+            return
+        with self.monitor.changed:
+            self.monitor.is_terminated = True
+            self.monitor.changed.notify_all()
+        self.close()
+        self.shutdown(wait=False)
+        if any(not call.future.done() for call in self._dispatcher.list_calls()):
+            self._stop()
+        self.shutdown()
+
+    def join(self) -> None:
+        if self.is_running:
+            raise ValueError("Pool is still running")
+        if threading.current_thread() is self._handler:
+            raise RuntimeError("cannot join the pool from its own callback")
+        if not self._is_inherited:
+            self._has_handed_over.wait()
+
+
+def _make_failed(error: BaseException) -> Future[Any]:
+    future: Future[Any] = Future()
+    future.set_exception(error)
+    return future
