@@ -239,7 +239,7 @@ class Pool:
         self.terminate()
 
     def __reduce__(self) -> NoReturn:
-        raise NotImplementedError("pool objects cannot be passed between processes or pickled")
+        raise TypeError("pool objects cannot be passed between processes or pickled")
 
     def __del__(self) -> None:
         if hasattr(self, "_executor") and self._executor.is_running:

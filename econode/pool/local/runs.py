@@ -113,18 +113,22 @@ class OwnRuns:
 
     def _work(self) -> None:
         while run := self._due.get():
-            call = cast(Call, run.item)
-            running = self._running[run]
-            held: list[Event] = []
-            outcome = self._run(run, running.worker, None if _gives_result(run) else held.append)
-            running.is_stopped = outcome is None
-            running.has_returned.set()
-            if outcome is not None and not run.is_imitation:
-                self._endings.end(call, outcome, output=held)
-            elif call.future.cancelled():
-                self._dispatcher.tell(Ended(call))
-            self._idle.append(self._running.pop(run).worker)
-            self._dispatcher.tell(RunEnded(run, outcome))
+            self._carry_out(run)
+            del run  # else an idle worker would keep its last result alive
+
+    def _carry_out(self, run: Run) -> None:
+        call = cast(Call, run.item)
+        running = self._running[run]
+        held: list[Event] = []
+        outcome = self._run(run, running.worker, None if _gives_result(run) else held.append)
+        running.is_stopped = outcome is None
+        running.has_returned.set()
+        if outcome is not None and not run.is_imitation:
+            self._endings.end(call, outcome, output=held)
+        elif call.future.cancelled():
+            self._dispatcher.tell(Ended(call))
+        self._idle.append(self._running.pop(run).worker)
+        self._dispatcher.tell(RunEnded(run, outcome))
 
     def _run(
         self, run: Run, worker: OwnWorker, listen: Callable[[Event], None] | None

@@ -11,12 +11,10 @@ import zipfile
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import timedelta
+from importlib import import_module
 from pathlib import Path
 
 import numpy as np
-import pandas as pd
-import polars as pl
-import pyarrow as pa
 import pytest
 
 from econode import values
@@ -30,6 +28,8 @@ from econode.runtime.function_call import RAISED, RETURNED
 from econode.values.classes import name_class
 from tests.features.pool.parts import make_endings, send
 from tests.features.pool.test_faults import make_call, make_intake
+
+pytestmark = pytest.mark.networks  # only those tests have the libraries for tables
 
 
 @dataclass
@@ -80,10 +80,10 @@ VALUES = {
     "chunk": lambda x, s: [(x, s) for _ in range(100)],
     "text": lambda x, s: f"score {x} in {s}s",
     "array": lambda x, s: np.array([[x, s]] * 100),
-    "series": lambda x, s: pd.Series({"score": x, "seconds": s}),
-    "pandas": lambda x, s: pd.DataFrame({"score": [x] * 100, "seconds": s}),
-    "polars": lambda x, s: pl.DataFrame({"score": [x], "seconds": [s]}),
-    "arrow": lambda x, s: pa.table({"score": [x], "seconds": [s]}),
+    "series": lambda x, s: import_module("pandas").Series({"score": x, "seconds": s}),
+    "pandas": lambda x, s: import_module("pandas").DataFrame({"score": [x] * 100, "seconds": s}),
+    "polars": lambda x, s: import_module("polars").DataFrame({"score": [x], "seconds": [s]}),
+    "arrow": lambda x, s: import_module("pyarrow").table({"score": [x], "seconds": [s]}),
 }
 RANDOM = {
     "float": float,
@@ -91,9 +91,9 @@ RANDOM = {
     "text": lambda s: f"drew {s}",
     "dataclass": lambda s: Trial(s, s),
     "array": lambda s: np.full((3, 3), s),
-    "pandas": lambda s: pd.DataFrame({"draw": [s] * 100}),
-    "polars": lambda s: pl.DataFrame({"draw": [s]}),
-    "arrow": lambda s: pa.table({"draw": [s]}),
+    "pandas": lambda s: import_module("pandas").DataFrame({"draw": [s] * 100}),
+    "polars": lambda s: import_module("polars").DataFrame({"draw": [s]}),
+    "arrow": lambda s: import_module("pyarrow").table({"draw": [s]}),
 }
 
 
