@@ -98,7 +98,11 @@ class World:
         next_s = self._timers[0][0] if self._timers else inf
         patience_s = _PATIENCE_SECONDS + 20 * self._longest_s
         is_stuck = min(next_s, self.scheduler.wake_s) > self.seconds + patience_s
-        if is_stuck and self.workload.waiting and not self.plan.runs_here:
+        busy = {x.peer for x in self.plan.sellers if x.kind == "busy"} if is_stuck else set()
+        if busy - self.market.gone and not self.plan.runs_here:
+            self.market.gone |= busy  # else two of them could pass a call back and forth for ever
+            self._tell(events.SellersListed(self.market.list_quotes()))
+        elif is_stuck and self.workload.waiting and not self.plan.runs_here:
             self._tell(events.WaitingFailed(self.workload, LookupError("no seller")))
         elif self.scheduler.wake_s < next_s:
             self.now = max(self.now, self.scheduler.wake_s)

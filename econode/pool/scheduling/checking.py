@@ -12,7 +12,7 @@ the parts of its result that vary by themselves.
 """
 
 from collections.abc import Callable, Sequence
-from itertools import combinations
+from itertools import chain, combinations, filterfalse
 from math import inf
 from typing import Any
 
@@ -276,8 +276,10 @@ class Checking:
     def start_next(self) -> bool:
         """Start a waiting check on an idle worker. Returns False if none waits."""
         state = self._state
-        while state.home_checks:
-            check, since_s = state.home_checks.popitem(last=False)
+        while check := next(filterfalse(self._awaits_other_study, state.home_checks), None):
+            if check.needs_study and self._run_instead_of_study(check.account):
+                return True
+            since_s = state.home_checks.pop(check)
             if self._sampling.is_too_late(check, state.now - since_s):
                 state.close_check(check)
                 continue
@@ -290,6 +292,21 @@ class Checking:
             state.start_run(check.run)
             return True
         return False
+
+    def _awaits_other_study(self, check: Check) -> bool:
+        """Whether a running study may make this check's needless."""
+        if not check.needs_study:
+            return False
+        return any(x.is_study and x.item.workload is check.item.workload for x in self._state.runs)
+
+    def _run_instead_of_study(self, account: Account) -> bool:
+        """Run a waiting or held item here, if that ends the job sooner than a study would."""
+        if not self._sampling.is_nearly_done(account.workload):
+            return False
+        held = (item for batch in account.held for item in batch.results if item.run is None)
+        if item := next(chain(account.workload.waiting, held), None):
+            self._state.start_run(Run(item, self._state.now, item.stage is Stage.WAITING))
+        return item is not None
 
     def note_run(self, check: Check, run: Run) -> None:
         check.run = None

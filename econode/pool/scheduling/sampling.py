@@ -48,6 +48,11 @@ class Sampling:
             return True
         return self._count_waves(workload) >= _STUDY_WAVES
 
+    def is_nearly_done(self, workload: Workload) -> bool:
+        """Whether this machine can end a workload's long items in the time of a study."""
+        is_few = workload.burst.open <= _STUDY_WAVES * self._state.policy.workers
+        return workload.runs_here and is_few and estimate_seconds(workload) >= SHORT_SECONDS
+
     def list_others(self, account: Account) -> list[Account]:
         return [each for each in self._state.list_able(account.workload) if each is not account]
 

@@ -250,7 +250,7 @@ def test_a_timing_is_studied_once_and_blames_nobody(count, checks, runs_here):
     sellers = [seller(slots=8)] * count
     world = run([0.5] * 400, *sellers, checks=checks, runs_here=runs_here, has_timing=True)
     assert is_right(world)
-    assert 1 <= len(list_studies(world)) <= world.plan.workers
+    assert len(list_studies(world)) == 1
     assert not list_actions(world, (actions.Distrust, actions.Warn, actions.Dispute))
 
 
