@@ -161,8 +161,7 @@ class Executor(concurrent.futures.Executor):
         outputs: Sequence[str | os.PathLike[str]] | str | os.PathLike[str] = (),
     ) -> None:
         self._pid, terms = os.getpid(), setup.make_terms(checks, sealed)
-        terms.update({"tolerance": tolerance, "seconds": seconds})
-        terms.update({"needs": needs or {}, "avoid": avoid})
+        terms.update(tolerance=tolerance, seconds=seconds, needs=needs or {}, avoid=avoid)
         packages, local = setup.read_workers(packages, max_workers, local)
         pool = setup.read_pool(mp_context, initializer, initargs, max_tasks_per_child)
         self._rules = read_rules(files, outputs)
@@ -187,9 +186,7 @@ class Executor(concurrent.futures.Executor):
             machine=self._market.machine, has_cache=cache, names_folder=self._takes_files
         )
         policy = self._make_policy(needs, checks, cache, trust)
-        self._dispatcher = Dispatcher(
-            policy, lambda function, x, y: not compare_deliveries(function, x, y, tolerance)
-        )
+        self._dispatcher = _make_dispatcher(policy, tolerance)
         self._prepare_calls(options, store, kept, trust, folder)
         record = Record(caller, name=name, kind="executor", budget=budget)
         self._prepare_buying(caller, record, Offer(self._rules, store, env), progress)
@@ -515,3 +512,9 @@ class Executor(concurrent.futures.Executor):
         self._has_ended.set()
         shutil.rmtree(self._scratch, ignore_errors=True)
         self._buying.join(_SETTLING_SECONDS if self._is_stopped else _CLOSING_SECONDS)
+
+
+def _make_dispatcher(policy: Policy, tolerance: float) -> Dispatcher:
+    return Dispatcher(
+        policy, lambda function, x, y: not compare_deliveries(function, x, y, tolerance)
+    )

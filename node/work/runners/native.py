@@ -215,7 +215,7 @@ class Native(Runner):
             try:
                 await sandbox.start(held.packages, held.bytecode, executable)
                 await trio.to_thread.run_sync(folders.link, function, sandbox.function_path)
-            except BaseException:
+            except BaseException:  # a cancelled start must leave no process either
                 await sandbox.close()
                 raise
             return _Warm(key, sandbox, held, may_suspend=bool(path))

@@ -22,6 +22,7 @@ from econode.pool.remote.partners import PATH
 from tests.features.native.seller import needs_landlock
 from tests.features.pool.placing import send_calls_away
 from tests.features.pool.test_pair_on_nodes import lab, make_work, node  # noqa: F401
+from tests.features.pool.whereabouts import make_is_at
 from tests.system.page_steps import make_address
 from tests.waiting import wait_until
 
@@ -122,10 +123,10 @@ def test_the_partner_fits_a_forest_and_a_grid_search(open_pool):
 
 
 def test_a_seller_that_leaves_out_the_files_is_found(lab, open_pool):
-    home = str(lab.folder / "seller")
+    is_at_seller = make_is_at(lab.folder / "seller")
 
     def write():
-        if not os.getcwd().startswith(home):
+        if not is_at_seller():
             Path("out").write_text("work")
 
     with open_pool() as pool, pytest.raises(econode.NotReproducible, match="0 written files"):
@@ -179,10 +180,10 @@ def test_the_program_hears_nothing_of_the_requests_to_its_node(open_pool, caplog
 
 
 def test_after_a_difference_the_own_machine_gives_the_results(lab, open_pool):
-    home = str(lab.folder / "seller")
+    is_at_seller = make_is_at(lab.folder / "seller")
 
     def work(number):
-        is_away = os.getcwd().startswith(home)
+        is_away = is_at_seller()
         time.sleep(0 if is_away else 0.05)  # simulated work
         return number + is_away
 
@@ -444,11 +445,11 @@ def test_a_job_outlasts_a_killed_seller_and_sellers_check_each_other(lab, third,
 
 
 def test_a_wrong_seller_is_outvoted_and_later_jobs_avoid_it(lab, node, third, open_pool):
-    home = str(lab.folder / "third")
+    is_at_third = make_is_at(lab.folder / "third")
 
     def double(number):
         time.sleep(0.02)  # simulated work
-        return 2 * number + os.getcwd().startswith(home)
+        return 2 * number + is_at_third()
 
     wrong = pytest.warns(UserWarning, match=f"worker {third} gave a wrong result")
     with wrong as told, open_pool(local=1, checks="all") as pool:

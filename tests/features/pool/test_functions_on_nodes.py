@@ -24,6 +24,7 @@ from node.home.built_in import NATIVE
 from node.problem import Problem
 from tests.features.native.seller import needs_landlock
 from tests.features.pool.placing import send_calls_away
+from tests.features.pool.whereabouts import make_is_at
 from tests.system.lossy import read_facts
 from tests.system.network import Network, make_environment, wait_until
 
@@ -283,10 +284,11 @@ def test_joblib_knows_the_workers_and_never_hangs(open_pool):
 
 
 def test_a_wrong_worker_is_outvoted_and_then_avoided(market, open_pool, recwarn):
-    home, wrong = str(market.nodes[1].home.path), market.nodes[1].peer_id
+    is_at_wrong = make_is_at(market.nodes[1].home.path)
+    wrong = market.nodes[1].peer_id
 
     def double(number):
-        return 2.0 * number + 1e-6 * os.getcwd().startswith(home + "/")
+        return 2.0 * number + 1e-6 * is_at_wrong()
 
     with open_pool(checks="all") as pool:
         for number in range(40):  # a task may be run and checked without that worker

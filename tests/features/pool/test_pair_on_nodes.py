@@ -19,6 +19,7 @@ import econode
 from devnet.bench.jobs.lab import Lab
 from econode.client.caller import Caller
 from tests.features.native.seller import needs_landlock
+from tests.features.pool.whereabouts import make_is_at
 from tests.system.network import RealNode
 from tests.system.page_steps import make_address
 from tests.waiting import wait_until
@@ -71,10 +72,11 @@ def wait_state(node, state):
 
 def make_work(lab, away):
     """A function that does `away` on the seller. At home its call 0 waits for the file `go`."""
-    home, go = str(lab.folder / "seller"), str(Path("go").absolute())
+    is_at_seller = make_is_at(lab.folder / "seller")
+    go = str(Path("go").absolute())
 
     def work(number):
-        if os.getcwd().startswith(home):
+        if is_at_seller():
             return away(number)
         while not (number or os.path.exists(go)):
             time.sleep(0.02)
