@@ -3,16 +3,18 @@
 import os
 import random
 import socket
+import statistics
 import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import chdir, closing, contextmanager
 from pathlib import Path
 
 import econode
 from devnet.bench.exec_figures import make_rows
+from devnet.bench.jobs.lab import Lab
 from devnet.bench.jobs.owners import Owners
 from devnet.bench.jobs.sites import Routers, open_routers
 from devnet.bench.report import Recorder, Report
@@ -21,6 +23,7 @@ from node.problem import Problem
 _BUYER = "ann"
 _SELLERS = "bob", "cy", "di"
 _FAR_BYTES, _TEXT_BYTES, _SHARED_BYTES = 30_000_000, 10_000_000, 20_000_000
+_FEW_FILES, _MANY_FILES = 50, 50_000
 _TCP_PORT = 4_800
 _TIMEOUT_S = 300.0
 _IDLE_S = 1.0
@@ -30,7 +33,7 @@ _IDLE_S = 1.0
 class _Bench:
     def __init__(self, rounds: int, directory: Path | None) -> None:
         self.rounds = range(rounds)
-        self._directory = directory
+        self.directory = directory
         self.figures = defaultdict[tuple[str, str], list[float]](list)
 
     @contextmanager
@@ -47,7 +50,7 @@ class _Bench:
         """Start a buyer and sellers with one worker each. The block runs on the buyer's machine."""
         names = _BUYER, *sellers
         with (
-            tempfile.TemporaryDirectory(prefix="econode-transfers-", dir=self._directory) as name,
+            tempfile.TemporaryDirectory(prefix="econode-transfers-", dir=self.directory) as name,
             open_routers(names, names, Path(name).resolve(), lines) as site,
         ):
             owners = Owners(Path(name).resolve(), names, site)
@@ -137,6 +140,36 @@ def _measure_partners(bench: _Bench) -> None:
                 bench.figures[f"three partners, {way}: sent by the buyer", "copies"].append(ratio)
 
 
+def _measure_offered(bench: _Bench) -> None:
+    with (
+        tempfile.TemporaryDirectory(prefix="econode-transfers-", dir=bench.directory) as name,
+        closing(Lab(Path(name).resolve(), ("buyer", "seller"))) as lab,
+    ):
+        lab.pair()
+        _time_reads(lab, _FEW_FILES)  # a new seller's results are checked more often
+        for _ in bench.rounds:
+            for count in (_FEW_FILES, _MANY_FILES):
+                first, *later = _time_reads(lab, count)
+                bench.figures[f"{count:,} offered files: the first call", "s"].append(first)
+                median_ms = 1000 * statistics.median(later)
+                bench.figures[f"{count:,} offered files: a later call", "ms"].append(median_ms)
+
+
+def _time_reads(lab: Lab, count: int) -> list[float]:
+    """Offer `count` new files, and time calls that each read one of them."""
+    seconds = []
+    with tempfile.TemporaryDirectory(dir=lab.folder) as folder, chdir(folder):
+        paths = [Path(f"{number}.txt") for number in range(count)]
+        for path in paths:
+            path.write_text(os.urandom(8).hex())
+        with econode.Executor(node=lab.connect("buyer"), local=0, files=".") as pool:
+            for path in paths[:_FEW_FILES]:
+                began_s = time.monotonic()
+                pool.submit(Path.read_text, path).result(_TIMEOUT_S)
+                seconds.append(time.monotonic() - began_s)
+    return seconds
+
+
 def _count_bytes(site: Routers, name: str) -> tuple[int, int]:
     """The bytes that a machine's router has received from its line, and sent into it."""
     with site.enter(f"{name}-router"):
@@ -148,6 +181,7 @@ ROWS: dict[str, Callable[[_Bench], None]] = {
     "far": _measure_far,
     "text": _measure_text,
     "partners": _measure_partners,
+    "offered": _measure_offered,
 }
 
 

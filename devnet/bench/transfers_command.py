@@ -27,6 +27,7 @@ def transfers(
     far       30 MB at 100 Mbit/s and 100 ms; plain TCP
     text      10 MB of CSV at 20 Mbit/s; uncompressed
     partners  20 MB to three partners; without swapping
+    offered   a call with 50,000 offered files; with 50
 
     \b
     Example:
