@@ -46,6 +46,7 @@ from node.services.views import ViewsService
 from node.services.votes import VoteService
 from node.version import get_version
 from protocols.briefs.content import TOTAL_BUCKETS, cut_account
+from protocols.committee import compute_quorum
 from protocols.economy.operations.operation import (
     AnyBody,
     Bond,
@@ -310,8 +311,8 @@ class CommitteeService(TaskService):
     async def leave_committee(self) -> service.Executed:
         """End this node's membership of the committee.
 
-        Problems: `not-a-member`, `members-needed`, `epoch-full`; `request-withdrawn` if the node
-        had only applied for membership.
+        Problems: `not-a-member`, `members-needed`, `epoch-full`, `quorum-needed`;
+        `request-withdrawn` if the node had only applied for membership.
         """
         place, me = self._place, self._node.key.public
         is_withdrawn = self.services[Application].withdraw(place)
@@ -326,7 +327,22 @@ class CommitteeService(TaskService):
             raise Problem("request-withdrawn", detail, status=409)
         if place.committee.members == (me,) and place.chain.state.books.has_seats_by_consent:
             return await self.services[Steward].hand_over()
+        if place.committee.is_member(me):
+            await self._require_quorum_of_others()
         return await self._order_own(LeaveCommittee(), facts.MemberLeft)
+
+    async def _require_quorum_of_others(self) -> None:
+        me = compute_peer_id(self._node.key.public)
+        others = [each for each in (await self.members()).members if each.peer_id != me]
+        absent = [each.peer_id for each in others if not each.connected]
+        if absent and len(others) - len(absent) < compute_quorum(len(others)):
+            raise Problem(
+                "quorum-needed",
+                f"the network would stop without this member; unreachable: {', '.join(absent)}",
+                remedy="Wait for their return. If a machine is lost, the remaining members first "
+                "run `econode member remove PEERID`.",
+                status=409,
+            )
 
     async def bond(self, amount: int) -> service.Executed:
         """Stake `amount` of this node's spendable credits as a bond, which it loses if it cheats.
