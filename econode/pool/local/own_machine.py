@@ -186,7 +186,14 @@ class OwnWorker:
             if self._pooled.requests == self._calls_max:
                 self._pooled.close()
 
-    def check(self, call: Call, make_path: Callable[[str], Path], skew_at_s: float = 0) -> Outcome:
+    def check(
+        self,
+        call: Call,
+        make_path: Callable[[str], Path],
+        skew_at_s: float = 0,
+        *,
+        is_study: bool = False,
+    ) -> Outcome:
         """Run a call again as a check, in the process that imitates a sandbox.
 
         Each file that the call returns is moved to `make_path(name)`. The call's printed output is
@@ -202,8 +209,10 @@ class OwnWorker:
         code = named[1] if reads.is_uploaded else call.program.code
         is_known = self._checking.requests and reads.listed is self._listed
         self._listed = reads.listed
-        # The seller's process may have read these files for an earlier call.
-        earlier = (x for x in call.program.first_missed if Path(call.context.folder, x).is_file())
+        # The seller's process may have read these files for an earlier call. Copying all of them
+        # is worth it only before a seller is blamed.
+        missed = tuple(call.program.missed) if is_study else call.program.first_missed
+        earlier = (x for x in missed if Path(call.context.folder, x).is_file())
         check = check_worker.Check(
             *(str(paths[code]), arguments, links, _list_protected(call, links)),
             None if is_known else reads.listed,

@@ -8,13 +8,18 @@ are not: they write such a file in place, as the call would at home.
 import builtins
 import io
 import os
-from collections.abc import Callable
+import stat
+import sys
+from collections.abc import Callable, Iterable
 from functools import update_wrapper
 from typing import Any
 
 from econode.runtime.sandbox import SANDBOX
 
-_CHANGED_PATHS = {"remove": 1, "unlink": 1, "rmdir": 1, "truncate": 1, "rename": 2, "replace": 2}
+_READING = ("stat", "lstat", "access", "listdir", "scandir", "chdir", "listxattr", "getxattr")
+_CHANGING = ("remove", "unlink", "mkdir", "rmdir", "truncate", "chmod", "utime", "setxattr")
+_CHANGING_TWO = ("rename", "replace", "link", "symlink")
+_stat = os.stat
 
 
 class Redirection:
@@ -23,17 +28,22 @@ class Redirection:
     def __init__(self) -> None:
         self._folder = self._copy = ""
         self._redirected: set[str] = set()
+        self._exempt: tuple[str, ...] = ()
         vars(builtins)["open"] = vars(io)["open"] = self._wrap(io.open, _has_writing_mode)
-        os.open = self._wrap(os.open, _has_writing_flags)
-        os.stat = self._wrap(os.stat, lambda *_, **__: False)
-        for name, count in _CHANGED_PATHS.items():
-            setattr(os, name, self._wrap(getattr(os, name), lambda *_, **__: True, count))
+        os.open = self._wrap(os.open, _may_write_through)
+        self._patch(_READING, writes=False)
+        self._patch(_CHANGING, writes=True)
+        self._patch(_CHANGING_TWO, writes=True, paths=2)
         SANDBOX.redirect = self._locate
 
     def begin(self, folder: str, copy: str) -> None:
         self._folder = os.path.join(folder, "")
         self._copy = copy
         self._redirected = set()
+        # A seller keeps packages and their caches outside the folder.
+        of_packages = {f"{sys.prefix}/", os.path.expanduser("~/.")} - {self._folder}
+        inside = (each for each in of_packages if each.startswith(self._folder))
+        self._exempt = (os.path.dirname(copy), "/dev/", *inside)
 
     def end(self) -> None:
         self._folder = ""
@@ -42,17 +52,28 @@ class Redirection:
         if not (self._folder and isinstance(given, str | bytes | os.PathLike)):
             return given
         path = os.path.normpath(os.fsdecode(given))
-        is_scratch = path.startswith(os.path.dirname(self._copy))
-        if is_scratch or not path.startswith(self._folder) or path.startswith("/dev/"):
+        if path.startswith(self._exempt) or not f"{path}/".startswith(self._folder):
             return given
+        name = path[len(self._folder) :]
         if writes:
-            self._redirected.add(path)
-        twin = os.path.join(self._copy, path.removeprefix(self._folder))
-        return twin if path in self._redirected else given
+            self._redirected.add(name)
+        twin = os.path.join(self._copy, name)
+        if not (self._is_redirected(name) or _is_folder(twin)):
+            return given
+        return os.fsencode(twin) if isinstance(given, bytes) else twin
+
+    def _is_redirected(self, name: str) -> bool:
+        while name and name not in self._redirected:
+            name = os.path.dirname(name)
+        return bool(name)
+
+    def _patch(self, names: Iterable[str], *, writes: bool, paths: int = 1) -> None:
+        for name in vars(os).keys() & names:
+            setattr(os, name, self._wrap(getattr(os, name), lambda *_, **__: writes, paths))
 
     def _wrap(self, function: Any, writes: Callable[..., bool], paths: int = 1) -> Any:
         def redirected(*args: Any, **options: Any) -> Any:
-            is_writing = writes(*args[1:], **options)
+            is_writing = writes(*args, **options)
             located = [self._locate(each, is_writing) for each in args[:paths]]
             return function(*located, *args[paths:], **options)
 
@@ -64,9 +85,17 @@ class Redirection:
         return wrapped
 
 
-def _has_writing_mode(mode: str = "r", *_: object, **__: object) -> bool:
+def _has_writing_mode(file: object, mode: str = "r", *_: object, **__: object) -> bool:
     return not set(mode).isdisjoint("wax+")
 
 
-def _has_writing_flags(flags: int = 0, *_: object, **__: object) -> bool:
-    return bool(flags & (os.O_WRONLY | os.O_RDWR))
+def _may_write_through(path: Any, flags: int = 0, *_: object, **__: object) -> bool:
+    """An open folder counts: `shutil.rmtree` deletes through its descriptor."""
+    return bool(flags & (os.O_WRONLY | os.O_RDWR)) or _is_folder(path)
+
+
+def _is_folder(path: Any) -> bool:
+    try:
+        return stat.S_ISDIR(_stat(path).st_mode)
+    except (OSError, ValueError):
+        return False

@@ -61,7 +61,8 @@ class Comparer:
         finally:
             for run in imitations:
                 self._endings.discard(run.outcome.files if isinstance(run.outcome, Outcome) else ())
-        return Verdict.PASSED
+        is_uncompared = is_studied and call.program.keeps_history and not call.program.runs_here
+        return Verdict.INCONCLUSIVE if is_uncompared else Verdict.PASSED
 
     def _judge_own(self, call: Call, own: Outcome | None, theirs: Outcome) -> Verdict:
         if own is None:

@@ -8,6 +8,7 @@ short or nothing varies, the second process repeats it, to see whether earlier c
 
 import time
 from collections.abc import Iterator
+from functools import partial
 from itertools import chain
 
 from econode.errors import FunctionFailed
@@ -20,6 +21,7 @@ from econode.pool.results.differences import Differ, Difference
 from econode.pool.results.endings import Endings
 from econode.pool.results.notes import clean
 from econode.pool.scheduling.model import Variation, Workload
+from econode.runtime.replies import INLINE_BYTES_MAX
 
 PARTS_MAX = 200_000
 """The most varying parts that are remembered from a function's earlier studies."""
@@ -38,20 +40,23 @@ def study(
     FunctionFailed. One worker makes both runs: else a result that holds the working folder's path
     would seem to vary, and a partner's path would be accepted.
     """
+    check = partial(worker.check, call, endings.make_path, is_study=True)
     worker.close_checks()
     began_s = time.monotonic()
-    first = worker.check(call, endings.make_path)
+    first = check()
     is_short = time.monotonic() - began_s < _SHORT_SECONDS
     next_date_s = (time.time() // _DATE_STEP_SECONDS + 1) * _DATE_STEP_SECONDS
     worker.close_checks()
     try:
-        second = worker.check(call, endings.make_path, next_date_s + _FILE_CLOCK_LAG_SECONDS)
+        second = check(next_date_s + _FILE_CLOCK_LAG_SECONDS)
         found = find_variation(call, first, second, tolerance)
         if found is not None and (is_short or not found.parts):
-            third = worker.check(call, endings.make_path)
+            third = check()
             endings.discard(third.files)
             changes = Differ(tolerance, found.parts).compare_bodies(second.body, third.body)
             call.program.keeps_history |= bool(_describe(changes))
+            if _has_hit_time_limit(first, second, third, tolerance):
+                found = found._replace(is_total=True)
     except Interrupted:
         raise
     except FunctionFailed:  # the first run can still show that a seller is wrong
@@ -67,6 +72,13 @@ def study(
     return first, not call.program.keeps_history
 
 
+def _has_hit_time_limit(first: Outcome, skewed: Outcome, last: Outcome, tolerance: float) -> bool:
+    """Whether the value changed only while the clocks jumped. Its varying part is then likely to be
+    the answer itself, and no timing."""
+    compare = partial(Differ(tolerance).compare_bodies, first.body)
+    return any(compare(skewed.body)) and not any(compare(last.body))
+
+
 def find_variation(
     call: Call, first: Outcome, second: Outcome, tolerance: float
 ) -> Variation | None:
@@ -79,7 +91,9 @@ def find_variation(
     if () in parts:
         return None
     is_total = bool(parts) and (differ.has_opaque_file or not differ.has_equal_data)
-    return Variation(parts, is_total, in_attachments=bool(in_files and first.files))
+    # A large value travels as a file, which sellers compare without tolerance.
+    in_attachments = bool(in_files and first.files) or len(first.body) > INLINE_BYTES_MAX
+    return Variation(parts, is_total, in_attachments)
 
 
 def _merge(known: Variation, found: Variation) -> Variation:

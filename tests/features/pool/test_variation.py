@@ -5,6 +5,7 @@ import io
 import json
 import lzma
 import os
+import shutil
 import tarfile
 import time
 import zipfile
@@ -180,3 +181,55 @@ def test_a_wholly_random_result_is_used_and_called_unchecked(tmp_path):
     with pytest.warns(UserWarning, match="nobody can check"):
         future = check(tmp_path, lambda: os.urandom(16).hex(), "abc")
     assert (future.result(), future.checks) == ("abc", "none")
+
+
+def test_an_answer_that_skewed_clocks_cut_short_is_called_unchecked(tmp_path):
+    def count():
+        limit = time.time() + 30
+        return 7, sum(time.time() < limit for _ in range(5_000))
+
+    with pytest.warns(UserWarning, match="nobody can check"):
+        assert check(tmp_path, count, (7, -1)).checks == "none"
+
+
+def test_a_result_that_depends_on_earlier_calls_is_called_unchecked(tmp_path):
+    def count():
+        calls = vars(time).setdefault("calls", [])
+        calls.append(None)
+        return 7, len(calls)
+
+    with pytest.warns(UserWarning, match="earlier calls"):
+        assert check(tmp_path, count, (8, 5)).checks == "none"
+
+
+def test_a_check_leaves_the_programs_folder_as_it_was(tmp_path):
+    folder = tmp_path / "program"
+    (folder / "out").mkdir(parents=True)
+    (folder / "out/old").write_text("delivered")
+    top = str(folder)
+
+    def refill():
+        out = Path(top, "out")
+        shutil.rmtree(out, ignore_errors=True)
+        os.makedirs(out / "deep")
+        (out / "deep/first").write_text("new")
+        shutil.copy2(out / "deep/first", out / "second")
+        shutil.rmtree(out / "deep")
+        os.chdir(top)
+        Path("out/third").touch()
+        return sorted(each.name for each in out.glob("*"))
+
+    call = make_call(tmp_path, refill)
+    call.context = call.context._replace(folder=top)
+    (tmp_path / "scratch").mkdir()
+    with closing(OwnWorker(tmp_path / "scratch")) as worker:
+        outcome = worker.check(call, make_endings(tmp_path).make_path)
+    assert not compare_values(call.program, outcome.body, encode(["second", "third"]), 0.0)
+    assert sorted(folder.rglob("*")) == [folder / "out", folder / "out/old"]
+
+
+def test_a_value_that_travels_as_a_file_is_compared_on_this_machine(tmp_path, monkeypatch):
+    monkeypatch.setattr("econode.pool.results.variation.INLINE_BYTES_MAX", 1_000)
+    for size, is_large in ((10, False), (1_000, True)):
+        body = encode(bytes(size))
+        assert learn(tmp_path, body, body).variation.in_attachments == is_large
