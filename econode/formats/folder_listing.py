@@ -39,6 +39,8 @@ _MEMBER = struct.Struct(">HQ")
 class Entry(NamedTuple):
     size: int
     changed_ns: int
+    ctime_ns: int = 0
+    """Tells the buyer of a change that kept the size and the time. It is not sent."""
 
 
 FOLDER = Entry(-1, 0)
@@ -88,7 +90,7 @@ def index_bundle(bundle: BinaryIO, bundle_bytes: int) -> dict[str, tuple[int, in
 
 
 def encode_listing(listing: Listing) -> bytes:
-    rows = [[path, *listing[path]] for path in sorted(listing)]
+    rows = [[path, *listing[path][:2]] for path in sorted(listing)]
     return LABEL + json.dumps(rows, separators=(",", ":")).encode()
 
 

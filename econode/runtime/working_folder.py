@@ -24,6 +24,8 @@ Stamp = tuple[int, ...]
 _FOLDER: Stamp = ()
 _IGNORED = frozenset({SHARED_FOLDER, "__pycache__"})
 _DESCRIPTORS_MAX = 256
+_LEFT_OPEN: dict[int, bool] = {}
+"""The inodes of earlier calls, while one of them stays open. Their names may be gone by now."""
 
 
 class WorkingFolder:
@@ -81,11 +83,15 @@ class WorkingFolder:
         """Whether a file stays open for writing. Later calls' writes to it would be lost."""
         before, now = self._stamps
         inodes = {stamp[0]: before.get(name) != stamp for name, stamp in now.items() if stamp}
+        inodes |= _LEFT_OPEN
+        _LEFT_OPEN.clear()
         if not (inodes and self._is_writing(inodes)):
             return False
         gc.collect()
         self.look_again()  # closing a file may have changed it
-        return self._is_writing(inodes)
+        if self._is_writing(inodes):
+            _LEFT_OPEN.update(inodes)
+        return bool(_LEFT_OPEN)
 
     def _is_writing(self, changed_by_inode: dict[int, bool]) -> bool:
         device = self.path.stat().st_dev

@@ -42,7 +42,7 @@ def read_entry(path: str) -> Entry | None:
 
 def _make_entry(found: os.stat_result) -> Entry | None:
     if stat.S_ISREG(found.st_mode) and found.st_size <= folder_listing.FILE_BYTES_MAX:
-        return Entry(found.st_size, max(0, found.st_mtime_ns))
+        return Entry(found.st_size, max(0, found.st_mtime_ns), found.st_ctime_ns)
     return FOLDER if stat.S_ISDIR(found.st_mode) else None
 
 

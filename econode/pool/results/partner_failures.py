@@ -99,7 +99,7 @@ def explain_missing(call: Call, name: str, rules: OfferRules) -> str:
     if _needs_container(call, name):
         remedy = _NO_CONTAINER
     elif name.startswith(("/", "../")) or rules.roots:
-        remedy = "`files` offers paths within the working folder, without dotfiles and keys"
+        remedy = "`files` offers paths within the working folder, without dotfiles, keys and links"
     return f"reads {shown}, which other machines lack ({remedy})"
 
 

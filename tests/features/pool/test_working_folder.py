@@ -1,0 +1,16 @@
+"""What a sandbox reports about the files of its calls."""
+
+import os
+
+from econode.runtime.working_folder import WorkingFolder
+
+
+def test_each_call_reports_a_file_that_an_earlier_one_left_open(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    first = WorkingFolder()
+    with open("all.log", "w") as log:
+        monkeypatch.setattr("econode.runtime.working_folder._DESCRIPTORS_MAX", log.fileno() + 1)
+        assert first.is_still_writing()
+        os.remove("all.log")
+        assert WorkingFolder().is_still_writing()
+    assert not WorkingFolder().is_still_writing()
