@@ -161,7 +161,7 @@ class Executor(concurrent.futures.Executor):
         outputs: Sequence[str | os.PathLike[str]] | str | os.PathLike[str] = (),
     ) -> None:
         self._pid, terms = os.getpid(), setup.make_terms(checks, sealed)
-        terms.update(tolerance=tolerance, seconds=seconds, needs=needs or {}, avoid=avoid)
+        terms |= {"tolerance": tolerance, "seconds": seconds, "needs": needs or {}, "avoid": avoid}
         packages, local = setup.read_workers(packages, max_workers, local)
         pool = setup.read_pool(mp_context, initializer, initargs, max_tasks_per_child)
         self._rules = read_rules(files, outputs)
