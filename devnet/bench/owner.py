@@ -95,11 +95,10 @@ def _count_steps(core: set[int], seconds: float) -> float:
 def _find_busy(node: int) -> int:
     """The pid of a sandbox of the node that has computed for over a second; 0 if there is none."""
     with suppress(OSError):
-        for children in Path(f"/proc/{node}/task").glob("*/children"):
-            for pid in children.read_text().split():
-                ran_ns = int(Path(f"/proc/{pid}/schedstat").read_text().split()[0])
-                if ran_ns > 1e9 and b"child.py" in Path(f"/proc/{pid}/cmdline").read_bytes():
-                    return int(pid)
+        for pid in list_function_processes(node):
+            ran_ns = int(Path(f"/proc/{pid}/schedstat").read_text().split()[0])
+            if ran_ns > 1e9:
+                return pid
     return 0
 
 
@@ -138,3 +137,16 @@ def _time_status(tree: Path, home: Path) -> float:
     before_s = read_cpu_s()
     subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, check=True)
     return read_cpu_s() - before_s
+
+
+def list_function_processes(parent: int) -> list[int]:
+    """The first Python process of each function's sandbox or container below a process."""
+    found = []
+    with suppress(OSError):
+        for children in Path(f"/proc/{parent}/task").glob("*/children"):
+            with suppress(OSError):
+                for pid in map(int, children.read_text().split()):
+                    words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+                    is_function = any(word.endswith(b"/child.py") for word in words[:4])
+                    found += [pid] if is_function else list_function_processes(pid)
+    return found

@@ -12,6 +12,7 @@ import pytest
 
 import econode
 from devnet.bench.jobs.lab import Lab
+from devnet.bench.owner import list_function_processes
 from node.features.sharing.blocking import FILE
 from node.home.config_file import load_config
 from node.problem import Problem
@@ -56,14 +57,7 @@ def wait_offers(lab, offers):
 
 
 def list_sandboxes(lab):
-    found = []
-    for children in Path(f"/proc/{lab.nodes['owner'].pid}/task").glob("*/children"):
-        with suppress(OSError):
-            pids = children.read_text().split()
-            found += [
-                int(x) for x in pids if b"child.py" in Path(f"/proc/{x}/cmdline").read_bytes()
-            ]
-    return found
+    return list_function_processes(lab.nodes["owner"].pid)
 
 
 @contextmanager
@@ -180,7 +174,7 @@ def test_a_guest_runs_at_idle_priority_on_the_given_cores(lab):
     lab.type("owner", "share", "--priority", "idle", "--cores", "1")
     with open_pool(lab) as pool:
         future = pool.submit(make_work(0), 6)
-        (pid,) = wait_until(lambda: list_sandboxes(lab), "a sandbox")
+        (pid,) = wait_until(lambda: list_sandboxes(lab), "a sandbox", 180)
         autogroup = Path(f"/proc/{pid}/autogroup")
         wait_until(lambda: os.sched_getscheduler(pid) == os.SCHED_IDLE, "idle priority", 120)
         wait_until(
