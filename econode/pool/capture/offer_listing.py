@@ -47,7 +47,7 @@ def _make_entry(found: os.stat_result) -> Entry | None:
 
 
 class Lister:
-    """It is not thread-safe."""
+    """Keeps the listing of offered files current. Only one thread may use it at a time."""
 
     def __init__(self, rules: OfferRules, store: Store) -> None:
         self._rules = rules

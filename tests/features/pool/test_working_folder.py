@@ -1,4 +1,4 @@
-"""What a sandbox reports about the files of its calls."""
+"""Tests the detection of files that a call leaves open for writing."""
 
 import os
 
