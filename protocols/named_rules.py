@@ -16,6 +16,8 @@ _V4: Any = 4
 _V5: Any = 5
 _V6: Any = 6
 _V7: Any = 7
+_V8: Any = 8
+"""A draft. `semantics.VERSIONS` does not list it, so no node executes it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +125,10 @@ class Rules(Generic[T]):
     """Work that is priced by time is settled by the time that it took."""
     withdrawn_polls: T = _V7
     """The opener of a poll may withdraw it before the first ballot."""
+    paused_deadlines: T = _V8
+    """Deadlines stand still while the committee cannot order anything."""
+    measured_checks: T = _V8
+    """A checker of a sample is paid only for the items that it ran."""
 
 
 SINCE: Rules[int] = Rules()

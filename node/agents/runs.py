@@ -16,7 +16,13 @@ from node.logger.lines import about
 from node.monitoring.spans import TellRun
 from node.place import Place
 from node.work.executor import ExecutorClosed
-from node.work.patience import REPORT_SECONDS, can_fail, compute_left_s, compute_patience_s, repeat
+from node.work.patience import (
+    can_fail,
+    compute_left_s,
+    compute_patience_s,
+    move_on_when_due,
+    repeat,
+)
 from protocols.agents.plan import Failure
 from protocols.economy.model import Duty
 
@@ -106,14 +112,9 @@ class Runs:
             outcome, is_passing = await attempt(duty)
             return outcome, is_passing or (not can_fail(duty) and isinstance(outcome, Failure))
 
-        left_s = max(0.0, get_left_s())
-        with trio.move_on_after(left_s - min(REPORT_SECONDS, left_s / 4)):
-            return await repeat(
-                run,
-                get_left_s,
-                partial(self._tell_run, self._place, duty),
-                compute_patience_s(state, duty),
-            )
+        tell = partial(self._tell_run, self._place, duty)
+        async with move_on_when_due(get_left_s, may_move=state.books.rules.paused_deadlines):
+            return await repeat(run, get_left_s, tell, compute_patience_s(state, duty))
         logger.warning(
             "task %s: the time that its requester allows is up",
             duty.task.hex()[:8],

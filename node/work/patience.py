@@ -3,7 +3,8 @@
 A duty is an action that a task expects of this node, such as running, judging or revealing.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from math import inf
 from typing import TypeVar
 
@@ -46,6 +47,32 @@ async def repeat(
         pause_s = min(2 * pause_s, PAUSE_SECONDS_MAX)
 
 
+@asynccontextmanager
+async def move_on_when_due(
+    get_left_s: Callable[[], float], *, may_move: bool
+) -> AsyncIterator[None]:
+    """Cancel the block shortly before a deadline, which `may_move` to a later time meanwhile."""
+    left_s = max(0.0, get_left_s())
+    spare_s = min(REPORT_SECONDS, left_s / 4)
+    if not may_move:
+        with trio.move_on_after(left_s - spare_s):
+            yield
+        return
+
+    async def cancel_when_due() -> None:
+        while (wait_s := get_left_s() - spare_s) > 0:
+            await trio.sleep(wait_s)
+        nursery.cancel_scope.cancel()
+
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cancel_when_due)
+            yield
+            nursery.cancel_scope.cancel()
+    except ExceptionGroup as group:  # callers expect the block's own exception
+        raise group.exceptions[0] from None
+
+
 def can_fail(duty: Duty) -> bool:
     """Whether this node may answer the duty by reporting that its run failed.
 
@@ -60,7 +87,10 @@ def compute_left_s(state: EconomyState, duty: Duty) -> float:
     task = state.books.tasks.get(duty.task)
     if task is None or task.round != duty.round:
         return 0.0
-    return (task.result_due_ms - max(read_clock_ms(), state.time_ms)) / 1000
+    now_ms = read_clock_ms()
+    if state.books.rules.paused_deadlines:  # only an outage lets a heartbeat's time pass unnoticed
+        now_ms = min(now_ms, task.stage_deadline_ms)
+    return (task.result_due_ms - max(now_ms, state.time_ms)) / 1000
 
 
 def compute_patience_s(state: EconomyState, duty: Duty) -> float:

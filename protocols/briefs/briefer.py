@@ -76,7 +76,7 @@ class Briefer:
         """By open task, the subscribers that it concerns."""
         self._buyers: dict[bytes, bytes] = {}
         """By open task, its buyer if that is a subscriber."""
-        self._stages: dict[bytes, Stage] = {}
+        self._stages: dict[bytes, tuple[Stage, int]] = {}
         """The last seen stage of subscribers' voted tasks, whose stage can change without a fact.
         """
         self._encoded: dict[bytes, bytes] = {}
@@ -166,8 +166,8 @@ class Briefer:
         moved = {
             id_ for id_, x in zip(subjects, facts, strict=True) if id_ and type(x) not in _WORDS
         }
-        for id_, stage in self._stages.items():
-            if id_ in books.tasks and books.tasks[id_].stage != stage:
+        for id_, briefed in self._stages.items():
+            if (task := books.tasks.get(id_)) and (task.stage, task.deadline_ms) != briefed:
                 moved.add(id_)
         ended = []
         for id_ in moved:
@@ -207,7 +207,7 @@ class Briefer:
         if task.requester in peers:
             self._buyers[id_] = task.requester
         if task.checking.is_voted:
-            self._stages[id_] = task.stage
+            self._stages[id_] = task.stage, task.deadline_ms
 
     def _list_held(self, peers: set[bytes]) -> dict[bytes, list[bytes]]:
         """The tasks that concern each of these subscribers, in one pass for all."""

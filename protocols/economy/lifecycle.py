@@ -12,6 +12,7 @@ the rules.
 
 from crdt.reputation import split_snapshot
 from protocols.auction.commit_reveal import may_close
+from protocols.economy import outages
 from protocols.economy.auction_model import Auction
 from protocols.economy.auctions import bids as auction_bids
 from protocols.economy.auctions import deliveries, floods, variables
@@ -90,6 +91,7 @@ def next_due_ms(books: Books) -> int | None:
         tabs.next_due_ms(books),
         allowances.next_due_ms(books),
         votes.next_due_ms(books),
+        outages.find_pulse_ms(books),
     )
     return min((due_ms for due_ms in due if due_ms is not None), default=None)
 

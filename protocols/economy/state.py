@@ -14,7 +14,7 @@ from crdt.reputation import ReputationView
 from crdt.stake import StakeView
 from identity.errors import InvalidSchema
 from protocols.committee import Committee
-from protocols.economy import lifecycle, statefile
+from protocols.economy import lifecycle, outages, statefile
 from protocols.economy.auction_model import AuctionDuty, AuctionView, SolutionWanted
 from protocols.economy.auctions.views import (
     list_auction_duties,
@@ -142,6 +142,7 @@ class EconomyState:
         if position != books.position + 1:
             raise ValueError(f"position {position} does not follow {books.position}")
         books.position = position
+        outages.excuse_outage(books, time_ms)
         books.roll.pass_time(books.time_ms, time_ms)
         books.time_ms = max(books.time_ms, time_ms)
         books.seed = batch_digest

@@ -269,8 +269,13 @@ class Core:
         )
 
     def _is_deadline_due(self, now_ms: int) -> bool:
+        return self.find_due_ms(now_ms) is not None
+
+    def find_due_ms(self, now_ms: int) -> int | None:
+        """The application's next deadline, if that has come."""
         deadline = self.application.get_next_deadline_ms()
-        return deadline is not None and deadline <= self.clock.estimate_ms(now_ms)
+        is_due = deadline is not None and deadline <= self.clock.estimate_ms(now_ms)
+        return deadline if is_due else None
 
     # --- the normal case ----------------------------------------------------------------------
 

@@ -29,6 +29,9 @@ RELAY_AFTER_MS = 200
 LINK_GRACE_MS = 100
 """A broken connection that is restored within this time does not count as lost."""
 EARLY_PAUSE_MS = 4_000
+STANDSTILL_MS_MAX = 1_000
+"""How long a primary may go on with batches whose time stays before a deadline that has come. By
+old clock readings it could otherwise fake an outage (`protocols/economy/outages.py`)."""
 
 
 class Suspicion:
@@ -44,6 +47,8 @@ class Suspicion:
         self._left_ms: deque[int] = deque(maxlen=max(1, core.committee.f))
         """The times at which the last few views were left early."""
         self._is_stopping = False
+        self._standstill: tuple[int, int, int] | None = None
+        """A view, a deadline that one of its batches has left pending, and that batch's moment."""
 
     def resign(self, now_ms: int, step: Step) -> None:
         """This member is about to stop: have it replaced wherever it is primary."""
@@ -102,6 +107,22 @@ class Suspicion:
         """Measure the primary's speed after a batch was executed. `since_ms` is when the oldest
         request began to wait before the batch; None if none waited."""
         self.pace.on_batch(operations, since_ms, self._core.pool.get_oldest_ms(), now_ms)
+        core = self._core
+        deadline_ms = core.find_due_ms(now_ms) if core.committee.rules.paused_deadlines else None
+        if deadline_ms is None:
+            self._standstill = None
+        elif not self._is_standing_still():
+            self._standstill = core.view, deadline_ms, now_ms
+
+    def _is_standing_still(self) -> bool:
+        if self._standstill is None:
+            return False
+        view, deadline_ms, _ = self._standstill
+        return view == self._core.view and self._core.application.get_time_ms() < deadline_ms
+
+    def _is_too_slow(self, now_ms: int) -> bool:
+        is_long = self._standstill and now_ms - self._standstill[2] > STANDSTILL_MS_MAX
+        return self.pace.is_too_slow() or bool(is_long and self._is_standing_still())
 
     def on_status(self, peer: bytes, status: Status, now_ms: int, step: Step) -> None:
         """Record from a member's `Status` which view it is in, and whether it wants a new
@@ -132,7 +153,9 @@ class Suspicion:
             return self._is_stopping
         lost_ms = self._lost_ms.get(primary)
         is_lost = lost_ms is not None and now_ms - lost_ms >= LINK_GRACE_MS
-        return is_lost or self.has_resigned() or (core.views.is_active and self.pace.is_too_slow())
+        return (
+            is_lost or self.has_resigned() or (core.views.is_active and self._is_too_slow(now_ms))
+        )
 
     def get_due_ms(self, now_ms: int) -> int | None:
         """The future time, if any, at which a lost connection to the primary becomes a reason."""

@@ -118,6 +118,17 @@ def bill_checker(books: Books, task: Task, party: bytes, flat: int, most: int = 
     return _bill(books, task, party, run_us, most)
 
 
+def bill_sample(books: Books, task: Task, party: bytes, runs: int, flat: int, most: int) -> int:
+    """The fee of a checker that has run `runs` items, for which `flat` is the flat fee."""
+    if task.rules.measured_checks and is_timed(task, party):
+        reading = task.readings[party]
+        if not (runs and reading.run_us) and reading.billed is None:
+            reading.fixed = reading.fixed if runs else 0
+            stated_us = min(runs * (task.terms.run_us or 0), _count_passed_us(books, task, party))
+            return _bill(books, task, party, stated_us, min(flat, most))
+    return bill_checker(books, task, party, flat, most)
+
+
 def pay_checkers(
     books: Books, task: Task, checkers: Iterable[bytes], flat: int, kept: int = 0
 ) -> list[Part]:

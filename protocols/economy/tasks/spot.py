@@ -392,7 +392,7 @@ def _pay_verifiers(books: Books, task: Task, unpaid: set[bytes], wrong: tuple[in
     parts: list[Part] = []
     for key, count in runs.items():
         flat = sampling.compute_sample_fee(fee, task.items, count)
-        paid = metering.bill_checker(books, task, key, flat, task.escrow - kept)
+        paid = metering.bill_sample(books, task, key, count, flat, task.escrow - kept)
         task.escrow -= paid
         parts.append((task.requester, "escrow", key, "free", paid))
     books.emit(

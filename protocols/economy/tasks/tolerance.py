@@ -260,7 +260,10 @@ def _pay_verifiers(books: Books, task: Task, tally: _Tally) -> None:
     parts: list[Part] = []
     for check in checks:
         earned = task.checking.compute_runs_fee(task.terms, fee, check.runs)
-        due = metering.bill_checker(books, task, check.party, earned, _count_spare(books, task))
+        runs = sum(each.runs for each in checks if each.party == check.party)
+        due = metering.bill_sample(
+            books, task, check.party, runs, earned, _count_spare(books, task)
+        )
         task.escrow -= due
         if check.state == "false":
             parts.append((task.requester, "escrow", COMMON, "burned", due))

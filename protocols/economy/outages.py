@@ -1,0 +1,118 @@
+"""Postpones deadlines by the time in which nothing could be ordered (the rule `paused_deadlines`).
+
+In the log, an idle committee looks like one that is down. So while a deadline is pending, the
+committee owes a batch, called a pulse, by half of the time that is left. If that batch is late,
+the whole time since the last batch counts as an outage. An outage that misses no pulse goes
+unnoticed, but takes at most about half of anybody's remaining time.
+
+The expiry of cells and strikes, and the periods of allowances and markets, follow the calendar:
+nobody has to act before them.
+"""
+
+from msgspec.structs import replace
+
+from identity.schema import U63_MAX
+from protocols.economy.auction_model import Auction
+from protocols.economy.auctions import variables
+from protocols.economy.books import Books
+from protocols.economy.members import votes
+from protocols.economy.model import Task
+from protocols.economy.polls import rules as polls
+from protocols.economy.tabs import rules as tabs
+from protocols.economy.tabs.store import HeldTabs
+from protocols.economy.unbondings import Unbondings
+
+PULSE_MS_MIN, PULSE_MS_MAX = 4_000, 3_600_000
+LATENESS_MS_MAX = 6_000
+"""A pulse may be this late: longer than a primary can hold it back without being replaced."""
+RECONNECTING_MS_MAX = 60_000
+"""Tasks and auctions get the outage's length once more, up to this, for parties to reconnect."""
+
+
+def find_pulse_ms(books: Books) -> int | None:
+    """The agreed time by which the next batch is owed; None if no deadline is pending."""
+    if not books.rules.paused_deadlines:
+        return None
+    deadlines = (
+        books.next_staged_ms(),
+        books.unbondings.next_due_ms(),
+        *(each.deadline_ms for each in books.proposals.values()),
+        *(rules.next_due_ms(books) for rules in (variables, polls, tabs, votes)),
+    )
+    due_ms = min((each for each in deadlines if each is not None), default=None)
+    if due_ms is None:
+        return None
+    left_ms = max(0, due_ms - books.time_ms)
+    return books.time_ms + min(left_ms, max(left_ms // 2, PULSE_MS_MIN), PULSE_MS_MAX)
+
+
+def excuse_outage(books: Books, time_ms: int) -> None:
+    """Postpone all deadlines if a batch at `time_ms` is late. Call it before the time is set."""
+    outage_ms = time_ms - books.time_ms
+    pulse_ms = find_pulse_ms(books) if outage_ms > LATENESS_MS_MAX else None
+    if pulse_ms is None or time_ms <= pulse_ms + LATENESS_MS_MAX:
+        return
+    delay_ms = outage_ms + min(outage_ms, RECONNECTING_MS_MAX)
+    for task in books.tasks.values():
+        _postpone_task(books, task, outage_ms if task.stage == "queued" else delay_ms)
+        if task.stage == "lease" and task.terms.sealed and task.executor not in task.keys:
+            task.awarded_ms = time_ms  # the buyer's time for the key counts from there
+    for auction in books.auctions.values():
+        # A Dutch auction's deadline is tied to its price's clock.
+        _postpone_auction(
+            books, auction, outage_ms if auction.stage == "auction_accept" else delay_ms
+        )
+    for id_, variable in books.variables.items():
+        if variable.stage != "auction":
+            books.variables[id_] = replace(variable, deadline_ms=variable.deadline_ms + delay_ms)
+    _postpone_claims(books, outage_ms)
+    _postpone_decisions(books, outage_ms)
+
+
+def _postpone_task(books: Books, task: Task, delay_ms: int) -> None:
+    """The times at which runs began stay as they are: the runs went on, and are paid for that."""
+    task.deadline_ms += delay_ms
+    task.stage_deadline_ms += delay_ms
+    task.queued_ms += delay_ms
+    if task.stage == "lease":
+        task.lease_ms += delay_ms
+    if task.checks_ms:
+        task.checks_ms += delay_ms
+    task.beats = {party: beat_ms + delay_ms for party, beat_ms in task.beats.items()}
+    books.schedule(task, task.due_ms + delay_ms)
+
+
+def _postpone_auction(books: Books, auction: Auction, delay_ms: int) -> None:
+    auction.opened_ms += delay_ms
+    auction.stage_deadline_ms += delay_ms
+    if auction.stage == "auction_accept":
+        for bidder, bid in auction.placed.items():
+            auction.placed[bidder] = replace(bid, time_ms=bid.time_ms + delay_ms)
+    books.schedule(auction, auction.due_ms + delay_ms)
+
+
+def _postpone_claims(books: Books, delay_ms: int) -> None:
+    """Extend the time for claims on tabs, and for evidence against bonds that are being freed."""
+    books.tabs = HeldTabs(
+        replace(tab, closes_ms=tab.closes_ms + delay_ms)
+        if tab.closes_ms
+        else replace(tab, ends_ms=tab.ends_ms + delay_ms)
+        for tab in books.tabs
+    )
+    books.unbondings = Unbondings(
+        replace(each, due_ms=min(each.due_ms + delay_ms, U63_MAX)) for each in books.unbondings
+    )
+
+
+def _postpone_decisions(books: Books, delay_ms: int) -> None:
+    seating = books.seating
+    for id_, proposal in books.proposals.items():
+        books.proposals[id_] = replace(proposal, deadline_ms=proposal.deadline_ms + delay_ms)
+    for id_, poll in books.polls.items():
+        opened_ms = poll.opened_ms + delay_ms
+        books.polls[id_] = replace(poll, opened_ms=opened_ms, ends_ms=poll.ends_ms + delay_ms)
+    for account, succession in seating.successions.items():
+        seating.successions[account] = replace(succession, due_ms=succession.due_ms + delay_ms)
+    for member, vote in seating.votes.items():
+        seating.votes[member] = replace(vote, until_ms=vote.until_ms + delay_ms)
+    books.amending = [replace(each, until_ms=each.until_ms + delay_ms) for each in books.amending]
