@@ -42,7 +42,7 @@ class ProcessBroke(FunctionFailed, BrokenProcessPool):
 
 
 class Interrupted(FunctionFailed):
-    """Raised for a run that `OwnWorker.interrupt` has ended."""
+    """Raised for a run that `OwnWorker.interrupt` has ended, and for a stopped check."""
 
 
 class _Process:
@@ -51,7 +51,7 @@ class _Process:
     def __init__(self, start: Callable[[], Child]) -> None:
         self._start, self._lock = start, threading.Lock()
         self._child: Child | None = None
-        self._is_stopped = False
+        self.is_stopped = False
         self.requests = 0
         """The number of requests that the current process has received."""
 
@@ -93,7 +93,7 @@ class _Process:
 
     def _get_child(self) -> Child:
         with self._lock:
-            if self._is_stopped:
+            if self.is_stopped:
                 raise FunctionFailed("the Executor was stopped")
             self._child = self._child or self._start()
             return self._child
@@ -105,7 +105,7 @@ class _Process:
         thread. With `for_good`, no new process is started. Returns False if there is no process, or
         if `may_end` objects while all are frozen."""
         with self._lock:
-            self._is_stopped |= for_good
+            self.is_stopped |= for_good
             if self._child is None:
                 return False
             if self._child.poll() is not None:
@@ -221,7 +221,12 @@ class OwnWorker:
             self._folder,
             skew_at_s,
         )
-        body, files = self._ask(self._checking, call, (check,), lambda _: None)
+        try:
+            body, files = self._ask(self._checking, call, (check,), lambda _: None)
+        except FunctionFailed as failed:
+            if self._checking.is_stopped:  # that says nothing about the function
+                raise Interrupted(failed.detail) from None
+            raise
         moved = {each: shutil.move(each, make_path(each.name)) for each in set(files)}
         return restore_value(Outcome(body, [Path(moved[each]) for each in files]))
 

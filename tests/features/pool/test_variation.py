@@ -21,7 +21,7 @@ import pytest
 from econode import values
 from econode.errors import NotReproducible
 from econode.pool.calls import Delivery, Outcome
-from econode.pool.local.own_machine import OwnWorker
+from econode.pool.local.own_machine import Interrupted, OwnWorker
 from econode.pool.local.runs import OwnRuns
 from econode.pool.results.archives import unpack
 from econode.pool.results.variation import compare_files, compare_values, find_variation, study
@@ -233,3 +233,28 @@ def test_a_value_that_travels_as_a_file_is_compared_on_this_machine(tmp_path, mo
     for size, is_large in ((10, False), (1_000, True)):
         body = encode(bytes(size))
         assert learn(tmp_path, body, body).variation.in_attachments == is_large
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_a_study_that_shutdown_cuts_short_gives_no_verdict(tmp_path, is_running):
+    """It would otherwise warn that a sound function gives another result in each run."""
+    worker = OwnWorker(tmp_path)
+    check = worker.check
+    get_child = worker._checking._get_child
+
+    def get_child_and_stop():
+        child = get_child()
+        worker.stop()
+        return child
+
+    def check_once(*given, **options):
+        outcome = check(*given, **options)
+        if is_running:
+            worker._checking._get_child = get_child_and_stop
+        else:
+            worker.stop()
+        return outcome
+
+    worker.check = check_once
+    with closing(worker), pytest.raises(Interrupted):
+        study(worker, make_call(tmp_path, lambda: 7), make_endings(tmp_path), 0.0)
