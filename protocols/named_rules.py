@@ -17,7 +17,6 @@ _V5: Any = 5
 _V6: Any = 6
 _V7: Any = 7
 _V8: Any = 8
-"""A draft. `semantics.VERSIONS` does not list it, so no node executes it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +128,10 @@ class Rules(Generic[T]):
     """Deadlines stand still while the committee cannot order anything."""
     measured_checks: T = _V8
     """A checker of a sample is paid only for the items that it ran."""
+    excused_lateness: T = _V8
+    """Silence is fined only where it could hide a lie, and then only after a further wait."""
+    corrected_time: T = _V8
+    """A quorum of members can set back an agreed time that is far ahead of their clocks."""
 
 
 SINCE: Rules[int] = Rules()

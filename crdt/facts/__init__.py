@@ -96,6 +96,7 @@ from crdt.facts.tasks import Slots as Slots
 from crdt.facts.tasks import TaskTerms as TaskTerms
 from crdt.facts.tasks import Verification as Verification
 from crdt.facts.tasks import WorkAnswered as WorkAnswered
+from crdt.facts.times import ClockReported, DeadlinesPostponed, TimeCorrected
 from crdt.facts.upgrades import Semantics as Semantics
 from crdt.facts.upgrades import SemanticsAnnounced as SemanticsAnnounced
 from crdt.facts.upgrades import UpgradeConsented as UpgradeConsented
@@ -581,6 +582,9 @@ AnyFact = (
     | SeatRequestEnded
     | SeatConsented
     | SeatsVoted
+    | DeadlinesPostponed
+    | ClockReported
+    | TimeCorrected
     | SuccessionBegan
     | SuccessionCancelled
 )

@@ -6,6 +6,7 @@ Each trace records one story: a function that plays a scenario in a `Village`, a
 from collections.abc import Iterator
 from functools import partial
 
+from devnet.vectors.accidents import ACCIDENT_STORIES
 from devnet.vectors.cases import CASE_BYTES_MAX
 from devnet.vectors.check_cases import load_request
 from devnet.vectors.decisions import DECISION_STORIES
@@ -33,9 +34,16 @@ NAMES = (
     *DECISION_STORIES,
     *PAYMENT_STORIES,
     *SEAT_STORIES,
+    *ACCIDENT_STORIES,
 )
 ALL_STORIES = (
-    STORIES | SALE_STORIES | LATER_STORIES | DECISION_STORIES | PAYMENT_STORIES | SEAT_STORIES
+    STORIES
+    | SALE_STORIES
+    | LATER_STORIES
+    | DECISION_STORIES
+    | PAYMENT_STORIES
+    | SEAT_STORIES
+    | ACCIDENT_STORIES
 )
 
 

@@ -28,6 +28,7 @@ from protocols.economy.operations.cells import Prepay
 from protocols.economy.operations.operation import CommitWork, Offer, Transfer, WorkCommitment
 from protocols.economy.operations.tabs import ClaimTab, CloseTab, FundTab
 from protocols.economy.operations.tasks import AcceptWork, GiveKeys, TaskKey
+from protocols.economy.tabs.rules import TERM_MS
 
 _DAY_MS = 86_400_000
 
@@ -46,7 +47,9 @@ def tabs() -> Village:
     village.act(("m1", ClaimTab(alice, first)), ("m2", ClaimTab(alice, first)))
     village.act(("m1", ClaimTab(alice, first)))
     village.act(("m1", CloseTab(alice, number, last)))
-    village.act(("m1", CloseTab(alice, number, last)), wait_ms=30 * _DAY_MS)
+    # Without pulses, the seller's week begins only with the next batch.
+    wait_ms = TERM_MS if village.committee.rules.paused_deadlines else 30 * _DAY_MS
+    village.act(("m1", CloseTab(alice, number, last)), wait_ms=wait_ms)
     village.act(wait_ms=7 * _DAY_MS)
     return village
 

@@ -19,8 +19,9 @@ def seats_by_consent() -> Village:
     """Version 7: two accounts apply, and one withdraws. Three members admit the other, and then
     give it the seat of the fourth, which stays a candidate."""
     village = Village(semantics=7, seats_by_consent=1)
+    version = village.committee.semantics
     alice, bob, absent = (village.keys[name].public for name in ("alice", "bob", "m4"))
-    village.act(("alice", JoinCommittee(10_000, 7)), ("bob", Volunteer(10_000, 7)))
+    village.act(("alice", JoinCommittee(10_000, version)), ("bob", Volunteer(10_000, version)))
     village.act(("m1", ConsentSeat(alice, True)), ("m2", ConsentSeat(alice, False)))
     village.act(("alice", LeaveCommittee()), ("m3", ConsentSeat(alice, True)))
     village.act(*((name, ConsentSeat(bob, True)) for name in village.members[:3]))
@@ -33,11 +34,12 @@ def vetoed_succession() -> Village:
     """Version 7: a quorum votes to replace a member's key, and that key vetoes it. At the second
     attempt it stays silent for a week, and the successor gets its seat and credits."""
     village = Village(semantics=7)
+    version = village.committee.semantics
     bob, lost = village.keys["bob"].public, village.keys["m4"].public
     votes = [(name, VoteMember(lost, bob)) for name in village.members[:3]]
-    village.act(*votes, ("bob", TakePlace(lost, 7)))
+    village.act(*votes, ("bob", TakePlace(lost, version)))
     village.act(("m4", VetoSuccession()), ("m1", VetoSuccession()), wait_ms=VETO_MS)
-    village.act(*votes, ("bob", TakePlace(lost, 7)), ("bob", TakePlace(lost, 7)))
+    village.act(*votes, ("bob", TakePlace(lost, version)), ("bob", TakePlace(lost, version)))
     village.act(wait_ms=VETO_MS - 1)
     village.act(wait_ms=1)
     return village

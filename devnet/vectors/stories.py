@@ -134,11 +134,13 @@ def settlement() -> Village:
         village.open_task(capability=capability)
         village.play(_say(village, RIGHT))
     village.act(wait_ms=2 * HOUR_MS)  # the buyer does not respond
-    village.act(*((name, _hold_nothing(village)) for name in village.members[:3]))
+    has_pulses = village.committee.rules.paused_deadlines
+    if not has_pulses:  # else the time for inventories has passed, too
+        village.act(*((name, _hold_nothing(village)) for name in village.members[:3]))
     village.open_task()
     village.play(_say(village, RIGHT), until="awarded")
-    village.act(wait_ms=MINUTE_MS)
-    village.act(wait_ms=MINUTE_MS)  # the winner misses its lease, and the task is auctioned again
+    for _ in range(2):  # the winner misses its lease, and the task is auctioned again
+        village.act(wait_ms=20_000 if has_pulses else MINUTE_MS)
     village.play(_say(village, RIGHT), until="awarded")
     awarded = [f for _, facts in village.steps for f in facts if isinstance(f, Awarded)][-1]
     liar = next(n for n in village.members if village.keys[n].public == awarded.winner)

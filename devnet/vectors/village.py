@@ -44,6 +44,7 @@ from protocols.economy.operations.operation import (
     Transfer,
 )
 from protocols.economy.operations.receipts import check_receipt, name_with_files
+from protocols.economy.outages import find_missed_pulse_ms
 from protocols.genesis import Allotment, Genesis, Member, Parameters
 from protocols.messages import compute_batch_digest
 from protocols.pbft.pool import Request
@@ -158,8 +159,17 @@ class Village:
         return signed
 
     def run(self, operations: Sequence[bytes], wait_ms: int = BATCH_MS) -> tuple[Fact, ...]:
+        """Execute one batch after `wait_ms`, and the empty batches that the committee owes
+        meanwhile. Returns the facts of all."""
+        end_ms = self.time_ms + wait_ms
+        facts: tuple[Fact, ...] = ()
+        while pulse_ms := find_missed_pulse_ms(self.chain.state.books, end_ms):
+            facts += self.execute([], pulse_ms)
+        return facts + self.execute(operations, end_ms)
+
+    def execute(self, operations: Sequence[bytes], time_ms: int) -> tuple[Fact, ...]:
         """Execute one batch and keep it as a step."""
-        self.time_ms += wait_ms
+        self.time_ms = time_ms
         chain = self.chain
         state, position, head = chain.dump_state(), chain.get_position(), chain.get_head()
         requests = [self._load(data) for data in operations]
@@ -176,6 +186,7 @@ class Village:
             state_digest=chain.compute_state_digest(),
         )
         self.steps.append((step, outcome.facts))
+        self.time_ms = chain.get_time_ms()
         return outcome.facts
 
     def _load(self, data: bytes) -> Request:

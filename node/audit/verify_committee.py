@@ -84,6 +84,8 @@ class CommitteeCheck:
         """The auctions that were open in the snapshot after a gap, each with its state there. Their
         earlier records are missing.
         """
+        self._movable: set[bytes] = set()
+        """The tasks and auctions of that snapshot, if an outage may have postponed their times."""
         self._ended = {"tasks": 0, "auctions": 0}
         self._accounts = 0
         self._states = StateCheck(connection, self.committees, self._add)
@@ -155,6 +157,8 @@ class CommitteeCheck:
         self._tasks = {row.task: row for row in application.list_tasks()}
         self._auctions = {row.auction: row for row in application.list_auctions()}
         self._older = {row.auction: row.state for row in self._auctions.values()}
+        if application.get_committee().rules.paused_deadlines:
+            self._movable = {*self._tasks, *self._auctions}
         return checkpoint.head
 
     def _read_ends(self) -> None:
@@ -425,13 +429,20 @@ class CommitteeCheck:
         if len(told) == 1 + len(TaskRow.__struct_fields__) and stored[1] not in self._older:
             if len(stored) < len(told):  # schema 5 lacks `items` and `spot_checks`
                 stored = (*stored, 1, b"")
-            return tasks.drop_repeated_scores(TaskRow(*stored[1:])) == TaskRow(*told[1:])
+            task = tasks.drop_repeated_scores(TaskRow(*stored[1:]))
+            expected = TaskRow(*told[1:])
+            if task.task in self._movable:
+                task = replace(task, deadline_ms=max(task.deadline_ms, expected.deadline_ms))
+            return task == expected
         if stored[1] not in self._older:
             return False
         row, least = AuctionRow(*stored[1:]), AuctionRow(*told[1:])
         if row.bids < least.bids:
             return False
         least = replace(least, bids=row.bids)
+        if row.auction in self._movable:
+            least = replace(least, opened_ms=min(row.opened_ms, least.opened_ms))
+            least = replace(least, deadline_ms=min(row.deadline_ms, least.deadline_ms))
         if self._older[row.auction] == "delivering":
             if not _list_keys(least.winners) <= _list_keys(row.winners):
                 return False

@@ -20,6 +20,7 @@ from node.commands.common import (
     render_table,
     show,
 )
+from node.commands.naming import name_peers
 
 if TYPE_CHECKING:
     from node.schemas.upgrades import Upgrades, Version
@@ -57,6 +58,17 @@ def status(
         ("a switch needs", f"{now.q} of {now.n} members who announced and consented"),
     ]
     show(now, json, lambda: [*render_table(head, rows), "", *render_pairs(pairs)])
+    hint_partners(now, json)
+
+
+def hint_partners(now: "Upgrades", as_json: bool) -> None:
+    """Name the partners that a switch to the newest rules would, or might, shut out."""
+    if now.too_old:
+        names = name_peers(", ".join(now.too_old))
+        hint(f"too old for version {now.supported}, and must upgrade first: {names}", as_json)
+    if now.unreachable:
+        names = name_peers(", ".join(now.unreachable))
+        hint(f"not connected, and perhaps too old for version {now.supported}: {names}", as_json)
 
 
 @app.command("list")

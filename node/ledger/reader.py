@@ -463,9 +463,13 @@ class LedgerReader:
 
     async def find_entry_until(self, committee: bytes, until_ms: int) -> int | None:
         """The position of the newest stored entry whose agreed time is at most `until_ms`."""
-        rows = await self._fetch(  # scan from the oldest entry, so that newer ones are not read
-            "SELECT max(position) FROM entries WHERE committee = ?1 AND position < coalesce("
-            "(SELECT min(position) FROM entries WHERE committee = ?1 AND time_ms > ?2), ?3)",
+        # Scan from the oldest entry, so that newer ones are not read. Entries that are later than
+        # the last one stem from a wrong clock, and must not end the scan.
+        rows = await self._fetch(
+            "SELECT max(position) FROM entries WHERE committee = ?1 AND time_ms <= ?2"
+            " AND position < coalesce((SELECT min(position) FROM entries WHERE committee = ?1"
+            " AND time_ms > ?2 AND time_ms <= (SELECT time_ms FROM entries WHERE committee = ?1"
+            " ORDER BY position DESC LIMIT 1)), ?3)",
             *(committee, until_ms, U63_MAX),
         )
         position: int | None = rows[0][0]

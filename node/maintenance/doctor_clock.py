@@ -13,6 +13,8 @@ from node.home.folder import Home
 from node.machine.clock import read_clock_ms
 from node.maintenance.doctor import Finding, is_locked
 from node.schemas.service import CommitteeMember
+from protocols.economy.members.clocks import LEAD_MS_MIN
+from protocols.named_rules import SINCE
 from protocols.pbft.clock import SLOWER_SHARE, compute_median
 
 DIFFERENCE_MS_MAX = 2_000
@@ -80,6 +82,12 @@ def judge_agreed(ahead_ms: int) -> Finding:
             f" deadlines run an eighth slower until the agreed time is right again in {hours:.1f}"
             " hours"
         )
+        if ahead_ms > LEAD_MS_MIN:
+            remedy = (
+                "correct this clock if it is wrong; once the members' clocks are right and no task"
+                " is open, they set the time back by themselves, from version"
+                f" {SINCE.corrected_time} of the rules on: econode upgrade status"
+            )
         return Finding("clock", "warn", message, remedy)
     if ahead_ms < -DIFFERENCE_MS_MAX:
         message = f"the agreed time is that of the last batch, {-ahead_ms // 1_000} s ago"

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from node.consensus.account import Ordered
 from node.logger.lines import about
-from node.place import Place
+from node.place import NodeContext, Place
 from node.problem import Problem
 from node.version import get_version
 from protocols.economy.operations.upgrades import AnnounceSemantics
@@ -21,6 +21,22 @@ from protocols.step import Certified, Executed, Transferred
 logger = logging.getLogger("econode.upgrades")
 
 PROGRAM_CHARS_MAX = 64
+_FIRST_ANNOUNCED = 8
+
+
+def name_feature(semantics: int) -> str:
+    return f"rules/{semantics}"
+
+
+class SupportedRules:
+    """Lets any peer ask which versions this node supports. Only members can tell the ledger."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+
+    async def load(self) -> None:
+        for semantics in range(_FIRST_ANNOUNCED, SUPPORTED + 1):
+            self._node.transport.features.announce(name_feature(semantics))
 
 
 class Announcer:

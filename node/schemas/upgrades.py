@@ -37,7 +37,9 @@ class Upgrades(Answer, frozen=True):
 
     Version `semantics` applies in `epoch`, after entry `start`. This node runs `program`, which
     supports versions up to `supported`. Switching to a newer version takes `q` members that
-    announced it.
+    announced it. While the committee could switch, `too_old` lists the connected partners whose
+    programs lack version `supported`, and `unreachable` those that cannot be asked. Both cover the
+    first 100 accounts.
     """
 
     committee: str
@@ -50,6 +52,8 @@ class Upgrades(Answer, frozen=True):
     q: int
     members: tuple[UpgradeMember, ...]
     versions: tuple[Version, ...]
+    too_old: tuple[str, ...] = ()
+    unreachable: tuple[str, ...] = ()
 
 
 class UpgradeRequest(Answer, frozen=True, forbid_unknown_fields=True):

@@ -1,9 +1,12 @@
 """Implements the API calls that show and upgrade a committee's version of the consensus rules."""
 
+from itertools import islice
+
 import trio
 
 from crdt.facts import EpochBegan, Fact, UpgradeConsented
 from identity.keys import compute_peer_id
+from node.monitoring.versions import name_feature
 from node.place import Place
 from node.schemas import upgrades as service
 from node.schemas.refusals import explain_reason
@@ -12,6 +15,9 @@ from node.services.orders import order_fact
 from node.version import get_version
 from protocols.economy.operations.upgrades import ConsentUpgrade
 from protocols.economy.semantics import SUPPORTED, VERSIONS
+
+_PARTNERS_MAX = 100
+_ASK_SECONDS_MAX = 5.0
 
 
 class UpgradeService:
@@ -25,7 +31,7 @@ class UpgradeService:
         self._place = place
 
     async def show(self) -> service.Upgrades:
-        await trio.lowlevel.checkpoint()
+        answers = await self._ask_partners()
         state = self._place.chain.state
         now, announced, consents = state.committee, state.announced(), state.consents()
         first = state.founding_semantics
@@ -48,7 +54,26 @@ class UpgradeService:
                 for key in now.members
             ),
             versions=tuple(self._list_versions()),
+            too_old=tuple(peer for peer, answer in answers.items() if answer is False),
+            unreachable=tuple(peer for peer, answer in answers.items() if answer is None),
         )
+
+    async def _ask_partners(self) -> dict[str, bool | None]:
+        """Whether each partner supports this program's newest rules; None if it cannot be asked."""
+        node = self._place.node
+        books = self._place.chain.state.books
+        accounts = books.stake.accounts() if books.semantics < SUPPORTED else ()
+        others = (key for key in accounts if key != node.key.public and key not in books.closed)
+        answers: dict[bytes, bool | None] = dict.fromkeys(islice(others, _PARTNERS_MAX))
+
+        async def ask(key: bytes) -> None:
+            with trio.move_on_after(_ASK_SECONDS_MAX):
+                answers[key] = await node.transport.features.ask(key, name_feature(SUPPORTED))
+
+        async with trio.open_nursery() as nursery:
+            for key in answers:
+                nursery.start_soon(ask, key)
+        return {compute_peer_id(key): answer for key, answer in answers.items()}
 
     async def consent(self, semantics: int) -> Executed:
         """Consent to version `semantics` of the rules.

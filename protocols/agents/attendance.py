@@ -30,6 +30,7 @@ class Attendance:
         """
         self._broken_ms: dict[bytes, int] = {}
         """The last moment of each account's last long absence."""
+        self._outage_since_ms: int | None = None
 
     def note(
         self,
@@ -43,16 +44,33 @@ class Attendance:
         Call this only while a quorum of members is connected: otherwise this node may be the one
         that is cut off.
         """
+        self._discount_outage(now_ms)
         watched = {*members, *applicants}
-        self._broken_ms = {key: ms for key, ms in self._broken_ms.items() if key in watched}
+        self._broken_ms = {k: min(ms, now_ms) for k, ms in self._broken_ms.items() if k in watched}
         self._broken_ms |= {key: now_ms for key in watched if self._is_long_absent(key, now_ms)}
         absent = (key for key in watched if key not in linked)
-        self._missed_since = {key: self._missed_since.get(key, now_ms) for key in absent}
+        self._missed_since = {
+            key: min(self._missed_since.get(key, now_ms), now_ms) for key in absent
+        }
         self.silent_since = {
             key: self.silent_since.get(key, self._missed_since[key])
             for key in members
             if key not in linked and (key in self.silent_since or self._is_long_absent(key, now_ms))
         }
+
+    def note_outage(self, now_ms: int) -> None:
+        """Record that no quorum is connected now. Such time counts towards nobody's silence."""
+        self.interrupt()
+        if self._outage_since_ms is None or now_ms - self._outage_since_ms > GAP_MS:
+            self._discount_outage(now_ms)  # in parts, so that a restart forgets little of it
+            self._outage_since_ms = now_ms
+
+    def _discount_outage(self, now_ms: int) -> None:
+        outage_ms = 0 if self._outage_since_ms is None else max(0, now_ms - self._outage_since_ms)
+        self.silent_since = {
+            key: min(since_ms + outage_ms, now_ms) for key, since_ms in self.silent_since.items()
+        }
+        self._outage_since_ms = None
 
     def interrupt(self) -> None:
         """Forget the absences in progress: this node slept or was cut off, and observed nothing."""

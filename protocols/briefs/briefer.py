@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 
 from crdt.accounts import list_accounts
 from crdt.facts import BidCommitted, BidRevealed, Fact, Progressed, TaskOpened
+from crdt.facts.times import DeadlinesPostponed, TimeCorrected
 from crdt.log import Entry
 from protocols.briefs.content import (
     TOTAL_BUCKETS,
@@ -76,7 +77,7 @@ class Briefer:
         """By open task, the subscribers that it concerns."""
         self._buyers: dict[bytes, bytes] = {}
         """By open task, its buyer if that is a subscriber."""
-        self._stages: dict[bytes, tuple[Stage, int]] = {}
+        self._stages: dict[bytes, Stage] = {}
         """The last seen stage of subscribers' voted tasks, whose stage can change without a fact.
         """
         self._encoded: dict[bytes, bytes] = {}
@@ -166,9 +167,12 @@ class Briefer:
         moved = {
             id_ for id_, x in zip(subjects, facts, strict=True) if id_ and type(x) not in _WORDS
         }
-        for id_, briefed in self._stages.items():
-            if (task := books.tasks.get(id_)) and (task.stage, task.deadline_ms) != briefed:
+        for id_, stage in self._stages.items():
+            if id_ in books.tasks and books.tasks[id_].stage != stage:
                 moved.add(id_)
+        if any(isinstance(fact, DeadlinesPostponed | TimeCorrected) for fact in facts):
+            moved.update(self._holders)
+            news.update((peer, _News()) for peer in subscribers)  # their tabs have moved, too
         ended = []
         for id_ in moved:
             former, task = self._holders.pop(id_, set()), books.tasks.get(id_)
@@ -207,7 +211,7 @@ class Briefer:
         if task.requester in peers:
             self._buyers[id_] = task.requester
         if task.checking.is_voted:
-            self._stages[id_] = task.stage, task.deadline_ms
+            self._stages[id_] = task.stage
 
     def _list_held(self, peers: set[bytes]) -> dict[bytes, list[bytes]]:
         """The tasks that concern each of these subscribers, in one pass for all."""

@@ -31,6 +31,7 @@ from protocols.economy.model import (
     Agent,
     Announced,
     Border,
+    ClockReport,
     Duty,
     Formed,
     Pool,
@@ -114,7 +115,7 @@ class Books(Stages):
         """The successor of each account that is closed, in the order they were closed."""
         self.check_receipt = check_receipt
         self.stake, self.reputation = StakeView(), _make_reputation(committee)
-        self.time_ms = self.snapshot_ms = genesis.created_ms
+        self.created_ms = self.time_ms = self.snapshot_ms = genesis.created_ms
         """`snapshot_ms`: the agreed time of the newest reputation snapshot, or of the genesis."""
         self.position = self.opened_count = 0
         self.seed = bytes(32)
@@ -158,6 +159,9 @@ class Books(Stages):
         self.allowances: dict[tuple[bytes, bytes], Allowance] = {}
         """Recurring payments by (payer, receiver), in the order they were set."""
         self.seating = Seating()
+        self.clocks: dict[bytes, ClockReport] = {}
+        self.excuses: dict[bytes, int] = {}
+        """For each account, how many refused answers are free; see `lateness.py`."""
 
     def _begin_indexes(self) -> None:
         """Set up the indexes, which derive from sellers and tasks and are not encoded."""

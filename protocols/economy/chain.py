@@ -89,9 +89,10 @@ class Chain:
         if semantics > SUPPORTED:
             raise UnsupportedSemantics(semantics, self.state.position)
         operations = [OrderedOperation(r.digest, r.signer, r.operation) for r in requests]
+        entry_ms = max(self.state.time_ms, time_ms)  # the batch may set the state's time back
         facts = self._last_facts = self.state.execute(position, time_ms, digest, operations)
         items = [encode_fact(fact) for fact in facts]
-        entry = log.append(self.state.committee.id, position, self._head, self.state.time_ms, items)
+        entry = log.append(self.state.committee.id, position, self._head, entry_ms, items)
         self._head = entry.header.hash()
         if self.after_batch is not None:
             self.after_batch(digest, requests, entry, facts)

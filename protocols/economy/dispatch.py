@@ -15,6 +15,7 @@ from protocols.economy.members import (
     amendments,
     bonds,
     borders,
+    clocks,
     committees,
     membership,
     reopenings,
@@ -30,7 +31,7 @@ from protocols.economy.operations.amendments import ConsentAmendment, SetAllowan
 from protocols.economy.operations.body import Body
 from protocols.economy.operations.borders import ReopenBorder
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
-from protocols.economy.operations.members import TakePlace, VetoSuccession, VoteMember
+from protocols.economy.operations.members import ReportClock, TakePlace, VetoSuccession, VoteMember
 from protocols.economy.operations.operation import (
     Accuse,
     AccuseCommittee,
@@ -95,7 +96,7 @@ T = TypeVar("T")
 EPOCH_CHANGES = (
     *(JoinCommittee, LeaveCommittee, VoteMember, TakePlace),
     *(Volunteer, ConsentSeat, VoteSeats, VetoSuccession),
-    *(AnnounceSemantics, ConsentUpgrade, ConsentAmendment),
+    *(AnnounceSemantics, ConsentUpgrade, ConsentAmendment, ReportClock),
 )
 """The operations that may change the members, or the rules that they execute."""
 _BETWEEN_COMMITTEES = (
@@ -213,6 +214,8 @@ def _change_epoch(books: Books, ordered: OrderedOperation) -> None:
             upgrades.consent(books, ordered, body)
         case ConsentAmendment() as body:
             amendments.consent(books, ordered.signer, body)
+        case ReportClock() as body:
+            clocks.report(books, ordered.signer, body)
 
 
 def _each(

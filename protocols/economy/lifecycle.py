@@ -12,7 +12,7 @@ the rules.
 
 from crdt.reputation import split_snapshot
 from protocols.auction.commit_reveal import may_close
-from protocols.economy import outages
+from protocols.economy import lateness, outages
 from protocols.economy.auction_model import Auction
 from protocols.economy.auctions import bids as auction_bids
 from protocols.economy.auctions import deliveries, floods, variables
@@ -78,6 +78,7 @@ def pass_time(books: Books) -> None:
             books.stall(task)
         else:
             books.set_overdue(task)
+            lateness.excuse(books, {*task.waiting, *books.committee.members})
         advance_touched(books)
 
 
@@ -177,6 +178,8 @@ def _may_speak(books: Books, task: Staged, party: bytes) -> bool:
 
 
 def _may_close(books: Books, task: Task) -> bool:
+    if lateness.deserves_patience(books, task):
+        return False
     committee = books.committee
     inventories = {key: held for key, held in task.inventories.items() if committee.is_member(key)}
     return may_close(inventories, task.waiting, committee.q, committee.f)
@@ -187,6 +190,7 @@ def _pass_auction(books: Books, auction: Auction) -> None:
         _close_auction(books, auction)
     else:
         auctions.set_overdue(books, auction)
+        lateness.excuse(books, {*auction.waiting, *books.committee.members})
 
 
 def _close_auction(books: Books, auction: Auction) -> None:

@@ -138,6 +138,14 @@ class Vouched(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     time_ms: int
 
 
+class ClockReport(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """How far the agreed time was ahead of a member's clock. It counts until `until_ms`."""
+
+    member: bytes
+    lead_ms: int
+    until_ms: int
+
+
 class Strike(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """The record of an account's first wrong result: in `task`, `account` revealed `output` while
     the others agreed on `result`. `renewed_ms` is when the account offered the capability again.

@@ -9,8 +9,11 @@ The expiry of cells and strikes, and the periods of allowances and markets, foll
 nobody has to act before them.
 """
 
+from functools import partial
+
 from msgspec.structs import replace
 
+from crdt.facts.times import DeadlinesPostponed
 from identity.schema import U63_MAX
 from protocols.economy.auction_model import Auction
 from protocols.economy.auctions import variables
@@ -22,11 +25,12 @@ from protocols.economy.tabs import rules as tabs
 from protocols.economy.tabs.store import HeldTabs
 from protocols.economy.unbondings import Unbondings
 
-PULSE_MS_MIN, PULSE_MS_MAX = 4_000, 3_600_000
+PULSE_MS_MIN = 4_000
+PULSE_MS_MAX = 3_600_000
 LATENESS_MS_MAX = 6_000
 """A pulse may be this late: longer than a primary can hold it back without being replaced."""
 RECONNECTING_MS_MAX = 60_000
-"""Tasks and auctions get the outage's length once more, up to this, for parties to reconnect."""
+"""Short deadlines get the outage's length once more, up to this, for parties to reconnect."""
 
 
 def find_pulse_ms(books: Books) -> int | None:
@@ -46,12 +50,17 @@ def find_pulse_ms(books: Books) -> int | None:
     return books.time_ms + min(left_ms, max(left_ms // 2, PULSE_MS_MIN), PULSE_MS_MAX)
 
 
+def find_missed_pulse_ms(books: Books, time_ms: int) -> int | None:
+    """The pulse, if any, that is missed if the next batch comes at `time_ms`."""
+    pulse_ms = find_pulse_ms(books) if time_ms - books.time_ms > LATENESS_MS_MAX else None
+    return pulse_ms if pulse_ms is not None and time_ms > pulse_ms + LATENESS_MS_MAX else None
+
+
 def excuse_outage(books: Books, time_ms: int) -> None:
     """Postpone all deadlines if a batch at `time_ms` is late. Call it before the time is set."""
-    outage_ms = time_ms - books.time_ms
-    pulse_ms = find_pulse_ms(books) if outage_ms > LATENESS_MS_MAX else None
-    if pulse_ms is None or time_ms <= pulse_ms + LATENESS_MS_MAX:
+    if find_missed_pulse_ms(books, time_ms) is None:
         return
+    outage_ms = time_ms - books.time_ms
     delay_ms = outage_ms + min(outage_ms, RECONNECTING_MS_MAX)
     for task in books.tasks.values():
         _postpone_task(books, task, outage_ms if task.stage == "queued" else delay_ms)
@@ -62,11 +71,9 @@ def excuse_outage(books: Books, time_ms: int) -> None:
         _postpone_auction(
             books, auction, outage_ms if auction.stage == "auction_accept" else delay_ms
         )
-    for id_, variable in books.variables.items():
-        if variable.stage != "auction":
-            books.variables[id_] = replace(variable, deadline_ms=variable.deadline_ms + delay_ms)
-    _postpone_claims(books, outage_ms)
-    _postpone_decisions(books, outage_ms)
+    move_long_deadlines(books, outage_ms)
+    _move_variables(books, delay_ms - outage_ms)
+    books.emit(DeadlinesPostponed(outage_ms=outage_ms))
 
 
 def _postpone_task(books: Books, task: Task, delay_ms: int) -> None:
@@ -91,28 +98,32 @@ def _postpone_auction(books: Books, auction: Auction, delay_ms: int) -> None:
     books.schedule(auction, auction.due_ms + delay_ms)
 
 
-def _postpone_claims(books: Books, delay_ms: int) -> None:
-    """Extend the time for claims on tabs, and for evidence against bonds that are being freed."""
+def shift(time_ms: int, by_ms: int) -> int:
+    return max(1, min(time_ms + by_ms, U63_MAX))
+
+
+def move_long_deadlines(books: Books, by_ms: int) -> None:
+    """Move all deadlines but those of tasks and auctions."""
+    move = partial(shift, by_ms=by_ms)
+    seating = books.seating
     books.tabs = HeldTabs(
-        replace(tab, closes_ms=tab.closes_ms + delay_ms)
-        if tab.closes_ms
-        else replace(tab, ends_ms=tab.ends_ms + delay_ms)
+        replace(tab, ends_ms=move(tab.ends_ms), closes_ms=tab.closes_ms and move(tab.closes_ms))
         for tab in books.tabs
     )
-    books.unbondings = Unbondings(
-        replace(each, due_ms=min(each.due_ms + delay_ms, U63_MAX)) for each in books.unbondings
-    )
-
-
-def _postpone_decisions(books: Books, delay_ms: int) -> None:
-    seating = books.seating
+    books.unbondings = Unbondings(replace(x, due_ms=move(x.due_ms)) for x in books.unbondings)
+    books.amending = [replace(each, until_ms=move(each.until_ms)) for each in books.amending]
     for id_, proposal in books.proposals.items():
-        books.proposals[id_] = replace(proposal, deadline_ms=proposal.deadline_ms + delay_ms)
+        books.proposals[id_] = replace(proposal, deadline_ms=move(proposal.deadline_ms))
     for id_, poll in books.polls.items():
-        opened_ms = poll.opened_ms + delay_ms
-        books.polls[id_] = replace(poll, opened_ms=opened_ms, ends_ms=poll.ends_ms + delay_ms)
+        books.polls[id_] = replace(poll, opened_ms=move(poll.opened_ms), ends_ms=move(poll.ends_ms))
     for account, succession in seating.successions.items():
-        seating.successions[account] = replace(succession, due_ms=succession.due_ms + delay_ms)
+        seating.successions[account] = replace(succession, due_ms=move(succession.due_ms))
     for member, vote in seating.votes.items():
-        seating.votes[member] = replace(vote, until_ms=vote.until_ms + delay_ms)
-    books.amending = [replace(each, until_ms=each.until_ms + delay_ms) for each in books.amending]
+        seating.votes[member] = replace(vote, until_ms=move(vote.until_ms))
+    _move_variables(books, by_ms)
+
+
+def _move_variables(books: Books, by_ms: int) -> None:
+    for id_, variable in books.variables.items():
+        if variable.stage != "auction":
+            books.variables[id_] = replace(variable, deadline_ms=shift(variable.deadline_ms, by_ms))

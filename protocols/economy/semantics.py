@@ -16,7 +16,7 @@ from identity.errors import InvalidSchema
 from protocols.economy.operations.amendments import ConsentAmendment, SetAllowance
 from protocols.economy.operations.borders import ReopenBorder
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
-from protocols.economy.operations.members import TakePlace, VetoSuccession, VoteMember
+from protocols.economy.operations.members import ReportClock, TakePlace, VetoSuccession, VoteMember
 from protocols.economy.operations.operation import (
     CommitBids,
     CommitWork,
@@ -101,6 +101,12 @@ VERSIONS = (
         "leave; a replaced key has a week to veto; work that is priced by time pays for the time "
         "used; a poll can be withdrawn before its first ballot",
     ),
+    Version(
+        8,
+        "deadlines stand still while nothing can be ordered; a ledger's time that is far ahead is "
+        "set back; checkers are paid only for what they ran; a seller that crashes or is late "
+        "during a run is not fined",
+    ),
 )
 ADDED: tuple[Added, ...] = (
     Added(ReopenBorder, None, SINCE.reopened_borders),
@@ -132,6 +138,7 @@ ADDED: tuple[Added, ...] = (
     *(Added(each, None, SINCE.escrowed_tabs) for each in (FundTab, ClaimTab, CloseTab)),
     *(Added(each, None, SINCE.seats_by_consent) for each in (Volunteer, ConsentSeat, VoteSeats)),
     Added(VetoSuccession, None, SINCE.delayed_succession),
+    Added(ReportClock, None, SINCE.corrected_time),
 )
 _ADDED_TO_ITEMS: tuple[tuple[type[msgspec.Struct], str, int, str, Callable[[Any], object]], ...] = (
     (OpenTasks, "tasks", SINCE.sealed_inputs, "sealed inputs", lambda x: x.terms.sealed),

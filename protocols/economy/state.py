@@ -134,9 +134,9 @@ class EconomyState:
         """Execute the batch at `position`; return its facts in the order they occurred.
 
         What falls due at `time_ms` happens first, then each operation, then openings of auctions,
-        a reputation snapshot, and the next epoch if the members changed. Time never goes back.
-        Raises ValueError for a position that does not follow: that is the caller's error, not a
-        batch's.
+        a reputation snapshot, and the next epoch if the members changed. An earlier `time_ms` does
+        not set the time back. Raises ValueError for a position that does not follow: that is the
+        caller's error, not a batch's.
         """
         books = self.books
         if position != books.position + 1:

@@ -30,6 +30,7 @@ from protocols.economy.model import (
     Answered,
     Bid,
     Border,
+    ClockReport,
     Formed,
     Pool,
     Proposal,
@@ -228,6 +229,8 @@ class StateRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     key_fees: tuple[tuple[bytes, int], ...] = ()
     readings: tuple[tuple[bytes, tuple[tuple[bytes, Reading], ...]], ...] = ()
     carried: tuple[tuple[bytes, int], ...] = ()
+    clocks: tuple[ClockReport, ...] = ()
+    excuses: tuple[tuple[bytes, int], ...] = ()
 
 
 def dump(books: Books) -> bytes:
@@ -274,6 +277,8 @@ def dump(books: Books) -> bytes:
         ),
         key_fees=tuple((x.id, x.key_fees) for x in books.tasks.values() if x.key_fees),
         **_dump_version_6(books),
+        clocks=tuple(report for _, report in sorted(books.clocks.items())),
+        excuses=tuple(sorted(books.excuses.items())),
     )
     return _encode(_add_pacing(record, books))
 
@@ -427,6 +432,7 @@ def _load_members(record: StateRecord, books: Books) -> None:
     books.votes = {(voter, member): successor for voter, member, successor in record.votes}
     books.closed = dict(record.closed)
     books.seating = load_seating(record.seating)
+    books.clocks = {report.member: report for report in record.clocks}
 
 
 def _load_pacing(record: StateRecord, books: Books) -> None:
@@ -437,6 +443,7 @@ def _load_pacing(record: StateRecord, books: Books) -> None:
         books.tasks[id_].key_fees = credits
     for id_, readings in record.readings:
         books.tasks[id_].readings = dict(readings)
+    books.excuses = dict(record.excuses)
     for key, carried in record.carried:
         books.agents[key].carried = carried
     books.holders = dict(record.holders)

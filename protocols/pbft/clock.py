@@ -2,7 +2,7 @@
 
 A proposal names the q votes its time is the median of, each from a different member and not
 older than the watermark window. With q of n readings and at most f of them false, the median
-lies between two honest readings. Execution never lets the time go back.
+lies between two honest readings. A batch's time never sets the agreed time back.
 
 When clocks that were ahead are corrected, agreed time is ahead of all of them. Members then
 extrapolate their readings from agreed time (`OwnClock`), so that it never stands still.
@@ -48,8 +48,9 @@ class OwnClock:
 
     def follow(self, agreed_ms: int, now_ms: int) -> None:
         """Note that agreed time has reached `agreed_ms`, unless the extrapolated time is already
-        later."""
-        if agreed_ms > self.go_on(now_ms):
+        later. An agreed time that has gone back was corrected by the members, and always counts."""
+        is_corrected = self._agreed is not None and agreed_ms < self._agreed[0]
+        if is_corrected or agreed_ms > self.go_on(now_ms):
             self._agreed = agreed_ms, now_ms
 
     def read(self, now_ms: int) -> int:

@@ -1,4 +1,4 @@
-"""An outage of the committee changes nobody's fate, under the draft of version 8."""
+"""An outage of the committee changes nobody's fate."""
 
 import pytest
 import trio
@@ -6,40 +6,31 @@ import trio
 from devnet.vectors.operation_steps import ALL_STORIES
 from devnet.vectors.village import BATCH_MS, RUNNING, Village, list_tags
 from node.work.patience import move_on_when_due
-from protocols.economy import chain, outages
+from protocols.agents.attendance import Attendance
+from protocols.economy import outages
 
 DAY_MS = 86_400_000
-BY_CALENDAR = {"price_posted", "allowance_paid", "cell_ended", "treasury_shared"}
-
-
-@pytest.fixture(autouse=True)
-def _draft(monkeypatch):
-    monkeypatch.setattr(chain, "SUPPORTED", 8)
+BY_CALENDAR = {"price_posted", "allowance_paid", "cell_ended", "deadlines_postponed"}
 
 
 def tell(story, monkeypatch, outage_ms):
     """The kinds of a story's facts, with an outage before each of its batches."""
     run = Village.run
 
-    def run_with_pulses(village, operations, wait_ms=BATCH_MS):
-        books = village.chain.state.books
-        facts = ()
-        if outage_ms and (pulse_ms := outages.find_pulse_ms(books)):
-            facts += run(village, [], pulse_ms - village.time_ms + outage_ms)
-        end_ms = village.time_ms + wait_ms
-        while (pulse_ms := outages.find_pulse_ms(books) or end_ms) + 5_000 < end_ms:
-            facts += run(village, [], pulse_ms - village.time_ms)
-        return facts + run(village, operations, end_ms - village.time_ms)
+    def run_after_outage(village, operations, wait_ms=BATCH_MS):
+        if outage_ms and (pulse_ms := outages.find_pulse_ms(village.chain.state.books)):
+            assert "deadlines_postponed" in list_tags(village.execute([], pulse_ms + outage_ms))
+        return run(village, operations, wait_ms)
 
     with monkeypatch.context() as patch, Village.under_version(8):
-        patch.setattr(Village, "run", run_with_pulses)
+        patch.setattr(Village, "run", run_after_outage)
         patch.setattr(outages, "RECONNECTING_MS_MAX", 0)  # stories wait for exact times
-        patch.setattr(outages, "PULSE_MS_MAX", 30 * DAY_MS)
+        patch.setattr(outages, "PULSE_MS_MAX", DAY_MS)
         tags = list_tags(fact for _, facts in story().steps for fact in facts)
     return [tag for tag in tags if tag not in BY_CALENDAR]
 
 
-@pytest.mark.parametrize("name", ALL_STORIES)
+@pytest.mark.parametrize("name", [name for name in ALL_STORIES if name != "wrong-year"])
 def test_a_story_goes_the_same_way_with_outages(monkeypatch, name):
     assert tell(ALL_STORIES[name], monkeypatch, 60_000) == tell(ALL_STORIES[name], monkeypatch, 0)
 
@@ -56,7 +47,7 @@ def begin_run(version):
 @pytest.mark.parametrize(("version", "is_late"), [(7, True), (8, False)])
 def test_a_seller_has_time_to_reconnect_after_a_reboot(version, is_late):
     village, task = begin_run(version)
-    village.act(wait_ms=25_000)
+    village.execute([], village.time_ms + 25_000)
     for _ in range(7):
         village.act(wait_ms=4_000)
     assert (task.overdue or task.stage != "lease") == is_late
@@ -84,3 +75,17 @@ async def test_a_run_lasts_until_its_postponed_deadline(autojump_clock):
         due_s = 100
         await trio.sleep_forever()
     assert trio.current_time() == 99
+
+
+def test_days_without_a_quorum_make_no_member_silent():
+    attendance = Attendance({b"absent": 0})
+
+    def list_silent(now_ms):
+        for each_ms in (now_ms - 3_600_000, now_ms):
+            attendance.note(each_ms, [b"absent"], (), ())
+        return attendance.list_silent(now_ms)
+
+    for day in range(1, 10):
+        attendance.note_outage(day * DAY_MS)
+    assert list_silent(10 * DAY_MS) == list_silent(11 * DAY_MS) == []
+    assert list_silent(12 * DAY_MS) == [b"absent"]

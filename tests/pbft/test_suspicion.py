@@ -5,6 +5,7 @@ import random
 import msgspec
 import pytest
 
+from protocols.economy.outages import LATENESS_MS_MAX
 from protocols.messages import Status
 from protocols.pbft.pace import DEBT_MS_MAX, GAP_MS_ALLOWED, Pace
 from protocols.pbft.suspicion import EARLY_PAUSE_MS, LINK_GRACE_MS
@@ -390,3 +391,22 @@ def test_empty_batches_end_no_wait():
             clock.pace.on_batch(0, since_ms, since_ms, clock.now_ms)
         clock.pace.on_batch(1, since_ms, None, clock.now_ms)
     assert clock.pace.is_too_slow()
+
+
+@pytest.mark.parametrize(
+    ("semantics", "holds_time", "view"), [(8, True, 1), (8, False, 0), (7, True, 0)]
+)
+def test_a_primary_cannot_fake_an_outage_by_old_clock_readings(semantics, holds_time, view):
+    world = World(4, semantics=semantics)
+    world.submit()
+    world.tick(100)
+    primary = next(node for node in world.nodes if node.core.is_primary)
+    if holds_time:
+        old_readings = primary.core.clock.propose(0)
+        primary.core.clock.propose = lambda _: old_readings
+    for node in world.nodes:
+        node.application.deadline_ms = world.now_ms + 1_000
+    for _ in range(LATENESS_MS_MAX // 900):
+        pass_time(world, 900)
+        world.submit()
+    assert get_views(world) == {view}

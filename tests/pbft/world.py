@@ -294,11 +294,11 @@ def is_history(key: tuple[int, str, int], row: Persist) -> bool:
 class World:
     """The first `n` of the nodes are members; `spare` others only follow."""
 
-    def __init__(self, n: int, spare: int = 0, *, padding: int = 0) -> None:
+    def __init__(self, n: int, spare: int = 0, *, padding: int = 0, semantics: int = 1) -> None:
         self.padding = padding
         self.keys = make_keys(n + spare)
         members = tuple(key.public for key in self.keys)
-        self.committee = Committee(NETWORK, COMMITTEE, 0, members[:n])
+        self.committee = Committee(NETWORK, COMMITTEE, 0, members[:n], semantics=semantics)
         self.now_ms = 1_000_000
         self.queues: dict[tuple[bytes, bytes], deque[bytes]] = {
             (a, b): deque() for a in members for b in members if a != b

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.system.days import HOUR_S, set_clocks
+from tests.system.days import DAY_S, HOUR_S, let_agreed_time_follow, set_clocks
 from tests.system.network import Network, wait_until
 from tests.system.trading import open_auction, wait_ended
 
@@ -46,3 +46,27 @@ def test_deadlines_pass_and_the_wrong_clock_is_named(network):
     assert any("only for tests" in alarm for alarm in first.client.status().alarms)
     first.client.transfer(others[0].peer_id, 1)
     network.wait_equal()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("members", [1, 4])
+def test_a_wrong_year_leaves_the_ledger_by_itself(tmp_path, members):
+    network = Network(tmp_path, members)
+    first, last = network.nodes[0], network.nodes[-1]
+    set_clocks(network.nodes, 0)
+    try:
+        network.start()
+        tomorrow_ms = first.client.status().agreed_time_ms + 1_000 * DAY_S
+        set_clocks(network.nodes, 3_650 * DAY_S)
+        let_agreed_time_follow(first, last, "main")
+        set_clocks(network.nodes, 0)
+        wait_until(lambda: last.client.status().agreed_time_ms < tomorrow_ms, "the right time", 180)
+        assert last.stop() == 0
+        assert last.econode("ledger", "verify", "--json").document["valid"]
+        last.start()
+        terms = ("--lot", "lamp:1", "--cap", 9, "--bid-for", "2s", "--reveal-for", "1s")
+        wait_ended(first, open_auction(first, "vickrey", "--sell", *terms))
+        network.wait_equal()
+        assert last.client.status().agreed_time_ms < tomorrow_ms
+    finally:
+        network.end()

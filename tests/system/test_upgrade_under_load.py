@@ -14,7 +14,7 @@ from tests.system.network import wait_until
 from tests.system.releases import unpack_release
 
 pytestmark = pytest.mark.timeout(600)
-VERSIONS = {"a0f79c0": 1, "6d703e8": 4, "4485652": 5, "f276da20": 6}
+VERSIONS = {"a0f79c0": 1, "6d703e8": 4, "4485652": 5, "f276da20": 6, "b6d4dc9e": 7}
 OLD_ASK = 11
 """The config.toml of these homes asks 10 credits, and one for each KiB begun."""
 
@@ -40,8 +40,8 @@ def lab(tmp_path, commit):
 @pytest.mark.parametrize(
     "commit",
     [
-        *(pytest.param(x, marks=pytest.mark.full) for x in ("a0f79c0", "6d703e8", "4485652")),
-        "f276da20",
+        *(pytest.param(x, marks=pytest.mark.full) for x in list(VERSIONS)[:-1]),
+        "b6d4dc9e",
     ],
 )
 def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab, commit):

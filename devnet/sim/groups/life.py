@@ -30,6 +30,7 @@ from protocols.economy.operations.operation import (
     Operation,
 )
 from protocols.economy.operations.seats import ConsentSeat, Volunteer, VoteSeats
+from protocols.economy.outages import find_missed_pulse_ms
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.genesis import Allotment, Genesis, Member, name_after_founder
@@ -80,6 +81,8 @@ class Life:
             for _ in range(ROUNDS_MAX):
                 if not (self._has_quorum(linked) and self._order(linked)):
                     break
+            if self._has_quorum(linked):
+                self._order_pulses()
         return self._referee.judge(self._books)
 
     def _begin_hour(self) -> set[bytes]:
@@ -104,8 +107,8 @@ class Life:
             }
             if member in on and self._has_quorum(on):
                 self._attendances[member].note(hour * HOUR_MS, members, applicants, on)
-            else:
-                self._attendances[member].interrupt()
+            elif member in on:
+                self._attendances[member].note_outage(hour * HOUR_MS)
         return on
 
     def _has_quorum(self, linked: set[bytes]) -> bool:
@@ -131,6 +134,13 @@ class Life:
         facts = state.execute(state.position + 1, now_ms, bytes(32), operations)
         self._referee.note_batch(self._hour, committee, facts)
         return True
+
+    def _order_pulses(self) -> None:
+        state = self._state
+        while pulse_ms := find_missed_pulse_ms(self._books, (self._hour + 1) * HOUR_MS):
+            committee = state.committee
+            facts = state.execute(state.position + 1, pulse_ms, bytes(32), ())
+            self._referee.note_batch(self._hour, committee, facts)
 
     def _report(self, key: bytes, linked: set[bytes]) -> ShowReadiness:
         hours = HOURS if self._machines[key].is_greedy else self._hour - self._awake_since[key]

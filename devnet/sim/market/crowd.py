@@ -26,6 +26,7 @@ from protocols.economy.operations.operation import (
     TaskSpec,
     Transfer,
 )
+from protocols.economy.outages import find_missed_pulse_ms
 from protocols.economy.roll import PERIOD_MS
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState
@@ -98,6 +99,9 @@ class Crowd:
         draws.
         """
         state = self.state
+        while pulse_ms := find_missed_pulse_ms(state.books, state.time_ms + wait_ms):
+            wait_ms -= pulse_ms - state.time_ms
+            self.run([], pulse_ms - state.time_ms)
         for start in range(0, max(1, len(pairs)), _BATCH_OPERATIONS):
             seed = hashlib.sha256(f"{self._seed}/{state.position}".encode()).digest()
             said = pairs[start : start + _BATCH_OPERATIONS]

@@ -1,12 +1,15 @@
 """Registers the feature `rules`: votes on a committee's parameters, and recurring payments."""
 
 from node.feature import Feature, Metric
+from node.features.rules.clock_reporter import ClockReporter
 from node.features.rules.handlers import RulesHandlers
 from node.features.rules.service import RulesService
+from node.monitoring.versions import SupportedRules
 
 FEATURE = Feature(
     handlers=RulesHandlers,
-    per_committee=(RulesService,),
+    per_node=(SupportedRules,),
+    per_committee=(RulesService, ClockReporter),
     metrics=(
         Metric(
             "econode_rule_proposals", "gauge", ("committee",), "Open proposals to change rules."

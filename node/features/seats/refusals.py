@@ -8,6 +8,10 @@ EXPLAINED = {
     ),
     "no_such_applicant": ("that account has not applied for a seat", _LIST),
     "seat_consent_unchanged": ("this member's consent to that seat is already as requested", _LIST),
+    "clock_not_behind": (
+        "that clock is less than a day behind the agreed time, or before the founding",
+        "check the clock: econode doctor",
+    ),
     "epoch_passed": ("the members have changed since that vote was signed", "try again"),
     "too_many_applicants": (
         "the committee has no room for more applicants",

@@ -118,7 +118,7 @@ class Steward:
         books = place.chain.state.books
         members = books.committee.members
         if len(observer.linked & set(members)) < books.committee.q:
-            self._attendance.interrupt()
+            self._attendance.note_outage(observer.now_ms)
             return
         self._attendance.note(observer.now_ms, members, books.seating.applicants, observer.linked)
         if self._is_busy() or place.seat.catch_up.is_behind() or find_refusal(place) is not None:

@@ -27,7 +27,7 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         input=row.input.hex(),
         input_bytes=row.input_bytes,
         budget=row.budget,
-        deadline_ms=row.deadline_ms,
+        deadline_ms=waits.get_deadline_ms(row),
         round=row.round,
         executor=None if row.winner is None else compute_peer_id(row.winner),
         price=row.price,

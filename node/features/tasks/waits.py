@@ -69,6 +69,10 @@ class Waits:
         self._read()
         return self._names.get(capability) or self._former.get(capability) or capability.hex()
 
+    def get_deadline_ms(self, row: TaskRow) -> int:
+        """The row has the deadline as of the task's opening, which an outage may have postponed."""
+        return self._chain.state.books.tasks.get(row.task, row).deadline_ms
+
     async def recall_names(self, place: Place, rows: Iterable[TaskRow]) -> None:
         """Find names for the capabilities of these tasks that nobody offers any more, by reading
         old offers in the ledger. A light node first refreshes its copy of the current offers,

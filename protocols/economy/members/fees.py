@@ -10,11 +10,12 @@ from typing import Literal
 
 from crdt.facts import COMMON, FeesShared, Move
 from protocols.committee import Committee
+from protocols.economy import lateness
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.members.allowances import compute_reserve
 from protocols.economy.model import OrderedOperation, Task
 from protocols.economy.operations.amendments import ConsentAmendment
-from protocols.economy.operations.members import VetoSuccession, VoteMember
+from protocols.economy.operations.members import ReportClock, VetoSuccession, VoteMember
 from protocols.economy.operations.operation import (
     CommitBids,
     CommitWork,
@@ -43,7 +44,7 @@ ANSWERS = (
 _ANSWER_KINDS = frozenset(ANSWERS)
 """`ANSWERS` as a set. A lookup is far quicker than `isinstance`, which would try every class."""
 FROM_BOND = (
-    *(*ANSWERS, LeaveCommittee, Unbond, ClaimTab),
+    *(*ANSWERS, LeaveCommittee, Unbond, ClaimTab, ReportClock),
     *(AnnounceSemantics, ConsentUpgrade, VoteMember, ConsentAmendment, ConsentSeat, VoteSeats),
 )
 """The operations whose fee the bond pays if the account has no free credits."""
@@ -82,7 +83,7 @@ def begin_operation(books: Books, ordered: OrderedOperation) -> None:
 def refuse_operation(books: Books, ordered: OrderedOperation) -> None:
     """Charge an answer of which any part is refused. The fee burns, so that nobody earns by making
     others late."""
-    if _is_answer(books, ordered):
+    if _is_answer(books, ordered) and not lateness.take_excuse(books, ordered.signer):
         books.owe(_make_fee(books, ordered, "burned"))
 
 

@@ -12,7 +12,7 @@ gone.
 from crdt.facts import EpochBegan, MemberJoined, MemberLeft
 from protocols.committee import BYZANTINE_MEMBERS_MIN, Committee
 from protocols.economy.books import Books, compute_moves
-from protocols.economy.members import amendments, fees, seats, upgrades, votes
+from protocols.economy.members import amendments, clocks, fees, seats, upgrades, votes
 from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.operation import JoinCommittee
 from protocols.economy.operations.seats import Volunteer
@@ -67,14 +67,15 @@ def end_batch(books: Books) -> None:
     votes.remove_voted_out(books)
     seats.enact(books)
     is_amended = amendments.enact(books)
-    if not (is_amended or books.joining or books.leaving or books.has_offender or books.consents):
+    must_end = clocks.enact(books) or is_amended
+    if not (must_end or books.joining or books.leaving or books.has_offender or books.consents):
         return
     former = books.committee
     wanted = set(former.members).union(books.joining) - books.leaving
     expelled = _expel(books, wanted)
     members = tuple(sorted(wanted))
     semantics = upgrades.find_due(books, members)
-    if is_amended or (members, semantics) != (former.members, former.semantics):
+    if must_end or (members, semantics) != (former.members, former.semantics):
         parts = (former.network, former.id, former.epoch + 1, members, books.position)
         committee = Committee(*parts, semantics=semantics)
         books.set_committee(committee)

@@ -1,7 +1,8 @@
-"""Operations by which members remove another member, or replace its key (`members/votes.py`)."""
+"""Operations by which members remove another member or replace its key (`members/votes.py`), and
+correct the agreed time (`members/clocks.py`)."""
 
 from crdt.facts.upgrades import Semantics
-from identity.schema import Key
+from identity.schema import Key, TimeMs
 from protocols.economy.operations.body import Body
 
 
@@ -25,3 +26,9 @@ class TakePlace(Body, frozen=True, tag="take_place"):
 
 class VetoSuccession(Body, frozen=True, tag="veto_succession"):
     """The signer shows that its key is not lost, and so cancels its replacement."""
+
+
+class ReportClock(Body, frozen=True, tag="report_clock"):
+    """The signer, a member, states that its clock shows `clock_ms`, far behind the agreed time."""
+
+    clock_ms: TimeMs

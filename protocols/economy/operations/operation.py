@@ -32,7 +32,7 @@ from protocols.economy.operations.auctions import (
 from protocols.economy.operations.body import Body as Body
 from protocols.economy.operations.borders import ReopenBorder
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
-from protocols.economy.operations.members import TakePlace, VetoSuccession, VoteMember
+from protocols.economy.operations.members import ReportClock, TakePlace, VetoSuccession, VoteMember
 from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.polls import (
     CarryBallots,
@@ -391,6 +391,7 @@ AnyBody = (
     | ConsentSeat
     | VoteSeats
     | VetoSuccession
+    | ReportClock
 )
 
 

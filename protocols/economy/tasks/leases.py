@@ -4,6 +4,7 @@ The lease is the time that the seller (`executor`) may take.
 """
 
 from crdt.facts import AgreementCancelled
+from protocols.economy import lateness
 from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.model import OrderedOperation, Refused, Task, compute_share
 from protocols.economy.operations.tasks import Beat, CancelTask
@@ -54,6 +55,7 @@ def cancel(books: Books, ordered: OrderedOperation, body: CancelTask) -> None:
         _cancel_agreement(books, task)
     elif task.stage not in ("queued", "bid_commit", "bid_reveal"):
         raise Refused("work_sealed")
+    lateness.excuse(books, task.waiting)
     rest: Part = (task.requester, "escrow", task.requester, "free", task.escrow)
     moves = compute_moves(rest) + return_deposits(task, task.bids)
     end_task(books, task, "cancelled", moves)

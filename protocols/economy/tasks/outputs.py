@@ -6,6 +6,7 @@ later. A seller that cannot show the receipts has given no result.
 """
 
 from crdt.facts import DeliveryBegan, OutputHeld, WorkAnswered
+from protocols.economy import lateness
 from protocols.economy.books import Books
 from protocols.economy.model import Refused, Task, get_result
 from protocols.economy.operations.tasks import AcceptWork
@@ -75,7 +76,7 @@ def close_delivery(books: Books, task: Task) -> None:
             retry_task(books, task, executor)
         else:
             pause(books, executor)
-            fail_round(books, task, books.parameters.timeout_slash_ppm)
+            fail_round(books, task, lateness.get_silence_slash_ppm(books, task))
         return
     if work.rejection:
         end_rejected(books, task, work.rejection)

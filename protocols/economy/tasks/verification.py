@@ -16,6 +16,7 @@ from protocols.auction.commit_reveal import (
     compute_rejection_digest,
     compute_work_commitment,
 )
+from protocols.economy import lateness
 from protocols.economy.books import Books
 from protocols.economy.model import (
     COMMIT_STAGES,
@@ -186,7 +187,7 @@ def close_lease(books: Books, task: Task) -> None:
         # an honest seller is likely to miss.
         silent_ms = task.stage_deadline_ms - task.beat_ms
         is_hurried = task.rules.heartbeats and silent_ms < books.parameters.work_phase_ms
-        fail_round(books, task, 0 if is_hurried else books.parameters.timeout_slash_ppm)
+        fail_round(books, task, 0 if is_hurried else lateness.get_silence_slash_ppm(books, task))
     elif work.commitment is None:
         # From version 5 on, reporting a failure costs nothing: the buyer's input may be the cause.
         fail_round(

@@ -44,7 +44,7 @@ def test_a_lone_founder_upgrades_and_invitations_carry_its_consent(owners, tmp_p
     assert ann.client.status().semantics == 6
     assert ann.stop() == 0
     with on_terminal(ann, b"y\n", "up") as read:
-        wait_until(lambda: "follows version 7 now" in read(), "the upgrade")
+        wait_until(lambda: "follows version 8 now" in read(), "the upgrade")
 
     ann.run("up")
     with on_terminal(bob, b"y\n", "up", "--no-share") as read:
@@ -76,3 +76,19 @@ def test_a_lone_founder_upgrades_and_invitations_carry_its_consent(owners, tmp_p
     bob.run("up", "--no-volunteer")
     wait_until(lambda: bob.peer_id not in list_states(ann), "Bob's withdrawal")
     assert ann.client.status().n == 1
+
+
+@pytest.mark.full
+def test_up_names_a_partner_that_is_too_old_for_a_switch(owners, tmp_path):
+    ann, bob, *_ = owners
+    release = unpack_release("b6d4dc9e", tmp_path)
+    found_with_earlier_release(ann, bob, release)
+    bob.root = release
+    bob.run("up", "--no-share")
+    ann.run("up", "--no-share")
+    wait_until(lambda: f"must upgrade first: {bob.peer_id}" in ann.read_log(), "Bob's name")
+    assert bob.stop() == 0
+    wait_until(lambda: ann.client.upgrades().unreachable == (bob.peer_id,), "Bob's absence")
+    bob.root = ROOT
+    bob.run("up", "--no-share")
+    wait_until(lambda: "too old" not in ann.econode("upgrade", "status").err, "Bob's new program")

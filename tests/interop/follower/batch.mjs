@@ -7,6 +7,7 @@ import { digestOf } from './cbor.mjs';
 import * as cells from './cells.mjs';
 import { movePrices } from './markets.mjs';
 import { checkSupported, openTasks } from './opening.mjs';
+import { excuseOutage } from './outages.mjs';
 import * as polls from './polls.mjs';
 import { takeSnapshot } from './reputation.mjs';
 import { openStatement } from './statements.mjs';
@@ -86,6 +87,7 @@ export function executeBatch(book, batch) {
   state.tasks.forEach(checkSupported);
   book.batch = { digest: batchDigest(batch), ballots: 0, hasReadBonds: false };
   state.position += 1n;
+  excuseOutage(book, batch.time_ms);
   state.time_ms = max(formerTime, batch.time_ms);
   accounts.moveRoll(book, formerTime);
   polls.endDuePolls(book);

@@ -22,7 +22,7 @@ export class Book {
   refusedItems = []; // [index, reason], of the present operation
 
   constructor(genesis, state, head) {
-    unsupportedIf(genesis.semantics !== 7n, `version ${genesis.semantics ?? 1} of the rules`);
+    unsupportedIf(genesis.semantics !== 8n, `version ${genesis.semantics ?? 1} of the rules`);
     const [epoch, , members] = state.epochs.at(-1);
     unsupportedIf(epoch !== 0n, 'epochs after the first');
     Object.assign(this, { state, head, members, rules: genesis.parameters });

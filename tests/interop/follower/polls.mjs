@@ -8,8 +8,9 @@ import { count, cut, intern, join, max, MILLION, min, refuseIf, sha256, sorted, 
 const NO_BALLOT = 255;
 const votersOf = (poll) => cut(poll.keys, 32).map(intern);
 const isWhole = (poll) => count(poll.choices) >= poll.terms.voters;
-const isDue = ({ now }, poll) =>
-  now >= (isWhole(poll) ? poll.ends_ms : min(poll.ends_ms, poll.opened_ms + 600_000n));
+export const dueOf = (poll) =>
+  (isWhole(poll) ? poll.ends_ms : min(poll.ends_ms, poll.opened_ms + 600_000n));
+const isDue = ({ now }, poll) => now >= dueOf(poll);
 const ballotsOf = (poll) => count(without([...poll.choices], NO_BALLOT));
 
 function findPoll(book, id, pollster) {

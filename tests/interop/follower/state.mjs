@@ -31,12 +31,12 @@ const REQUIRED_LISTS = `balances accounts nonces agents tasks queued pools aucti
   proposals formed borders markets bidders variables`.split(/\s+/);
 // Records on which some step of a batch would act in a way that the follower does not know.
 const FOREIGN = `auctions proposals variables bidders consents switches votes closed strikes rates
-  amending allowances seating queued pools away refusals newcomers`.split(/\s+/);
+  amending allowances seating queued pools away refusals newcomers clocks excuses`.split(/\s+/);
 
 export const blankTask = () => ({ pool: null, round: 0n, failures: 0n, excluded: [], waiting: [],
   stage: 'queued', overdue: false, inventories: [], invited: new Map(), bids: [], seed: ZERO,
   executor: null, price: 0n, awarded_ms: 0n, lease_ms: 0n, committed_ms: null, beat_ms: 0n,
-  progress_ppm: 0n, answer_ppm: null, holders: [], verifiers: [], works: [], semantics: 7n,
+  progress_ppm: 0n, answer_ppm: null, holders: [], verifiers: [], works: [], semantics: 8n,
   declined: [], is_deserted: false, busy: [], checks_ms: 0n, beats: new Map(), rejections: [],
   packs: [], spot: [[], [], [], [], [], join([])], quotes: new Map(), stalled_by: [],
   readings: new Map() });

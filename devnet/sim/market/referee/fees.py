@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from crdt.facts import COMMON, EpochBegan, Fact, FeesShared, Rejected
 from devnet.sim.market.referee.fold import Breach, LogFold, list_flows
 from protocols.economy.model import OrderedOperation
+from protocols.named_rules import get_rules
 
 FREE_ANSWERS = frozenset(
     {
@@ -37,13 +38,14 @@ class Fees:
 
     def __init__(self, fold: LogFold, fee: int, semantics: int) -> None:
         self.fold, self.fee, self.is_first = fold, fee, semantics == 1
+        self._may_excuse = get_rules(semantics).excused_lateness
         self.shares = 0
         """The number of times that the treasury was shared among the members."""
         self._newcomers: set[bytes] = set()
 
     def check_batch(self, counted: Sequence[OrderedOperation], facts: Sequence[Fact]) -> None:
         """Check a batch's fees (C3): each operation pays once, to the treasury. An answer pays only
-        if a part of it is refused, and then its fee is burned."""
+        if a part of it is refused, and then its fee is burned, or waived as late."""
         answers = set() if self.is_first else {o.digest for o in counted if _is_answer(o)}
         paid = sum(
             move.amount
@@ -59,8 +61,10 @@ class Fees:
                 burned = [
                     m.amount for m in fact.moves if (m.target, m.source) == (COMMON, fact.account)
                 ]
-                if sum(burned) != self.fee:
+                if sum(burned) != self.fee and (burned or not self._may_excuse):
                     raise Breach("C3 one debit a nonce", f"a refused answer pays {burned}")
+            elif isinstance(fact, EpochBegan):
+                self._may_excuse = get_rules(fact.semantics).excused_lateness
         if self.is_first or not self.fee or any(isinstance(fact, EpochBegan) for fact in facts):
             return  # no sharing is due, or the members changed in this batch
         left = self.fold.balances[COMMON, "treasury"]

@@ -9,12 +9,15 @@ from typing import TYPE_CHECKING
 
 from node.commands.asking import ask_in_passing, is_attended
 from node.commands.common import hint
+from node.commands.upgrade import hint_partners
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
+    from node.schemas.upgrades import Upgrades
 
 _ANSWER_SECONDS_MAX = 120.0
 _ANNOUNCE_SECONDS_MAX = 30.0
+_CONNECT_SECONDS_MAX = 15.0
 _LOOK_SECONDS = 0.3
 
 
@@ -33,6 +36,8 @@ def offer_upgrade(client: "NodeClient", as_json: bool) -> None:
         f" {changes}. An upgrade cannot be undone, and partners need this release for it",
         as_json,
     )
+    if not as_json:
+        hint_partners(_await_partners(client), False)
     is_asked = not as_json and is_attended()
     if not (is_asked and ask_in_passing("Upgrade the network now?", _ANSWER_SECONDS_MAX)):
         hint(f"to upgrade, in another terminal: {command}", as_json)
@@ -43,6 +48,14 @@ def offer_upgrade(client: "NodeClient", as_json: bool) -> None:
         hint(f"the network follows version {now.supported} now", False)
     except Problem as problem:
         hint(f"not upgraded: {problem.detail}; to try again: {command}", False)
+
+
+def _await_partners(client: "NodeClient") -> "Upgrades":
+    """Give the partners a moment to connect to this node, which has only just started."""
+    deadline = time.monotonic() + _CONNECT_SECONDS_MAX
+    while (now := client.upgrades()).unreachable and time.monotonic() < deadline:
+        time.sleep(_LOOK_SECONDS)
+    return now
 
 
 def _await_announcement(client: "NodeClient") -> None:
