@@ -26,7 +26,7 @@ from protocols.agents.quotes import (
     check_ceiling,
     cut_budget,
 )
-from protocols.agents.strategies import Costs
+from protocols.agents.strategies import Cost, Costs
 from protocols.economy.checking import WAYS
 from protocols.economy.state import EconomyState
 
@@ -113,11 +113,23 @@ def _read_seller(
     listed, card = directory.get_data(key, *PRICES), directory.get_card(key)
     cost = None if listed is None else _decode(listed.value).get(capability)
     offered = (each for each in state.books.agents[key].capabilities if each.id == capability)
-    if cost and (rate := next((each.second_price for each in offered), None)):
-        cost = replace(cost, second_price=rate)
+    if rate := next((each.second_price for each in offered), None):
+        # A price list may come later than the offer. A buyer that missed the price by time would
+        # state no run time, and pay the far higher flat price.
+        cost = cost or _read_quote(state, key, capability)
+        cost = cost and replace(cost, second_price=rate)
     is_on_card = card is not None and any(item.id == capability for item in card.capabilities)
     hint = max(card.price_hint, 1) if card is not None and is_on_card else 0
     return Seller(key, state.committee.is_member(key), cost, hint)
+
+
+def _read_quote(state: EconomyState, key: bytes, capability: bytes) -> Cost | None:
+    for each in state.books.agents[key].quotes:
+        if each.capability == capability:
+            return Cost(
+                each.base, each.per_kib, each.margin_ppm, each.per_second, per_mib=each.per_mib
+            )
+    return None
 
 
 @lru_cache(maxsize=LISTS_CACHED_MAX)

@@ -5,12 +5,15 @@ import msgspec
 import pytest
 
 from crdt import facts
+from crdt.directory import Directory
 from devnet.vectors import accidents
 from devnet.vectors.economy_traces import ALL_STORIES
 from devnet.vectors.places import CREATED_MS
 from devnet.vectors.rare_stories import RARE_STORIES
 from devnet.vectors.stories import RIGHT
-from devnet.vectors.village import OFFERED, Village, list_tags
+from devnet.vectors.village import OFFERED, SECOND_PRICE, Village, list_tags
+from node.agents.supply import read_supply
+from protocols.agents.meters import add_stated_time
 from protocols.economy import outages, statefile
 from protocols.economy.members import clocks
 from protocols.economy.operations.members import ReportClock
@@ -48,7 +51,11 @@ def test_a_missed_heartbeat_burns_nothing_and_free_late_answers_are_few():
 
 @pytest.mark.parametrize(
     ("stage", "terms"),
-    [("bids_closed", {}), ("work_closed", {}), ("delivery_began", {"checks": "spot", "items": 10, "check_fee": 2_000})],
+    [
+        ("bids_closed", {}),
+        ("work_closed", {}),
+        ("delivery_began", {"checks": "spot", "items": 10, "check_fee": 2_000}),
+    ],
 )
 @pytest.mark.parametrize(
     ("version", "late_s", "is_fined"), [(7, 18, True), (8, 18, False), (8, 40, True)]
@@ -67,6 +74,31 @@ def test_a_late_reveal_is_awaited_and_a_withheld_one_fined(stage, terms, version
     village.play(says)
     assert list_facts(village, facts.TaskEnded)
     assert bool(count_burned(village)) == is_fined
+
+
+def open_short_task(version):
+    village = Village(version)
+    timed = msgspec.structs.replace(OFFERED, second_price=SECOND_PRICE)
+    offer = Offer((timed,), quotes=(facts.OfferedQuote(OFFERED.id, 100, 0, 0, 0, 0),))
+    village.act(*((name, offer) for name in village.members))
+    village.open_task(2, check_fee=2, run_us=100_000)
+    return village
+
+
+@pytest.mark.parametrize(("version", "lost"), [(7, 10), (8, 1)])
+def test_a_crash_after_a_bid_costs_no_more_than_the_winning_bid(version, lost):
+    village = open_short_task(version)
+    village.play(dict.fromkeys(village.members, RIGHT), until="bids_closed")
+    for _ in range(3):
+        village.play(dict.fromkeys(village.members[1:], RIGHT))
+        village.act(wait_ms=12_000)
+    assert (list_facts(village, facts.Awarded)[0].bid, count_burned(village)) == (1, lost)
+
+
+def test_a_buyer_pays_by_time_before_the_sellers_price_list_has_come():
+    state = open_short_task(8).chain.state
+    supply = read_supply(state, Directory(), bytes(32), OFFERED.id, "exact")
+    assert add_stated_time(state, supply, facts.TaskTerms()).run_us == 40_000_000
 
 
 def report(village, clock_ms, names=("m1", "m2", "m3")):

@@ -15,7 +15,6 @@ from typing import Literal
 from msgspec import UNSET
 
 from crdt.facts import (
-    COMMON,
     ROUND_MAX,
     Awarded,
     BidCommitted,
@@ -55,7 +54,7 @@ from protocols.economy.task_terms import (
     extend_lease_ms,
 )
 from protocols.economy.tasks import former, metering, prices, room
-from protocols.economy.tasks.deposits import adjust_deposit, fine_unopened
+from protocols.economy.tasks.deposits import adjust_deposit, burn_unopened, fine_unopened
 from protocols.economy.tasks.endings import end_task, open_pool
 from protocols.economy.tasks.holders import forget_holder, note_holder
 from protocols.economy.tasks.in_use import has_free, has_waited
@@ -422,7 +421,8 @@ def award(books: Books, task: Task) -> None:
         else:
             skipped.append(key)
     result = mechanisms.award_reverse(bids, task.budget, task.seed, task.id)
-    moves = compute_moves(*((key, "locked", COMMON, "burned", task.deposit) for key in silent))
+    winning_bid = (task.bids[result[0].bidder].price or 0) if result else 0
+    moves = burn_unopened(task, silent, winning_bid)
     if not result:
         moves += return_deposits(task, (key for key in task.bids if key not in silent))
         _end_unsold(books, task, tuple(skipped), moves)
@@ -431,7 +431,7 @@ def award(books: Books, task: Task) -> None:
     spared = (key for key in task.bids if key not in silent and key != winner.bidder)
     moves += return_deposits(task, spared)
     if task.rules.deposits_by_price:
-        moves += fine_unopened(books, task, silent, task.bids[winner.bidder].price or 0)
+        moves += fine_unopened(books, task, silent, winning_bid)
     counted = tuple(TaskBid(bid.bidder, bid.price, bid.weight_ppm) for bid in bids)
     _start_lease(books, task, winner, counted, moves)
 

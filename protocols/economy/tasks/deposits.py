@@ -4,11 +4,22 @@ Every bid locks a small flat deposit. At the award, the winner's becomes a share
 bidders that did not reveal their bids are fined.
 """
 
-from crdt.facts import Move
-from protocols.economy.books import Books, compute_moves
+from crdt.facts import COMMON, Move
+from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.model import Task, compute_share
 from protocols.economy.tasks.slashing import compute_fine_moves
 from protocols.economy.tasks.spot_bonds import note_award
+
+
+def burn_unopened(task: Task, silent: tuple[bytes, ...], bid: int) -> tuple[Move, ...]:
+    """Burn the deposits of the `silent` bidders. From version 8 on they lose at most the winning
+    `bid`, which is 0 without a winner: the flat deposit can be many times a short task's price."""
+    burned = min(task.deposit, bid) if task.rules.excused_lateness else task.deposit
+    parts: list[Part] = []
+    for key in silent:
+        parts.append((key, "locked", COMMON, "burned", burned))
+        parts.append((key, "locked", key, "free", task.deposit - burned))
+    return compute_moves(*parts)
 
 
 def fine_unopened(
