@@ -111,8 +111,8 @@ DEFECTS: tuple[Defect, ...] = (
         "who does not open its bid has its deposit back",
         (
             f"{CONTRACTS}:award",
-            '(key, "locked", COMMON, "burned", task.deposit) for key in silent',
-            '(key, "locked", key, "free", task.deposit) for key in silent',
+            "burn_unopened(task, silent, winning_bid)",
+            "return_deposits(task, silent)",
         ),
     ),
     make(
