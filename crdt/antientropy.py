@@ -47,7 +47,7 @@ from crdt.exchange import (
     list_marks,
 )
 from crdt.ranges import DIGITS, PLACE_DIGITS, SHORT_BYTES, locate, shorten
-from crdt.replica import ENTRY_BYTES_MAX, Change, ProvenEntry, Replica, ReplicaFull
+from crdt.replica import ENTRY_BYTES_MAX, Change, ProvenEntry, Replica, ReplicaFull, find_generation
 from identity.errors import InvalidSchema
 
 PEERS_MAX = 256
@@ -338,10 +338,13 @@ class AntiEntropy:
     def _find_pull(self, line: HeadLine, conflict: int | None) -> tuple[int, int] | None:
         """Decide whether to pull from the log that a peer's `line` describes. Returns the first
         position to request and the length of the peer's log, or None if nothing is needed. The
-        length is `_ANYWAY` if the request is for evidence of a fork, and must be sent even if our
-        log is as long.
+        length is `_ANYWAY` if the request is for evidence of a fork or for a later generation, and
+        must be sent even if our log is as long.
         """
         count, fork = self._replica.get_count(line.author), self._replica.get_fork(line.author)
+        lead = find_generation(line.count, line.fork) - self._replica.get_generation(line.author)
+        if lead:
+            return (count, _ANYWAY) if lead > 0 else None
         if conflict is not None:
             return conflict, _ANYWAY
         if line.fork is not None and (fork is None or line.fork < fork.position):

@@ -4,7 +4,7 @@ A peer publishes a card (its offer as a seller, called `agent` here), receipts f
 application data. The state of each author is computed from its own log alone, in order. If an
 author turns out to have forked its log (signed two entries for one position), its entries from the
 fork on no longer count, and the caller must pass the remaining ones to `freeze`. Its card is then
-no longer found; its data stays as of the entry before the fork.
+no longer found; its data stays as of the entry before the fork, until it begins a new log.
 
 Application data has one value (a register) for each author, namespace and key, and the author's
 latest write wins. No conflicts arise: one author's writes are ordered by its log, and different
@@ -20,6 +20,7 @@ from typing import NamedTuple
 from crdt import log
 from crdt.heads import is_peer
 from crdt.items import AnyItem, Card, Data, Item, WorkReceipt, decode_item, read_begin
+from crdt.replica import Change, Replica
 from identity.errors import InvalidBytes
 
 DATA_KEYS_MAX = 1_000
@@ -124,6 +125,21 @@ class Directory:
 
     def __init__(self) -> None:
         self._authors: dict[bytes, _Author] = {}
+
+    def follow(self, replica: Replica, change: Change) -> Iterator[Touched]:
+        """Apply the latest change of `replica` step by step, yielding the effect of each."""
+        if change.begun is not None:
+            author = change.begun.entry.header.author
+            touched = self.begin(author, replica.get_start(author))
+            self._authors[author].is_frozen = replica.get_fork(author) is not None
+            yield touched
+        for proven in change.entries:
+            yield self.apply(proven.entry)
+        if change.fork is not None:
+            author = change.fork.author
+            touched = self.freeze(author, replica.iterate(author))
+            self.begin(author, replica.get_start(author))  # its first entry may be yet to come
+            yield touched
 
     def apply(self, entry: log.Entry) -> Touched:
         """Apply the next entry of an author's log, and return what it may have changed. Entries of

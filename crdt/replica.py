@@ -5,7 +5,7 @@ by the author's signature. Two different proven heads at one position are a fork
 a fingerprint of all logs, by which peers compare their replicas (anti-entropy).
 
 Of an author's log, the longest chain of held entries from position 0 counts. It is cut at the
-lowest position that has a fork proof, and the author is frozen there for good. The chain and the
+lowest position that has a fork proof, and the author is frozen there. The chain and the
 cut depend only on the set of entries held, and not on their order of arrival, so replicas that hold
 the same entries have equal roots. Formally the state of an author is (chain, freeze position), and
 the join of two states takes the lower freeze position and the longer chain below it: a semilattice
@@ -17,6 +17,10 @@ dropped, like a message that was lost, and anti-entropy fetches it again.
 A peer discards the older part of its log by an entry that begins with `crdt.items.Begin`. Replicas
 that hold that entry drop the discarded part, and replicas that are behind it start at the new
 beginning. The rest of the chain has the same positions and hashes in both.
+
+Positions are divided into generations, and all the above holds within one. Only an author's latest
+generation counts: the highest in which a `Begin` or a fork proof is known. So the author of a
+frozen log can begin a new one, and the join stays a semilattice, ordered by generation first.
 """
 
 import hashlib
@@ -57,6 +61,20 @@ FORK_WEIGHT = 1 << 32
 entries that the fork cuts off, so the total still grows.
 """
 FORK_WEIGHT_POSITIONS = 1 << 30
+GENERATION_POSITIONS = 1 << 32
+_GENERATION_WEIGHT = 2 * FORK_WEIGHT
+_WEIGHED_GENERATIONS = 1 << 12
+"""Later generations add no weight, so that the sum over all authors fits into a message."""
+
+
+def find_generation(count: int, fork_position: int | None = None) -> int:
+    """The generation of a position, or of a log with this length and fork."""
+    return max(count, fork_position or 0) // GENERATION_POSITIONS
+
+
+def is_reserved(position: int) -> bool:
+    """Whether `position` is a generation's last. It stays empty, so no chain reaches the next."""
+    return (position + 1) % GENERATION_POSITIONS == 0
 
 
 class ReplicaFull(EconodeError):
@@ -110,6 +128,8 @@ class _Author:
     sizes: list[int] = field(default_factory=list)
     size_before: int = 0
     fork: ForkProof | None = None
+    former_fork: ForkProof | None = None
+    """The latest known fork of an earlier generation. It is evidence only, and stays local."""
     orphans: dict[int, tuple[bytes, ProvenEntry]] = field(default_factory=dict)
     orphan_bytes: int = 0
 
@@ -117,6 +137,18 @@ class _Author:
     def count(self) -> int:
         """The position of the next entry."""
         return self.start + len(self.chain)
+
+    @property
+    def generation(self) -> int:
+        return find_generation(self.start, self.fork.position if self.fork else None)
+
+    def ignores(self, position: int) -> bool:
+        """Whether an entry at `position` can never count, or has been discarded."""
+        generation = find_generation(position)
+        if generation < self.generation or position < self.start or is_reserved(position):
+            return True
+        is_cut = self.fork is not None and position >= self.fork.position
+        return is_cut and generation == self.generation
 
     @property
     def chain_bytes(self) -> int:
@@ -176,13 +208,22 @@ class _Author:
         del self.chain[:index], self.hashes[:index], self.sizes[:index]
         self.start = position
 
+    def clear(self) -> None:
+        """Drop the chain, and forget where it began."""
+        self.let_go(self.count)
+        self.start = 0
+        self.begin = None
+        self.begin_bytes = 0
+
     def weigh(self) -> int:
         """The log's share of the replica's weight. Every change raises it: a fork at a lower
         position adds more weight than the entries that it cuts off had.
         """
-        weight = min(self.count, FORK_WEIGHT_POSITIONS)
+        weight = min(self.generation, _WEIGHED_GENERATIONS) * _GENERATION_WEIGHT
+        weight += min(self.count % GENERATION_POSITIONS, FORK_WEIGHT_POSITIONS)
         if self.fork is not None:
-            weight += FORK_WEIGHT - 2 * min(self.fork.position, FORK_WEIGHT_POSITIONS)
+            offset = self.fork.position % GENERATION_POSITIONS
+            weight += FORK_WEIGHT - 2 * min(offset, FORK_WEIGHT_POSITIONS)
         return weight
 
     def digest(self, key: bytes) -> bytes:
@@ -217,15 +258,16 @@ class Replica:
         """
         header = proven.entry.header
         author = self._authors.get(header.author) or _Author()
-        if author.fork is not None and header.position >= author.fork.position:
+        if author.ignores(header.position):
             return Change()
-        if header.position < author.start:
-            return Change()  # the author has discarded this part of its log
         head = get_head(header)
         known = author.get_hash(header.position)
         if known == head.hash:
             return Change()
         self._check_entry(proven, head)
+        if find_generation(header.position) > author.generation:
+            # Any entry but a `Begin` is dropped, and is fetched again after that.
+            return self.merge_begin(proven) if header.position <= BEGIN_POSITION_MAX else Change()
         if known is not None:
             proof = author.get_proof(header.position)
             return self._freeze(
@@ -242,12 +284,12 @@ class Replica:
         header = proven.entry.header
         author = self._authors.get(header.author) or _Author()
         begin = author.find_begin(proven.entry)
-        if begin <= author.count or (
-            author.fork is not None and header.position >= author.fork.position
-        ):
+        if begin <= author.count or author.ignores(header.position):
             return Change()
         if header.position > BEGIN_POSITION_MAX:
             raise InvalidSchema(f"no log has {BEGIN_POSITION_MAX} entries")
+        if find_generation(begin) != find_generation(header.position):
+            return Change()
         head = get_head(header)
         self._check_entry(proven, head)
         size = proven.count_bytes()
@@ -255,11 +297,16 @@ class Replica:
             raise ReplicaFull("the logs are full")
         self._admit(header.author, author)
         with self._changing(header.author, author):
+            if find_generation(begin) > author.generation:
+                self._end_generation(author)
             author.let_go(begin)
             author.begin, author.begin_bytes = proven, size
         for position in [each for each in author.orphans if each < begin]:
             self._drop_orphan(author, position)
         if author.get_hash(header.position) is None:
+            if author.is_next(header):  # must not depend on space among the orphans
+                self._link(author, proven, head.hash)
+                return Change((proven, *self._link_orphans(author)), begun=proven)
             self._buffer(author, proven, head.hash)
         return Change(tuple(self._link_orphans(author)), begun=proven)
 
@@ -272,7 +319,14 @@ class Replica:
         if wanted not in (None, fork.author):
             raise InvalidSchema("a fork of another author's log")
         author = self._authors.get(fork.author) or _Author()
-        if author.fork is not None and author.fork.position <= fork.position:
+        generation = find_generation(fork.position)
+        if generation < author.generation:
+            former = author.former_fork
+            if former is None or find_generation(former.position) < generation:
+                author.former_fork = fork
+            return Change()
+        is_cut = author.fork is not None and author.fork.position <= fork.position
+        if is_cut and generation == author.generation:
             return Change()
         self._admit(fork.author, author)
         return self._freeze(author, fork)
@@ -367,6 +421,14 @@ class Replica:
 
     def get_forks(self) -> list[ForkProof]:
         return [author.fork for _, author in sorted(self._authors.items()) if author.fork]
+
+    def list_former_forks(self) -> list[ForkProof]:
+        """For each author, the latest known fork in a generation that no longer counts."""
+        return [each.former_fork for _, each in sorted(self._authors.items()) if each.former_fork]
+
+    def get_generation(self, author: bytes) -> int:
+        found = self._authors.get(author)
+        return found.generation if found else 0
 
     def heads(self) -> dict[bytes, tuple[int, bytes]]:
         """Count of entries and head hash of each author that has entries, ascending."""
@@ -505,16 +567,25 @@ class Replica:
         self._orphans -= 1
         self._orphan_bytes -= size
 
+    def _end_generation(self, author: _Author) -> None:
+        """Drop the author's entries and lift its freeze, because a later generation has begun."""
+        author.former_fork = author.fork or author.former_fork
+        author.fork = None
+        author.clear()
+        for position in list(author.orphans):
+            self._drop_orphan(author, position)
+
     def _freeze(self, author: _Author, fork: ForkProof) -> Change:
-        begin = author.begin
         with self._changing(fork.author, author):
+            if find_generation(fork.position) > author.generation:
+                self._end_generation(author)
+            begin = author.begin
             author.fork = fork
             if begin is not None and begin.entry.header.position >= fork.position:
                 # The fork invalidates the entry that discarded the log's older part, so that part
                 # counts again. Start over at position 0, and fetch it from peers that still hold
                 # it.
-                author.let_go(author.count)
-                author.start, author.begin, author.begin_bytes = 0, None, 0
+                author.clear()
             elif fork.position < author.count:
                 author.cut(fork.position)
         for position in [each for each in author.orphans if each >= fork.position]:

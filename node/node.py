@@ -105,7 +105,9 @@ class Node(NodeContext):
             if not feature.is_idle_on(self):
                 self._message_handlers += [(x, services[by]) for x, by in feature.messages.items()]
         self._opener = Opener(self, CommitteeServices, services.listeners, services[Docket])
+        self.logs.is_copy_running = self.transport.copies.is_copy_running
         services.alarms += (
+            self.transport.copies.list_alarms,
             self.logs.list_alarms,
             self.ledger.troubles.list_alarms,
             lambda: list_outdated(self.places.values()),

@@ -14,12 +14,13 @@ from crdt.exchange import (
     WANTS_MAX,
     AntiEntropyMessage,
     CarriedEntry,
+    HeadLine,
     LogEntries,
     LogRanges,
     LogWant,
     Want,
 )
-from crdt.replica import ENTRY_BYTES_MAX
+from crdt.replica import ENTRY_BYTES_MAX, find_generation
 from node.replication.peer_logs import TICK_SECONDS, Logs
 from protocols.bounded import put_newest
 
@@ -47,7 +48,7 @@ class LightLogs(Logs):
             self._start_writers(nursery)
             nursery.start_soon(self.keep_cards)
             while True:
-                self._write()
+                await self._publish()
                 count = self.replica.get_count(self._key.public)
                 self._ask_held(key for key in self._list_linked() if self._held.get(key) != count)
                 await trio.sleep(TICK_SECONDS)
@@ -75,9 +76,31 @@ class LightLogs(Logs):
         elif isinstance(message, LogRanges) and (held := read_count(message, me)) is not None:
             self._answered.pop(peer, trio.Event()).set()
             self._note_held(peer, held)
-            if self._get_committee().is_member(peer):
+            if not self._get_committee().is_member(peer):
+                return
+            lines = (line for each in message.ranges for line in each.lines if line.author == me)
+            if any(map(self._shows_fork, lines)):
+                self._want_own(peer, held)
+            else:
                 self._held[peer] = held
                 self._level(peer, held)
+
+    def _shows_fork(self, line: HeadLine) -> bool:
+        """Whether a member's summary of this node's log points to a fork that is unknown here."""
+        lead = find_generation(line.count, line.fork) - self.replica.get_generation(line.author)
+        if lead < 0 or (lead == 0 and self._own.has_ended):
+            return False
+        own = self.replica.get_hash(line.author, line.count - 1)
+        return line.fork is not None or (own is not None and line.marks[:1] != (own,))
+
+    def _want_own(self, member: bytes, held: int) -> None:
+        """Fetch this node's log from the last position that both hold, which exposes a fork."""
+        me = self._key.public
+        start = min(held, self.replica.get_count(me)) - 1
+        if self.replica.get_hash(me, start) is None:
+            start += 1
+        put_newest(self._wanted, me, None, WANTED_MAX)
+        self._send([(member, LogWant((Want(me, start),)))])
 
     def _level(self, member: bytes, held: int) -> None:
         """Send a member the entries of this node's log that it lacks. If it holds more of them than
@@ -85,7 +108,9 @@ class LightLogs(Logs):
         """
         me, replica = self._key.public, self.replica
         if held > replica.get_count(me):
-            self._want([member], [me])
+            if replica.get_count(me):
+                self._want_own(member, held)
+            self._want([member], [me])  # the common entry alone may fill a response
         elif held < replica.get_count(me):
             begin = replica.get_begin(me) if held < replica.get_start(me) else None
             found = replica.entries_since(

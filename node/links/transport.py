@@ -20,6 +20,7 @@ from node.links import libp2p_shims
 from node.links.backlog import LONG_BYTES
 from node.links.bans import FAULT, KEPT_OUT_SECONDS, VIOLATION, Bans
 from node.links.circuit import HOP_PROTOCOL, STOP_PROTOCOL, is_circuit
+from node.links.copies import Copies
 from node.links.faults import Faults
 from node.links.features import Features
 from node.links.framing import (
@@ -39,6 +40,7 @@ from node.links.side_streams import OnFrame, SideStreams
 from node.links.turns import Turns, fits
 from node.links.yamux import BYTE_SECONDS, shield_for
 from node.logger.lines import about
+from protocols import copies
 
 __all__ = [
     "FRAME_BYTES_MAX",
@@ -158,6 +160,12 @@ class Transport:
         )
         self._puncher = Puncher(self._host, self.public_key, self._list_members)
         self.features = Features(self._host, self.protocol.removesuffix("/frames"))
+        self.copies = Copies(
+            self._host,
+            self.protocol.removesuffix("frames") + copies.FEATURE,
+            copies.CopyCheck(PrivateKey(seed), network_id),
+            allow,
+        )
         self._gossip = Gossip(self._host, self.public_key, self.faults)
         self.gossip = self._gossip.messages
         self._nursery: trio.Nursery | None = None
@@ -198,6 +206,7 @@ class Transport:
                 self._host.serve(ASK_PROTOCOL, self.reach.answer)
                 self._host.serve(STOP_PROTOCOL, self.reach.accept)
                 self._host.serve(PUNCH_PROTOCOL, self._puncher.answer)
+                self.serve_protocol(self.copies.protocol, self.copies.answer)
                 if self._relay:
                     self._host.serve(HOP_PROTOCOL, self._relay.serve)
                 await self._host.listen(self._listen)
@@ -205,6 +214,7 @@ class Transport:
                     links.start_soon(self._gossip.run)
                     links.start_soon(self.reach.run)
                     links.start_soon(self._puncher.run)
+                    links.start_soon(self.copies.run)
                     self._nursery = links
                     for link in tuple(self._links.values()):
                         self._start(link)

@@ -300,12 +300,6 @@ class Docket:
             for place in self._node.places.values()
             if (case := self.find_fork(place.id)) is not None
         ]
-        fork = self._node.logs.replica.get_fork(self._node.key.public)
-        if fork is not None:
-            found.append(
-                f"this node's own log is frozen at position {fork.position}: somebody wrote two"
-                " logs with its key, so peers ignore what this node publishes from there on"
-            )
         return found + open_files.list_alarms() + self._node.executor.health.list_alarms()
 
     async def _is_expired(self, claim: Claim) -> bool:

@@ -1,7 +1,7 @@
 """The queue of items (cards, application data) that wait to be appended to the node's own log."""
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 import trio
@@ -103,6 +103,11 @@ class Outbox:
         kept = deque(each for each in self._waiting if each.ticket is not ticket)
         self._tickets -= len(self._waiting) - len(kept)
         self._waiting = kept
+
+    def put_back(self, taken: Sequence[Waiting]) -> None:
+        """Undo `take`."""
+        self._waiting.extendleft(reversed(taken))
+        self._tickets += sum(each.ticket is not None for each in taken)
 
     def take(self) -> list[Waiting]:
         """The items of the next entry, within its bounds."""

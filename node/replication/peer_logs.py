@@ -2,13 +2,14 @@
 
 A peer's log holds its card (addresses and offers) and its application data.
 
-New entries go out as gossip, at once and unreliably; anti-entropy over the links repairs what was
+New entries go out as gossip once they are on disk; anti-entropy over the links repairs what was
 missed. Only accounts that hold credits have logs here, so strangers cannot fill the replica.
 
 A node that lost its ledger must not begin its log anew: that would be a fork, and freeze it. So
 nothing is written before f+1 members have shown how much of this node's log they hold, and the
 entries that this node lacks have been fetched from them. A restored node that has no other members
-to ask is held back by `node/features/recovery/` instead.
+to ask is held back by `node/features/recovery/` instead. If the log forks all the same, the node
+begins a new one (`crdt/own_log.py`).
 """
 
 import logging
@@ -19,23 +20,20 @@ from functools import partial
 
 import trio
 
-from crdt import log
 from crdt.antientropy import AntiEntropy, read_count
 from crdt.directory import Directory, Touched
 from crdt.exchange import AntiEntropyMessage, HeadLine, LogEntries, LogHeads, LogRanges, Range
-from crdt.exchange import CarriedEntry as Carried
-from crdt.heads import ForkProof, Prover, check_fork, sign_head
-from crdt.items import Begin, Item, encode_item, read_begin
+from crdt.heads import ForkProof, Prover, check_fork
+from crdt.items import Item, read_begin
+from crdt.own_log import RENEWALS_MAX, LogEnded, OwnLog
 from crdt.replica import (
-    ITEM_OVERHEAD,
     LOG_BYTES_MAX,
     LOG_ENTRIES_MAX,
     Change,
-    ProvenEntry,
     Replica,
     ReplicaFull,
 )
-from crdt.upkeep import AGAIN_BYTES_MAX, plan_begin
+from crdt.upkeep import plan_begin
 from identity import cbor, schema
 from identity.errors import EconodeError, InvalidBytes
 from identity.keys import PrivateKey
@@ -47,8 +45,9 @@ from node.links.gossip import GOSSIP_BYTES_MAX, GossipMessage
 from node.links.transport import Transport
 from node.logger.lines import about
 from node.machine.beat import await_beat
+from node.machine.clock import read_timer_ms
 from node.replication.log_backlog import Backlog
-from node.replication.outbox import ENTRY_ITEMS_MAX, Outbox, Waiting
+from node.replication.outbox import Outbox, Waiting
 from protocols.committee import Committee
 from protocols.router import encode_frame
 
@@ -64,22 +63,6 @@ DATA_LOG_BYTES_MAX = LOG_BYTES_MAX * 9 // 10
 
 class LogClosed(EconodeError):
     """The node cannot publish to its own log; the message says why."""
-
-
-_FORKED = LogClosed("this node's log was forked, so nobody reads its new entries")
-
-
-def _cut_entries(items: Sequence[bytes]) -> list[list[bytes]]:
-    """The items in order, in as few entries as their bound allows."""
-    entries: list[list[bytes]] = [[]]
-    size = 0
-    for item in items:
-        size += len(item) + ITEM_OVERHEAD
-        if entries[-1] and (size > AGAIN_BYTES_MAX or len(entries[-1]) == ENTRY_ITEMS_MAX):
-            entries.append([])
-            size = len(item) + ITEM_OVERHEAD
-        entries[-1].append(item)
-    return entries
 
 
 class Logs:
@@ -109,6 +92,10 @@ class Logs:
         self._transport = transport
         self._is_account = is_account
         self._exchange = AntiEntropy(self.replica, self._on_change, secrets.token_bytes(32))
+        self._own = OwnLog(network, key, self.replica, self.directory, self._on_change)
+        self._freeze_alarm = ""
+        self.is_copy_running: Callable[[], bool] = lambda: False
+        """Whether another process uses this node's key, and would fork a new log, too."""
         self._topic = f"/econode/1/{network.hex()[:16]}/logs"
         self._outbox = Outbox()
         self._backlog = Backlog(ledger)
@@ -131,23 +118,27 @@ class Logs:
 
     async def load(self) -> None:
         """Load the stored logs. The own log comes first: it must be complete to be extended."""
+        me = self._key.public
+        await self._load_log(me)  # before its fork, so that a new log repeats what that cuts off
         for _, _, proof in await self._ledger.read_forks():
             self._fold(self.replica.merge_fork(proof))
-        authors = [author for author, _ in await self._ledger.read_log_authors()]
-        for author in sorted(authors, key=lambda each: each != self._key.public):
-            try:
-                async with aclosing(replay_log(self._ledger, author, self.replica)) as changes:
-                    async for change in changes:
-                        self._fold(change)
-            except ReplicaFull as full:
-                logger.warning(
-                    "the stored log of peer %s was loaded only in part, because it exceeds a"
-                    " limit: %s",
-                    *(author.hex()[:16], full),
-                    extra=about("log_not_read", author=author),
-                )
+        for author, _ in await self._ledger.read_log_authors():
+            if author != me:
+                await self._load_log(author)
             if self.replica.get_start(author):
                 self._let_go[author] = self.replica.get_start(author)
+
+    async def _load_log(self, author: bytes) -> None:
+        try:
+            async with aclosing(replay_log(self._ledger, author, self.replica)) as changes:
+                async for change in changes:
+                    self._fold(change)
+        except ReplicaFull as full:
+            logger.warning(
+                "the stored log of peer %s was loaded only in part, because it exceeds a limit: %s",
+                *(author.hex()[:16], full),
+                extra=about("log_not_read", author=author),
+            )
 
     async def run(self) -> None:
         """Exchange log entries with peers, until cancelled."""
@@ -163,7 +154,7 @@ class Logs:
                     if member != self._key.public:
                         self._exchange.add_peer(member)
                 self._add_neighbours()
-                self._write()
+                await self._publish()
                 self._ask_members()
                 self._send(self._exchange.tick())
                 await await_beat(TICK_SECONDS)
@@ -216,8 +207,8 @@ class Logs:
                 "this node cannot publish data: its account never held credits, so no peer stores"
                 " its log"
             )
-        if self.replica.get_fork(self._key.public) is not None:
-            raise _FORKED
+        if self._freeze_alarm:
+            raise LogClosed(self._freeze_alarm)
         ticket = self._outbox.put_tracked(item)
         self._awaited.set()
         try:
@@ -241,26 +232,15 @@ class Logs:
         """Restart this node's log `distance` positions ahead, and republish its current items.
 
         This is for a node that may have lost entries which unreachable peers still hold. Writing a
-        second entry at one of those positions would be a fork, and peers would ignore the log for
-        good. Raises ReplicaFull.
+        second entry at one of those positions would be a fork. Raises ReplicaFull.
         """
-        me = self._key.public
-        if self.replica.get_fork(me) is not None:
-            return
-        position = self.replica.get_count(me) + distance
-        said = [item for _, item in self.directory.list_said(me)]
-        entries = _cut_entries([encode_item(item) for item in (Begin(position), *said)])
-        previous = secrets.token_bytes(32)  # a restarted log links to no real entry
-        entry = log.append(me, position, previous, read_clock_ms(), entries[0])
-        proof = sign_head(self._key, self._network, entry.header)
-        self._on_change(self.replica.merge_begin(ProvenEntry(entry, proof)))
-        for items in entries[1:]:
-            self._append(items)
+        if not self._own.has_ended:
+            position = self.replica.get_count(self._key.public) + distance
+            self._own.restart(position, read_clock_ms())
 
     def list_alarms(self) -> list[str]:
-        """Messages for the owner about peers' logs that are not kept here."""
-        shortage = self.replica.describe_shortage()
-        return [shortage] if shortage else []
+        """Messages for the owner about a frozen own log, and peers' logs that are not kept here."""
+        return [each for each in (self._freeze_alarm, self.replica.describe_shortage()) if each]
 
     def take_fork(self, data: bytes) -> ForkProof:
         """Verify a proof that an author forked its log, and ignore that log from the fork on.
@@ -270,6 +250,8 @@ class Logs:
         change = self.replica.merge_fork(data)
         if change.fork is not None:
             self._on_change(change)
+        elif fork in self.replica.list_former_forks():
+            self._store_fork(fork)
         return fork
 
     def add_listener(self, callback: Callable[[Touched], None]) -> None:
@@ -287,7 +269,7 @@ class Logs:
         while True:
             await self._awaited.wait()
             self._awaited = trio.Event()
-            self._write()
+            await self._publish()
             await trio.sleep(WRITE_PAUSE_SECONDS)
 
     async def _drop_rows(self) -> None:
@@ -297,6 +279,45 @@ class Logs:
                 await self._backlog.flush()  # store the compacting entry first
                 await drop_rows(self._ledger, author, start)
             await await_beat(TICK_SECONDS)
+
+    async def _publish(self) -> None:
+        """Write the queued items, and announce the new entries once they are on disk."""
+        self._renew_if_ended()
+        self._write()
+        if self._own.unstored:
+            position = self._own.unstored[-1].entry.header.position
+            await self._backlog.flush()
+            for message in self._own.release(position):
+                self._announce(message)
+
+    def _renew_if_ended(self) -> None:
+        obstacle = self._try_renewal() if self._own.has_ended else ""
+        alarm = obstacle and f"this node's own log is frozen, so it publishes nothing: {obstacle}"
+        if alarm and alarm != self._freeze_alarm:
+            logger.error("%s", alarm, extra=about("own_log_frozen"))
+        self._freeze_alarm = alarm
+
+    def _try_renewal(self) -> str:
+        """Begin a new log, or else return the reason against it."""
+        if self.is_copy_running():
+            return "a copy of this home is running. A new log begins once that has stopped"
+        if not self._own.may_renew(read_timer_ms()):
+            return (
+                f"it has forked again after {RENEWALS_MAX} new beginnings, so a copy of this home"
+                " is probably running with the same key. Stop the copy, and restart this node"
+            )
+        if not self._has_heard_enough():
+            return "it has forked. A new log begins once enough peers have answered"
+        try:
+            self._own.renew(read_clock_ms(), read_timer_ms())
+        except ReplicaFull as full:
+            return str(full)
+        logger.warning(
+            "this node has begun a new log with its present offers and data. The former one had"
+            " forked, as happens when a home goes back to an older copy",
+            extra=about("own_log_renewed", position=self.replica.get_start(self._key.public)),
+        )
+        return ""
 
     def _write(self) -> None:
         if not self.may_write():
@@ -308,7 +329,7 @@ class Logs:
     def _shorten(self, *, is_full: bool = False) -> None:
         """Discard the older part of the own log if it has grown long."""
         me = self._key.public
-        if self.replica.get_fork(me) is not None:
+        if self._own.has_ended:
             return
         while items := plan_begin(self.replica, self.directory, me, is_full=is_full):
             try:
@@ -330,16 +351,6 @@ class Logs:
 
     def _write_entry(self, taken: Sequence[Waiting]) -> bool:
         tickets = [each.ticket for each in taken if each.ticket is not None]
-        if self.replica.get_fork(self._key.public) is not None:
-            logger.error(
-                "this node's own log is frozen, because two versions of it were signed with its"
-                " key: %d items are not published",
-                len(taken),
-                extra=about("own_log_frozen"),
-            )
-            for ticket in tickets:
-                ticket.fail(_FORKED)
-            return False
         items = [each.data for each in taken]
         try:
             try:
@@ -347,6 +358,9 @@ class Logs:
             except ReplicaFull:
                 self._shorten(is_full=True)
                 position = self._append(items)
+        except LogEnded:
+            self._outbox.put_back(taken)  # for the new log
+            return False
         except ReplicaFull as full:
             logger.warning(
                 "this node cannot publish more data, because its log is full: %s",
@@ -361,14 +375,7 @@ class Logs:
         return True
 
     def _append(self, items: Sequence[bytes]) -> int:
-        """Append an entry to the own log and gossip it. Raises ReplicaFull."""
-        me, replica = self._key.public, self.replica
-        position = replica.get_count(me)
-        entry = log.append(me, position, replica.get_head(me), read_clock_ms(), items)
-        proof = sign_head(self._key, self._network, entry.header)
-        self._on_change(replica.merge(ProvenEntry(entry, proof)))
-        self._announce(LogEntries(me, position + 1, (Carried(entry, proof),)))
-        return position
+        return self._own.append(items, read_clock_ms())
 
     def _announce(self, entries: LogEntries) -> None:
         data = schema.encode(entries)
@@ -377,13 +384,16 @@ class Logs:
 
     def may_write(self) -> bool:
         """Whether this node knows enough of its own log to extend it without a fork."""
+        is_open = self.replica.is_whole(self._key.public) and not self._own.has_ended
+        return is_open and self._has_heard_enough()
+
+    def _has_heard_enough(self) -> bool:
         committee = self._get_committee()
         me = self._key.public
         needed = min(committee.f + 1, committee.n - 1)
         if not committee.is_member(me) and not self.replica.get_count(me):
             needed = max(needed, 1)  # a non-member may have lost its log: ask at least one
-        is_known = len(self._heard) >= needed
-        return is_known and self.replica.is_whole(me) and not self.is_held_back()
+        return len(self._heard) >= needed and not self.is_held_back()
 
     def _ask_members(self) -> None:
         """Ask members how much of this node's log they hold, until writing is safe."""
@@ -398,7 +408,7 @@ class Logs:
         """Record that a peer has `held` entries of this node's log. If this node has at least as
         many, the peer counts towards the confirmations that are needed before writing.
         """
-        if held is None or held > self.replica.get_count(self._key.public):
+        if held is None or self._own.lacks_entries(held):
             return
         if self._get_committee().is_member(peer):
             self._heard.add(peer)
@@ -421,7 +431,7 @@ class Logs:
 
     def _send(self, sends: Sequence[tuple[bytes, AntiEntropyMessage]]) -> None:
         for peer, message in sends:
-            self._transport.send(peer, encode_frame(message))
+            self._transport.send(peer, encode_frame(self._own.withhold(message)))
 
     def _on_change(self, change: Change) -> None:
         for proven in (*filter(None, [change.begun]), *change.entries):
@@ -434,25 +444,19 @@ class Logs:
             fork = change.fork
             logger.warning(
                 "peer %s forked its log: it signed two different entries for one position, so its"
-                " later entries are ignored",
+                " later entries are ignored until it begins a new log",
                 fork.author.hex()[:16],
                 extra=about("log_forked", author=fork.author),
             )
-            data = fork.encode()
-            write = partial(self._ledger.put_fork, fork.author, fork.position, data)
-            self._backlog.put(len(data), write)
+            self._store_fork(fork)
         self._fold(change)
 
-    def _fold(self, change: Change) -> None:
-        if change.begun is not None:
-            author = change.begun.entry.header.author
-            self._tell(self.directory.begin(author, self.replica.get_start(author)))
-        for proven in change.entries:
-            self._tell(self.directory.apply(proven.entry))
-        if change.fork is not None:
-            author = change.fork.author
-            self._tell(self.directory.freeze(author, self.replica.iterate(author)))
+    def _store_fork(self, fork: ForkProof) -> None:
+        data = fork.encode()
+        write = partial(self._ledger.put_fork, fork.author, fork.position, data)
+        self._backlog.put(len(data), write)
 
-    def _tell(self, touched: Touched) -> None:
-        for callback in tuple(self._listeners):
-            callback(touched)
+    def _fold(self, change: Change) -> None:
+        for touched in self._own.fold(change):
+            for callback in tuple(self._listeners):
+                callback(touched)

@@ -7,7 +7,7 @@ import trio
 
 from crdt.facts import Slashed, decode_fact
 from crdt.heads import ForkProof
-from crdt.replica import ReplicaFull
+from crdt.replica import ReplicaFull, find_generation
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.evidence.schemas import EvidenceItem, EvidenceList, EvidenceState, Punishment
@@ -181,7 +181,11 @@ class EvidenceService:
             key=lambda case: case.seen_ms or 0,
             reverse=True,
         )
-        return cases + [self._to_case(fork) for fork in self._node.logs.replica.get_forks()]
+        return cases + [self._to_case(fork) for fork in self._list_forks()]
+
+    def _list_forks(self) -> list[ForkProof]:
+        replica = self._node.logs.replica
+        return replica.get_forks() + replica.list_former_forks()
 
     def _to_case(self, fork: ForkProof) -> Case:
         told = evidence.from_fork(fork)
@@ -244,12 +248,12 @@ class EvidenceService:
     ) -> list[Punishment]:
         node = self._node
         if claim.kind == "log":
-            fork = node.logs.replica.get_fork(claim.offender)
-            return (
-                []
-                if fork is None
-                else [Punishment(what="frozen-log", committee="", position=fork.position)]
-            )
+            replica = node.logs.replica
+            if find_generation(claim.position) < replica.get_generation(claim.offender):
+                return [Punishment(what="frozen-log", committee="", position=claim.position)]
+            if (fork := replica.get_fork(claim.offender)) is None:
+                return []
+            return [Punishment(what="frozen-log", committee="", position=fork.position)]
         if claim.kind == "committee":
             courts = node.services[Docket].list_bordering(claim.offender)
             borders = [(each, each.chain.state.get_border(claim.offender)) for each in courts]

@@ -50,7 +50,7 @@ class ListingWriter:
         logs = self._node.logs
         known = logs.directory.get_data(me, *LISTING)
         self._trouble = ""
-        if wanted == (known.value if known else None) or logs.directory.is_frozen(me):
+        if wanted == (known.value if known else None):
             return
         size = len(wanted or b"")
         if size <= VALUE_BYTES_MAX and logs.directory.has_room(me, LISTING, size):
