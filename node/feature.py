@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from functools import cache
-from typing import Any, Literal
+from typing import Any, Literal, Protocol
 
 from node.features import import_from_features
 from node.home.folder import Home
@@ -40,6 +40,32 @@ class Socket:
     route: Route[Any]
     subprotocol: str
     serve: Callable[[ServiceSet, Any, Any, Any], Awaitable[None]]
+
+
+@dataclass(frozen=True, slots=True)
+class Cut:
+    """The loss of a committee's history from `position` on. Another history will reuse its
+    positions, nonces, task ids, tab numbers and cell revisions.
+    """
+
+    place: Place
+    position: int
+
+    @property
+    def is_main(self) -> bool:
+        return self.place is self.place.node.main
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether the committee's state is that just before `position`, and not an earlier one."""
+        return self.place.chain.get_position() + 1 >= self.position
+
+
+class Rewinder(Protocol):
+    """A service whose file refers to the ledger."""
+
+    async def rewind(self, cut: Cut) -> None:
+        """Durably forget what only the lost history had. May be repeated. Raises Problem."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,6 +103,10 @@ class Feature:
     files: Mapping[str, int] = field(default_factory=dict)
     """Names of the feature's other files in the node's data directory, each with its largest
     allowed size. Backups include these files.
+    """
+    on_cut: Mapping[str, type[Rewinder] | str] = field(default_factory=dict)
+    """For each of `databases` and `files`: the service that rewinds it when the ledger loses its
+    newest part, or else the reason why the file stays as it is.
     """
     metrics: tuple[Metric, ...] = ()
     """The metrics whose values the services give by `list_samples`."""

@@ -38,6 +38,8 @@ class ServiceSet:
         """The services' `load` methods, awaited after the logs are replayed and before any
         `run`.
         """
+        self.late_loads: list[Job] = []
+        """Jobs that are awaited after all `loads`, and before any `run`."""
         self.vital_runs: list[Callable[..., Awaitable[object]]] = []
         """Jobs that are started with `nursery.start` before all others, and whose failure ends the
         node. Only in the node's set.
@@ -118,7 +120,7 @@ class ServiceSet:
         return cast(T, self._by_class[kind])
 
     async def load(self) -> None:
-        for load in self.loads:
+        for load in (*self.loads, *self.late_loads):
             await load()
 
     def start(self, parts: Parts) -> None:

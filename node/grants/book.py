@@ -19,6 +19,7 @@ from pathlib import Path
 
 import trio
 
+from node.feature import Cut
 from node.grants.records import Grant, Hold
 from node.grants.store import Changes, GrantStore, HoldKey
 from node.grants.words import explain_end, explain_limit, unauthorised
@@ -251,6 +252,18 @@ class GrantBook:
         for hold in holds:
             hold.executed = True
             self._note(hold)
+
+    async def rewind(self, cut: Cut) -> None:
+        """Make the holds of lost operations wait for the other history. Spent credits stay so."""
+        place = cut.place
+        next_nonce = place.chain.get_next_nonce(place.node.key.public)
+        for holds in self.holds.values():
+            for hold in holds:
+                if hold.committee == place.id and hold.nonce >= next_nonce:
+                    hold.executed = False
+                    hold.position = min(hold.position, cut.position - 1)
+                    self._note(hold)
+        await self.flush()
 
     def settle(self, hold: Hold, cost: int) -> None:
         """Charge `cost` for a hold, at most its amount, and release the rest."""

@@ -151,7 +151,8 @@ def rejoin(home: Home, split: Split, loss: Loss) -> Path:
     record = read_record(home.path).settle(split.committee, read_clock_ms())
     others = tuple(each for each in record.splits if each.committee != split.committee)
     source = Source(split.committee, split.position, split.peer)
-    write_record(home.path, replace(record, splits=others, source=source))
+    cuts = record.cuts | {split.committee: split.position}
+    write_record(home.path, replace(record, splits=others, source=source, cuts=cuts))
     return folder
 
 

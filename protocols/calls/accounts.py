@@ -74,6 +74,19 @@ def count_payments(account: Account, books: Books) -> Account:
     return replace(account, series=series, settled=settled, settled_before=before)
 
 
+def drop_lost_payments(account: Account, books: Books) -> Account:
+    """The account without the payments that a ledger has lost by going back to `books`."""
+    cell = count_prepaid(books.cells, account.buyer, account.seller, PURPOSE)
+    series, settled = divmod(cell, SERIES_UNIT)
+    was_deleted = not cell and account.series <= books.cells.revision
+    if was_deleted or (series, settled) >= (account.series, account.settled):
+        return account
+    before = account.settled_before
+    if series != account.series:
+        before = max(0, before - settled)
+    return replace(account, series=series, settled=settled, settled_before=before, waited_s=0)
+
+
 def count_wait(account: Account, seconds: int) -> Account:
     """The account after `seconds` in which its buyer could have settled it."""
     if not account.owed or account.is_overdue:

@@ -50,6 +50,7 @@ FEATURE = Feature(
     per_node=(_add_actors,),
     messages={AboutActors: Actors},
     databases=("actors.sqlite3",),
+    on_cut={"actors.sqlite3": "its hosts agree on it, and a promised fence must never fall"},
     metrics=(
         Metric(
             "econode_actor_groups", "gauge", (), "Groups of actors that this node has a copy of."

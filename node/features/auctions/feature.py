@@ -31,5 +31,6 @@ FEATURE = Feature(
     committee_api=(_make_service,),
     per_node=(_add_bid_book, StandingSales),
     files={SALES_FILE: SALES_FILE_BYTES},
+    on_cut={SALES_FILE: "holds only times"},
     per_committee=(Solver, _make_bidder, Collector),
 )

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
+from node.feature import Cut
 from node.features.calls.record_file import RecordFile
 from node.features.calls.totals import TABS_MAX
 from node.machine.beat import await_beat
@@ -66,6 +67,13 @@ class Debts:
                     for account in unsettled:
                         self._pursue(account, nursery)
                 await self._file.sync()
+
+    async def rewind(self, cut: Cut) -> None:
+        """Count lost payments as owed again."""
+        if cut.is_main:
+            for account in list(self._file.records.values()):
+                self._file.put(accounts.drop_lost_payments(account, cut.place.chain.state.books))
+            await self._file.sync()
 
     def list_warnings(self) -> list[str]:
         warnings = self._file.list_warnings()

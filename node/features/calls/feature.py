@@ -32,6 +32,12 @@ FEATURE = Feature(
         totals.NAME: totals.FILE_BYTES_MAX,
         reserves.FILE: reserves.FILE_BYTES_MAX,
     },
+    on_cut={
+        deals.RUNS_FILE: "runs go on at their sellers, under any tab",
+        debts.FILE: debts.Debts,
+        totals.NAME: totals.Totals,
+        reserves.FILE: "names only sellers",
+    },
     metrics=(
         Metric("econode_calls_total", "counter", ("kind",), "Calls: bought, sold, or failed."),
         Metric(

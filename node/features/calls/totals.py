@@ -15,6 +15,7 @@ from typing import NamedTuple
 import trio
 
 from identity.errors import InvalidBytes
+from node.feature import Cut
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from protocols.calls.tabs import Cover, Terms, read_cover, read_total
@@ -117,6 +118,15 @@ class Totals:
                     self._write(slot, statement)
             with suppress(OSError):  # the next write fails, too, and raises the alarm
                 await self._file.sync()
+
+    async def rewind(self, cut: Cut) -> None:
+        """Drop the totals of lost tabs, which would supersede the tabs of the other history."""
+        for pair, kept in list(self._kept.items()):
+            if cut.is_main and kept.tab > self.read_cover(*pair).tab:
+                del self._kept[pair]
+                self._write(kept.slot, b"")
+        with suppress(OSError):  # as in `run`
+            await self._file.sync()
 
     def list_alarms(self) -> list[str]:
         return [f"no calls are sold: {self.trouble}"] if self.trouble else []

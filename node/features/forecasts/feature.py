@@ -16,6 +16,10 @@ FEATURE = Feature(
         outvoted.NAME: outvoted.FILE_BYTES_MAX,
         seller_records.NAME: seller_records.FILE_BYTES_MAX,
     },
+    on_cut={
+        outvoted.NAME: "a wrong result stays wrong",
+        seller_records.NAME: "a passed check stays passed",
+    },
     metrics=(
         Metric(
             "econode_work_waiting_seconds",

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 import trio
 
+from node.feature import Cut
 from node.features.hooks.courier import Courier, FindLog
 from node.features.hooks.post import spell_secret
 from node.features.hooks.records import Target
@@ -96,6 +97,19 @@ class HookBook:
             courier.stop()
         logger.info("hook %s: removed", name, extra=about("hook_removed", hook=name))
         return _describe(courier)
+
+    async def rewind(self, cut: Cut) -> None:
+        """Move the webhooks back to the cut, so that they get the other history's events."""
+        async with self._changing:
+            for name, former in self._couriers.items():
+                target = copy(former.target)
+                if target.committee == cut.place.name and target.position >= cut.position:
+                    former.stop()
+                    target.position = cut.position
+                    target.item = 0
+                    self._couriers[name] = Courier(target, self._note)
+                    self._start(self._couriers[name])
+                    await self._write(self._store.update, copy(target))
 
     async def run(self, find_log: FindLog) -> None:
         """Send events to all webhooks until cancelled.

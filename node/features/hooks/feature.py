@@ -22,5 +22,6 @@ FEATURE = Feature(
     stores=(lambda home: open_hooks(home.hooks_path),),
     per_node=(_add_hooks,),
     databases=("hooks.sqlite3",),
+    on_cut={"hooks.sqlite3": HookBook},
     works_light=True,
 )

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from identity.errors import EconodeError
 from identity.keys import PrivateKey
 from node.consensus.account import Account
+from node.feature import Cut
 from node.features.invitations.file import Kept, read_file, write_file
 from node.features.invitations.schemas import Invitation, State
 from node.logger.lines import about
@@ -109,6 +110,15 @@ class InvitationBook:
             await self._keep(replace(kept, expires_ms=now_ms))
         await self._return(id_)
         return self.get(id_)
+
+    async def rewind(self, cut: Cut) -> None:
+        """Forget the returns of credits that the ledger no longer shows."""
+        if not (cut.is_main and cut.is_exact):
+            return
+        for kept in tuple(self._load().values()):
+            unreturned = replace(kept, returned=0)
+            if kept.returned and self._describe(unreturned).state != "used":
+                await self._keep(unreturned)
 
     async def run(self) -> None:
         """Take back the credits of expired invitations, until cancelled."""

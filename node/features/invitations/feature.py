@@ -9,4 +9,9 @@ FEATURE = Feature(
     handlers=InvitationHandlers,
     per_node=(InvitationBook,),
     files={"invitations.json": 1 << 20, "share.asked": 1 << 10, "up.invitation": 1 << 10},
+    on_cut={
+        "invitations.json": InvitationBook,
+        "share.asked": "holds a choice of the owner",
+        "up.invitation": "holds only an id in invitations.json",
+    },
 )

@@ -5,4 +5,6 @@ from node.features.jobs.handlers import JobHandlers
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import FILE
 
-FEATURE = Feature(handlers=JobHandlers, per_node=(Jobs,), databases=(FILE,), works_light=True)
+FEATURE = Feature(
+    handlers=JobHandlers, per_node=(Jobs,), databases=(FILE,), on_cut={FILE: Jobs}, works_light=True
+)

@@ -21,6 +21,7 @@ from crdt.tasks import find_code
 from econode.formats import failure_codes
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
+from node.feature import Cut
 from node.features.jobs.machines import OWN, Use
 from node.features.jobs.meanings import CapabilityLookup, Meaning, Named, explain_change
 from node.features.jobs.schemas import JobOrder, JobPage, JobReport, JobShown, JobTask, JobTasks
@@ -71,6 +72,11 @@ class Jobs:
             self._runs[job.record.order.run] = job
             for entry in job.open.values():
                 self.settling.follow(job, entry)
+
+    async def rewind(self, cut: Cut) -> None:
+        for job in list(self._jobs.values()):
+            await self.settling.rewind(job, cut)
+        await self._store.flush()
 
     def list_alarms(self) -> list[str]:
         return [f"{self._damage.detail}; {self._damage.remedy}"] if self._damage else []

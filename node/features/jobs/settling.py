@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.consensus.account import Ordered
+from node.feature import Cut
 from node.features.jobs.meanings import Meaning, Named
 from node.features.jobs.schemas import JobTask
 from node.features.jobs.store import Entry, Job, JobStore
@@ -28,6 +29,8 @@ from node.services import once
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import OpenTasks
 from protocols.requests import parse_request
+
+_REWOUND_AT_ONCE = 1_000
 
 
 class Settling:
@@ -122,6 +125,45 @@ class Settling:
                         self._end(job, each, *found.get(id_, (None, each.most, None)))
             if not job.open:
                 self.busy.discard(job)
+
+    async def rewind(self, job: Job, cut: Cut) -> None:
+        """Drop the job's lost tasks, and reopen those whose end is lost.
+
+        Other tasks will get the lost ones' ids, and a resumed job would take their results.
+        """
+        record = job.record
+        async with self._turn:
+            for digest, begun in record.undecided.items():
+                if begun.committee == cut.place.id and begun.position >= cut.position:
+                    record.undecided[digest] = replace(begun, position=cut.position - 1)
+                    self._store.put(record.id, record)
+            after = 0
+            while page := (await self._store.read_tasks(record.id, after, _REWOUND_AT_ONCE))[0]:
+                after = page[-1].number
+                for entry in page:
+                    if entry.committee == cut.place.id and entry.request not in record.undecided:
+                        await self._rewind_task(job, entry, cut.place)
+
+    async def _rewind_task(self, job: Job, entry: Entry, place: Place) -> None:
+        record = job.record
+        task = entry.shown
+        id_ = bytes.fromhex(task.id)
+        is_running = id_ in place.chain.state.books.tasks
+        ended_before = task.ended_ms is not None and task.ended_ms < place.chain.get_time_ms()
+        if not is_running and (ended_before or await self._node.ledger.get_task(place.id, id_)):
+            return
+        record.paid -= task.paid
+        if task.state == "settled":
+            record.done -= task.items
+        elif task.state == "failed" and task.items == 1 and not entry.is_copy:
+            record.failed = max(0, record.failed - 1)
+        entry.shown = replace(task, state="open", paid=0, ended_ms=None)
+        self.follow(job, entry)
+        if is_running:
+            self._store.put_task(record, entry.number, entry)
+        else:
+            record.tasks -= 1
+            self._drop(job, entry, None)
 
     async def _decide(self, job: Job, digest: bytes, begun: once.Begun) -> None:
         if (place := self._node.places.get(begun.committee)) is None:

@@ -12,6 +12,7 @@ FEATURE = Feature(
     per_node=(Memory, make_lookup, Keeper),
     per_committee=(Episodes,),
     databases=(FILE,),
+    on_cut={FILE: Memory},
     metrics=(
         Metric("econode_memory_spaces", "gauge", (), "Spaces of notes that this node holds."),
         Metric("econode_memory_bytes", "gauge", (), "Bytes of all spaces, with their index."),

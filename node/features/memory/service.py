@@ -13,6 +13,7 @@ import trio
 
 from identity import schema
 from identity.keys import compute_peer_id
+from node.feature import Cut
 from node.features.memory import finder, fold, logs, writer
 from node.features.memory.exchange import Exchange, Outgoing
 from node.features.memory.schemas import PRIVATE, WAIT_MS, NotesWritten
@@ -26,6 +27,7 @@ from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.service_set import Sample
 from node.services.once import ASKED, name_request
+from protocols.economy.cells.store import Cells
 from protocols.memory.messages import FEATURE, MESSAGE_BYTES_MAX, decode_space_message
 from protocols.memory.roster import (
     MEMBER_ROLES,
@@ -78,6 +80,11 @@ class Memory:
             self._exchange = await self.store.run(Exchange, self.sources.cite)
             await self.store.run(_open_private, self._node.network)
             await self._renew_index()
+
+    async def rewind(self, cut: Cut) -> None:
+        """Accept the other history's rosters, although lost ones had higher revisions."""
+        if cut.is_main:
+            await self.store.run(_lower_revisions, cut.place.chain.state.books.cells)
 
     async def _renew_index(self) -> None:
         await self.store.run(fold.renew_index)
@@ -359,6 +366,15 @@ def _identify(space: HeldSpace) -> str:
 def _find_log_of(tables: Tables, space: HeldSpace, id_: bytes) -> logs.Log | None:
     select = f"SELECT l.id FROM {fold.NOTES} WHERE n.space = ? AND n.id = ?"
     return logs.find_log(tables, space, tables.one(select, space.number, id_))
+
+
+def _lower_revisions(tables: Tables, cells: Cells) -> None:
+    with tables.change():
+        for space in tables.spaces.values():
+            cell = cells.get(space.keeper, SPACES + space.title)
+            space.revision = min(space.revision, (cell or cells).revision)
+            update = "UPDATE spaces SET revision = ? WHERE number = ?"
+            tables.all(update, space.revision, space.number)
 
 
 def _scrub(tables: Tables, also_expired: bool) -> bool:

@@ -12,5 +12,6 @@ FEATURE = Feature(
     handlers=ModelHandlers,
     per_node=(Shelf, ModelService, PermanentOffers, lambda _: KeptItems()),
     files={keys.FILE: keys.FILE_BYTES_MAX},
+    on_cut={keys.FILE: "holds only keys of model servers"},
     works_light=True,
 )

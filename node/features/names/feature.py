@@ -6,5 +6,9 @@ from node.features.names.service import Naming
 from node.home.names import FILE, FILE_BYTES_MAX
 
 FEATURE = Feature(
-    handlers=NameHandlers, per_node=(Naming,), files={FILE: FILE_BYTES_MAX}, works_light=True
+    handlers=NameHandlers,
+    per_node=(Naming,),
+    files={FILE: FILE_BYTES_MAX},
+    on_cut={FILE: "holds choices of the owner"},
+    works_light=True,
 )

@@ -12,5 +12,6 @@ FEATURE = Feature(
     per_node=(Partners, usage.UsageBook),
     per_committee=(usage.TaskCounter,),
     files={usage.FILE: usage.FILE_BYTES_MAX},
+    on_cut={usage.FILE: usage.UsageBook},
     works_light=True,
 )

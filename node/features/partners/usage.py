@@ -14,6 +14,7 @@ import trio
 from crdt.facts import Settled, TaskEnded
 from crdt.facts.tasks import Metered
 from identity.keys import compute_peer_id
+from node.feature import Cut
 from node.features.calls.wire import Wire
 from node.features.partners.schemas import Use
 from node.machine.beat import await_beat
@@ -74,6 +75,14 @@ class UsageBook:
         if is_new:
             self._counted[committee] = position
         return is_new
+
+    async def rewind(self, cut: Cut) -> None:
+        """Count the other history's tasks from the cut on. Lost tasks did run, and stay counted."""
+        committee = cut.place.id.hex()
+        if self._counted.get(committee, -1) >= cut.position:
+            self._counted[committee] = cut.position - 1
+            self._is_changed = True
+            await self.leave()
 
     def _note_call(self, buyer: bytes, seller: bytes, run_ms: int, price: int) -> None:
         self.note(buyer, seller, read_clock_ms(), run_ms / 1_000, price / MICRO)

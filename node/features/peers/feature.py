@@ -12,5 +12,6 @@ from node.home import contacts
 FEATURE = Feature(
     per_node=(PeerFiles, Publisher, Finder),
     files={files.FILE: files.FILE_BYTES_MAX, contacts.FILE: contacts.FILE_BYTES_MAX},
+    on_cut={files.FILE: "holds only addresses", contacts.FILE: "holds only addresses"},
     works_light=True,
 )

@@ -7,13 +7,15 @@ from node.features.recovery.genesis import serve_genesis
 from node.features.recovery.handlers import RecoveryHandlers
 from node.features.recovery.light_nodes import LightCheck
 from node.features.recovery.record import FILE, FILE_BYTES_MAX
+from node.features.recovery.side_files import SideFiles
 from node.features.recovery.splits import Splits
 from node.features.recovery.waiting import RestoreWait
 from protocols.briefs.messages import WantBriefs
 
 FEATURE = Feature(
     handlers=RecoveryHandlers,
-    per_node=(Splits, LightCheck, RestoreWait, serve_genesis),
+    per_node=(Splits, LightCheck, SideFiles, RestoreWait, serve_genesis),
     messages={WantBriefs: RestoreWait},
     files={FILE: FILE_BYTES_MAX},
+    on_cut={FILE: "records the cut itself"},
 )

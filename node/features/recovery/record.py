@@ -66,6 +66,10 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     conflicting history that was signed up to that time no longer stops this node.
     """
     source: Source | None = None
+    cuts: dict[CommitteeHex, U63] = {}
+    """For each committee that was rejoined since the last start: the position of the split. The
+    home's other files are yet to be rewound to it.
+    """
 
     def settle(self, committee: str, now_ms: int) -> "Record":
         """Return this record with the owner's decision to keep this node's history.

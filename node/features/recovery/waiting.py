@@ -16,8 +16,10 @@ import trio
 from crdt.facts import Bucket
 from crdt.replica import LOG_ENTRIES_MAX, ReplicaFull
 from identity.keys import compute_peer_id, parse_peer_id
+from node.feature import Cut
 from node.features.recovery.light_nodes import LightCheck
 from node.features.recovery.schemas import AwaitedPartner, LedgerSplit, Recovery, describe_awaited
+from node.features.recovery.side_files import SideFiles
 from node.features.recovery.splits import Splits
 from node.logger.lines import about
 from node.machine.clock import read_clock_ms, read_timer_ms
@@ -237,6 +239,8 @@ class RestoreWait:
 
     async def _end_wait(self, place: Place) -> None:
         was_alone = place.seat.core.memory.is_waiting_alone()
+        if was_alone:
+            await self._node.services[SideFiles].rewind(Cut(place, place.chain.get_position() + 1))
         self._node.driver.insist(place.seat.end_wait)
         await self._wait_for_driver()
         if was_alone and not place.seat.core.memory.is_restored:

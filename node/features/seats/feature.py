@@ -18,4 +18,5 @@ FEATURE = Feature(
     per_committee=(Veto, Removals),
     messages={AskSeat: Gate, TellSeat: Application, ShowReadiness: Steward},
     files={FILE: FILE_BYTES_MAX},
+    on_cut={FILE: "holds choices of the owner, and times of absence"},
 )

@@ -12,6 +12,7 @@ import trio
 
 from identity.keys import parse_peer_id
 from identity.schema import Key
+from node.feature import Cut
 from node.features.calls.debts import Debts
 from node.features.forecasts.inviters import CHAIN_MAX, trace_inviters
 from node.home.config_sharing import Sharing
@@ -91,6 +92,15 @@ class Blocking:
             self._payers |= found.payers if found else ()
         except Problem as problem:
             self._trouble = f"{problem.detail}; it will be written again, but {_LOSS}"
+
+    async def rewind(self, cut: Cut) -> None:
+        """Forget the inviters of lost accounts: in the other history somebody else may pay them."""
+        if not (cut.is_main and cut.is_exact):
+            return  # an earlier state lacks accounts whose inviters could not be traced again
+        async with self._turn:
+            for account in [x for x in self._payers if not cut.place.chain.state.stake.has(x)]:
+                del self._payers[account]
+            await trio.to_thread.run_sync(write_json, self._path, _File([*self._payers.items()]))
 
     async def run(self) -> None:
         counted = 0

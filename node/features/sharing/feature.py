@@ -11,5 +11,6 @@ FEATURE = Feature(
     handlers=SharingHandlers,
     per_node=(blocking.Blocking, Sharing),
     files={blocking.FILE: blocking.FILE_BYTES_MAX},
+    on_cut={blocking.FILE: blocking.Blocking},
     works_light=True,
 )
