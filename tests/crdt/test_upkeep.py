@@ -27,12 +27,7 @@ class Reader:
         self.replica, self.directory = make_replica(), Directory()
 
     def take(self, change: Change) -> Change:
-        if change.begun is not None:
-            self.directory.begin(ME, self.replica.get_start(ME))
-        for proven in change.entries:
-            self.directory.apply(proven.entry)
-        if change.fork is not None:
-            self.directory.freeze(ME, self.replica.iterate(ME))
+        list(self.directory.follow(self.replica, change))
         return change
 
     def look(self) -> dict:

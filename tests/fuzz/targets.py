@@ -62,6 +62,7 @@ from protocols.auction.verify import InvalidResult
 from protocols.calls.listing import decode_seller_listing
 from protocols.calls.messages import decode_call_message
 from protocols.calls.model_list import decode_details, decode_models
+from protocols.copies import FIRST_TOKEN, NONCE_BYTES, CopyCheck
 from protocols.economy.operations.receipts import check_receipt
 from protocols.economy.statefile import load_task
 from protocols.evidence import decode_file
@@ -170,6 +171,18 @@ def prove_state(data: bytes) -> None:
 def read_archive(data: bytes) -> str:
     """Exported logs."""
     return " ".join(type(record).__name__ for record in read_records(BytesIO(data).read))
+
+
+def answer_copy_token(data: bytes) -> None:
+    """A token that a peer carries to a node of which no copy runs."""
+    check = CopyCheck(CLIENT, NETWORK)
+    check.answer(FIRST_TOKEN, b"1" * NONCE_BYTES, 0)
+    assert len(check.answer(data, b"2" * NONCE_BYTES, 0)) == len(FIRST_TOKEN)
+    assert check.seen_ms is None
+
+
+def make_copy_tokens() -> list[bytes]:
+    return [FIRST_TOKEN, CopyCheck(CLIENT, NETWORK).answer(FIRST_TOKEN, b"1" * NONCE_BYTES, 0)]
 
 
 def open_sealed(data: bytes) -> None:
@@ -389,6 +402,7 @@ TARGETS: dict[str, Target] = {
     "call_message": Target(decode_call_message, (InvalidBytes,), calls.make_messages),
     "manifest": Target(decode_manifest, (InvalidBytes,), programs.make_manifests),
     "command_message": Target(programs.read_message, (InvalidBytes,), programs.make_messages),
+    "copy_token": Target(answer_copy_token, (), make_copy_tokens),
     "call_record": Target(calls.read_record, (InvalidBytes,), calls.make_records),
     "call_socket": Target(calls.read_response, (httpx.TransportError,), calls.make_responses),
     "model_call": Target(calls.meter_call, (InvalidBytes,), calls.make_calls),

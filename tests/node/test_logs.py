@@ -3,8 +3,10 @@
 import contextlib
 
 import pytest
+import trio
 
 from crdt import log
+from crdt.exchange import LogEntries, LogWant, Want
 from crdt.heads import ForkProof, sign_head
 from crdt.items import Data
 from crdt.replica import ENTRY_BYTES_MAX
@@ -14,7 +16,7 @@ from node.ledger.ledger import Ledger
 from node.links.gossip import GOSSIP_BYTES_MAX
 from node.links.transport import Transport
 from node.replication.outbox import ITEMS_WAITING_BYTES_MAX
-from node.replication.peer_logs import Logs
+from node.replication.peer_logs import LogClosed, Logs
 from protocols.committee import Committee
 from protocols.router import decode_frame
 from tests.node.linking import NETWORK, address_of, make, running
@@ -105,7 +107,7 @@ async def test_more_than_may_wait_drops_the_oldest(tmp_path):
         assert len(waiting) < len(large)
 
 
-async def test_a_fork_that_is_submitted_freezes_the_author_everywhere(tmp_path):
+async def test_a_fork_that_is_submitted_freezes_the_log_until_no_copy_runs(tmp_path):
     async with exchanging(tmp_path) as pair:
         pair.writer.append([Data("n", "key", b"value")])
         await until(lambda: pair.count() == 1)
@@ -116,9 +118,33 @@ async def test_a_fork_that_is_submitted_freezes_the_author_everywhere(tmp_path):
         fork = ForkProof.make(pair.author, 0, *proofs)
         with pytest.raises(InvalidBytes):
             pair.reader.take_fork(ForkProof.make(pair.author, 0, proofs[0], proofs[0]).encode())
+        pair.writer.is_copy_running = lambda: True
         pair.reader.take_fork(fork.encode())
-        await until(lambda: pair.writer.replica.get_fork(pair.author) is not None)
-        pair.writer.append([Data("n", "key", b"more")])
-        await until(lambda: not pair.writer._outbox)  # dropped: nobody would count it
+        await until(pair.writer.list_alarms)
+        with pytest.raises(LogClosed, match="a copy of this home"):
+            await pair.writer.write(Data("n", "refused", b""))
+        pair.writer.append([Data("n", "later", b"more")])
         assert pair.count() == pair.writer.replica.get_count(pair.author) == 0
-        assert pair.writer.replica.get_root() == pair.reader.replica.get_root()
+
+        pair.writer.is_copy_running = lambda: False
+        await until(lambda: pair.reader.directory.get_data(pair.author, "n", "later"))
+        assert list(pair.reader.directory.list_namespace(pair.author, "n")) == ["key", "later"]
+        assert not pair.reader.directory.is_frozen(pair.author)
+        assert not pair.writer.list_alarms()
+        assert pair.reader.replica.list_former_forks() == [fork]
+
+
+async def test_an_entry_leaves_only_once_it_is_on_disk(tmp_path):
+    async with exchanging(tmp_path) as pair:
+        disk = trio.Event()
+        pair.writer._backlog.flush = disk.wait
+        pair.writer.append([Data("n", "key", b"value")])
+        await until(lambda: pair.writer.replica.get_count(pair.author))
+        received = []
+        handle = pair.reader.handle
+        pair.reader.handle = lambda peer, message: received.append(message) or handle(peer, message)
+        pair.writer.handle(KEYS[1].public, LogWant((Want(pair.author, 0),)))
+        await until(lambda: any(isinstance(each, LogEntries) for each in received))
+        assert pair.count() == 0
+        disk.set()
+        await until(lambda: pair.count() == 1)

@@ -1,4 +1,4 @@
-"""What forks cost, among real processes: a committee halts, a copied home is frozen."""
+"""What forks cost, among real processes: a committee halts, a copied home begins a new log."""
 
 import contextlib
 import shutil
@@ -83,7 +83,7 @@ def count_entries(home: Home, author: bytes) -> int:
 
 
 @pytest.mark.full
-def test_a_copied_home_that_writes_two_logs_is_frozen_where_they_part(copied):
+def test_a_copied_home_that_writes_two_logs_begins_a_third(copied):
     network, original, copy = copied
     one, other = network.nodes
     one.start()
@@ -113,17 +113,14 @@ def test_a_copied_home_that_writes_two_logs_is_frozen_where_they_part(copied):
     hold(2, other)
     one.start()
 
-    def is_frozen(node: RealNode) -> bool:
-        found = node.client.list_evidence().evidence
-        return any(item.kind == "log" and item.punished[0].position == 1 for item in found)
-
-    for node in (one, other, copy):
-        wait_until(lambda node=node: is_frozen(node), f"{node.log_path}")
+    wait_until(lambda: "own_log_renewed" in copy.log_path.read_text(), f"{copy.log_path}")
+    (fork,) = copy.client.list_evidence().evidence
+    assert (fork.kind, fork.punished[0].what) == ("log", "frozen-log")
     wait_until(
         lambda: len({node.client.status().logs_root for node in (one, other, copy)}) == 1,
         "one root of all logs",
     )
-    assert any("own log is frozen" in alarm for alarm in copy.client.status().alarms)
+    assert not copy.client.status().alarms
     assert not one.client.status().alarms
     for node in (one, other, copy):
         assert node.verify()["valid"]

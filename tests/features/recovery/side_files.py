@@ -1,0 +1,209 @@
+"""One scene for each file that refers to the ledger.
+
+A scene is a generator with three parts: what the owner does in the history that stays, what it does
+in the history that is lost, and what must hold afterwards.
+"""
+
+from crdt.facts import OfferedCapability, TaskTerms
+from econode.gateways.a2a_tasks import TaskBook
+from identity.keys import PrivateKey
+from node.consensus.account import Account
+from node.features.calls.debts import Debts
+from node.features.calls.totals import Totals
+from node.features.hooks.book import HookBook
+from node.features.hooks.schemas import HookOrder
+from node.features.invitations.book import InvitationBook, derive_key
+from node.features.jobs.schemas import JobOrder
+from node.features.jobs.service import Jobs
+from node.features.memory.keeper import Keeper
+from node.features.memory.schemas import SpaceOrder
+from node.features.memory.service import Memory
+from node.features.partners.usage import UsageBook
+from node.features.sharing.blocking import Blocking
+from node.grants.book import GrantBook
+from node.grants.records import Hold
+from node.schemas.tokens import TokenOrder
+from node.services.orders import order
+from protocols.calls import accounts
+from protocols.calls.rates import MICRO
+from protocols.economy.model import compute_task_id
+from protocols.economy.operations.cells import Prepay
+from protocols.economy.operations.operation import (
+    Bond,
+    CancelTask,
+    Offer,
+    OpenTasks,
+    TaskSpec,
+    Transfer,
+)
+from protocols.economy.operations.tabs import FundTab
+from protocols.submitter import Submitter
+
+
+async def add_silent_seller(founder):
+    """Register an offer of a key without a node, so that tasks stay in their auction."""
+    key = PrivateKey.generate()
+    place = founder.place
+    await order(place, Transfer(key.public, 100_000))
+    submitter = Submitter(place.committee, key, place.chain.get_next_nonce(key.public))
+    account = Account(founder.node.driver, place.seat, submitter)
+    founder.node.driver.add_listener(place.id, account)
+    for body in (Bond(10_000), Offer((OfferedCapability(bytes(32), "idle", "1", "accepted"),))):
+        await (await account.submit(body)).wait()
+
+
+async def open_task(owner):
+    """Open a task that nobody takes. Returns its id and its operation."""
+    place = owner.place
+    blob = await owner.node.blobs.store.put(b"input")
+    receipts = await place.receipts.gather({blob: 5}, place.committee.members)
+    spec = TaskSpec(bytes(32), blob, 5, 100, 86_400_000, TaskTerms(verification="accepted"))
+    ordered = await place.account.submit(OpenTasks((spec,), tuple(receipts)))
+    await ordered.wait()
+    nonce = ordered.request.operation.nonce
+    return compute_task_id(owner.node.network, place.id, owner.key.public, nonce, 0), ordered
+
+
+async def jobs(owner, _):
+    async def add_task():
+        service = owner.node.services[Jobs]
+        job = service.begin(bytes(32), None, JobOrder("0" * 32, "job"))
+        id_, ordered = await open_task(owner)
+        await service.settling.record(job, owner.place, [b"m" * 16], ordered)
+        return id_, job
+
+    kept, _ = await add_task()
+    yield
+    _, job = await add_task()
+    await order(owner.place, CancelTask(kept))
+    await owner.node.services[Jobs].settling.settle(job)
+    yield
+    tasks, _ = await owner.node.services[Jobs]._store.read_tasks(bytes(32), 0, 10)
+    assert [(each.shown.id, each.shown.state) for each in tasks] == [(kept.hex(), "open")]
+
+
+async def a2a(owner, _):
+    kept, _ = await open_task(owner)
+    TaskBook(owner.home.path).add("token", kept.hex(), "", 0)
+    yield
+    lost, _ = await open_task(owner)
+    TaskBook(owner.home.path).add("token", lost.hex(), "", 0)
+    yield
+    assert TaskBook(owner.home.path).list_unfinished("token") == [kept.hex()]
+
+
+async def grants(owner, _):
+    yield
+    book = owner.node.services[GrantBook]
+    _, grant = await book.make(TokenOrder("token", "trade", limit=1_000))
+    task, ordered = await open_task(owner)
+    hold = Hold(
+        operation=ordered.request.digest,
+        item=0,
+        grant=grant.id,
+        committee=owner.place.id,
+        nonce=ordered.request.operation.nonce,
+        position=ordered.position - 1,
+        kind="task",
+        subject=task,
+        most=100,
+        executed=True,
+    )
+    book.reserve(grant, hold.most)
+    book.hold([hold])
+    yield
+    book = owner.node.services[GrantBook]
+    assert not any(each.executed for each in book.holds.get(hold.operation, ()))
+    assert not any(each.spent for each in book.list())
+
+
+async def totals(owner, other):
+    async def sign_total():
+        await order(owner.place, FundTab(other.key.public, 10))
+        service = owner.node.services[Totals]
+        pair = (owner.key.public, other.key.public)
+        terms = service.make_terms(*pair, service.read_cover(*pair).tab)
+        assert service.get(terms) is None
+        service.put(terms, terms.sign(owner.key, 1, MICRO))
+        assert service.get(terms)
+
+    yield
+    await sign_total()
+    yield
+    await sign_total()
+
+
+async def debts(owner, other):
+    async def settle(credits):
+        await order(owner.place, Prepay(other.key.public, accounts.PURPOSE, credits))
+        owner.node.services[Debts].put(*pair, MICRO, b"")
+
+    pair = (owner.key.public, other.key.public)
+    await settle(2)
+    yield
+    await settle(5)
+    yield
+    assert owner.node.services[Debts].get(*pair).paid == 2 * MICRO
+
+
+async def hooks(owner, _):
+    yield
+    wanted = HookOrder("http://127.0.0.1:1/", ("tasks",))  # no API runs, so nothing is sent
+    await owner.node.services[HookBook].add(wanted, owner.place.name, owner.position + 1)
+    yield
+    stored = owner.node.services[HookBook]._store.read()
+    assert all(each.position <= owner.position + 1 for each in stored)
+
+
+async def invitations(owner, _):
+    id_ = "a" * 32
+    await owner.node.services[InvitationBook].add(id_, 50, 3_600_000)
+    await order(owner.place, Transfer(derive_key(owner.key, id_).public, 50))
+    yield
+    returned = (await owner.node.services[InvitationBook].take_back(id_)).returned
+    yield
+    assert (await owner.node.services[InvitationBook].take_back(id_)).returned == returned
+
+
+async def memory(owner, _):
+    await owner.node.services[Keeper].create(SpaceOrder("notes", notes_max=10))
+    yield
+    await owner.node.services[Keeper].change(SpaceOrder("notes", notes_max=20))
+    yield
+    await owner.node.services[Memory].tick()
+    space = owner.node.services[Memory].find("notes")
+    assert space.is_current
+    assert space.roster.notes_max == 10
+
+
+async def usage(owner, other):
+    yield
+    book = owner.node.services[UsageBook]
+    book.advance(owner.place.id.hex(), owner.position)
+    book.note(owner.key.public, other.key.public, owner.place.chain.get_time_ms(), 1, 1)
+    await book.leave()
+    yield
+    assert owner.node.services[UsageBook].advance(owner.place.id.hex(), owner.position + 1)
+
+
+async def inviters(owner, _):
+    yield
+    newcomer = PrivateKey.generate().public
+    await order(owner.place, Transfer(newcomer, 50))
+    await owner.node.services[Blocking].trace_new()
+    yield
+    assert newcomer not in owner.node.services[Blocking]._payers
+
+
+SCENES = {
+    "jobs.sqlite3": jobs,
+    "a2a.sqlite3": a2a,
+    "grants.sqlite3": grants,
+    "call-debts": debts,
+    "invitations.json": invitations,
+    "memory.sqlite3": memory,
+    "inviters.json": inviters,
+    "hooks.sqlite3": hooks,
+    "usage.json": usage,
+    "call-totals": totals,
+}

@@ -1,0 +1,57 @@
+"""A home's files follow its ledger back, in each way in which that can lose history."""
+
+import shutil
+
+import pytest
+
+from node.features.recovery.record import read_record
+from node.features.recovery.side_files import SideFiles, list_rewinders
+from tests.features.recovery.group import open_group, until
+from tests.features.recovery.side_files import SCENES, add_silent_seller
+
+pytestmark = [pytest.mark.trio, pytest.mark.usefixtures("brief_waits"), pytest.mark.timeout(600)]
+
+
+async def play_next_part(scenes):
+    failures = {}
+    for name, scene in scenes.items():
+        try:
+            await anext(scene, None)
+        except AssertionError as failure:
+            failures[name] = failure
+    assert not failures, list(failures)
+
+
+@pytest.mark.parametrize(
+    "way", ["rejoin", "resume", pytest.param("restore", marks=pytest.mark.full)]
+)
+async def test_each_file_follows_the_ledger(tmp_path, way):
+    async with open_group(tmp_path, bid_phase_ms=600_000) as group:
+        ann = group.founder
+        await add_silent_seller(ann)
+        bob = await group.add("bob")
+        owner, other = (bob, ann) if way == "rejoin" else (ann, bob)
+        scenes = {name: scene(owner, other) for name, scene in SCENES.items()}
+        await play_next_part(scenes)
+        await group.level()
+        backup = await ann.back_up()
+        await play_next_part(scenes)
+        await group.level()
+        await group.stop()
+        newer = shutil.copytree(ann.home.path, tmp_path / "newer")
+        await ann.lose_disk(backup)
+        if way == "resume":  # only the ledger has gone back
+            for name in list_rewinders():
+                for path in newer.glob(f"{name}*"):
+                    shutil.copy(path, ann.home.path)
+        await ann.start()
+        await ann.resume()
+        if way == "rejoin":
+            await ann.pay(bob, 1)
+            await bob.start()
+            await until(lambda: bob.code == "ledger-split", "Bob's alarm")
+            await bob.rejoin()
+            await group.level()
+        await play_next_part(scenes)
+        assert not owner.node.services[SideFiles].list_alarms()
+        assert not read_record(owner.home.path).cuts
