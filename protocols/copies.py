@@ -22,10 +22,10 @@ forgotten before the one that it echoes.
 
 
 class CopyCheck:
-    """Issues and checks the tokens of one process."""
+    """Issues and checks the tokens of one process. `scope` keeps networks apart."""
 
-    def __init__(self, key: PrivateKey, network: bytes) -> None:
-        self._secret = hmac.digest(key.seed, b"econode/copies" + network, "sha256")
+    def __init__(self, key: PrivateKey, scope: bytes) -> None:
+        self._secret = hmac.digest(key.seed, b"econode/copies" + scope, "sha256")
         self._issued_ms: dict[bytes, int] = {}
         self.seen_ms: int | None = None
         """The latest time at or after which a copy is proven to have run."""

@@ -10,6 +10,7 @@ import logging
 from collections.abc import Awaitable, Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any
 
 import trio
@@ -160,12 +161,6 @@ class Transport:
         )
         self._puncher = Puncher(self._host, self.public_key, self._list_members)
         self.features = Features(self._host, self.protocol.removesuffix("/frames"))
-        self.copies = Copies(
-            self._host,
-            self.protocol.removesuffix("frames") + copies.FEATURE,
-            copies.CopyCheck(PrivateKey(seed), network_id),
-            allow,
-        )
         self._gossip = Gossip(self._host, self.public_key, self.faults)
         self.gossip = self._gossip.messages
         self._nursery: trio.Nursery | None = None
@@ -179,6 +174,13 @@ class Transport:
         self.unknown_drops = 0  # frames for peers we have no link to
         self.violations = 0  # streams ended for breaking the framing
         self.faults.on_fault = self._on_fault
+
+    @cached_property
+    def copies(self) -> Copies:
+        """The check for other processes that run with this node's key."""
+        protocol = self.protocol.removesuffix("frames") + copies.FEATURE
+        check = copies.CopyCheck(PrivateKey(self._seed), protocol.encode())
+        return Copies(self._host, protocol, check, self._allow)
 
     # -- what the node calls ---------------------------------------------------------------
 

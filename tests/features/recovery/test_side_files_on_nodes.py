@@ -19,7 +19,7 @@ async def play_next_part(scenes):
             await anext(scene, None)
         except AssertionError as failure:
             failures[name] = failure
-    assert not failures, list(failures)
+    assert not failures, ", ".join(failures)
 
 
 @pytest.mark.parametrize(
