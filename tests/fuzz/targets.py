@@ -173,12 +173,14 @@ def read_archive(data: bytes) -> str:
     return " ".join(type(record).__name__ for record in read_records(BytesIO(data).read))
 
 
-def answer_copy_token(data: bytes) -> None:
+def answer_copy_token(data: bytes) -> str:
     """A token that a peer carries to a node of which no copy runs."""
     check = CopyCheck(CLIENT, NETWORK)
     check.answer(FIRST_TOKEN, b"1" * NONCE_BYTES, 0)
-    assert len(check.answer(data, b"2" * NONCE_BYTES, 0)) == len(FIRST_TOKEN)
+    token = check.answer(data, b"2" * NONCE_BYTES, 0)
+    assert len(token) == len(FIRST_TOKEN)
     assert check.seen_ms is None
+    return "echoed" if any(token[NONCE_BYTES : 2 * NONCE_BYTES]) else "ignored"
 
 
 def make_copy_tokens() -> list[bytes]:
