@@ -50,6 +50,7 @@ FEATURES = (
     "sharing",
     "programs",
     "partners",
+    "returns",
     "overview",
 )
 """Names of the folders, in the order in which they start. A feature may import earlier ones."""

@@ -107,6 +107,7 @@ def decide(w: Walk) -> None:
     w.ask("DELETE /v1/polls/{poll}", b"", "poll_ended", at=poll["id"])
     w.ask("PUT /v1/delegate", {"delegate": w.other.peer_id}, "delegate_named")
     w.ask("PUT /v1/allowances", {"to": w.other.peer_id, "amount": 5}, "allowance_set")
+    w.ask("PUT /v1/returns", {"daily_ppm": 1}, lambda: read(w.me, "/v1/returns")["daily_ppm"])
     told = "amendment_consented"
     made = w.ask("POST /v1/rules/proposals", {"values": {"operation_fee": 2}}, told)
     w.ask("PUT /v1/rules/proposals/{proposal}", {"consents": False}, told, at=made["id"])

@@ -73,7 +73,7 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
         wait_offers(each, "native", "native-accepted")
     assert [each.state for each in founder.client.invitations.list().invitations] == ["used"]
     wait_until(lambda: partner.client.status().own.bonded == 8_000, "a bond for 32 workers")
-    assert partner.client.status().own.free > 490_000
+    assert partner.client.status().own.free > 4_990_000
     wait_until(lambda: "with 1 of 1 members' clocks" in partner.econode("doctor").out, "clocks")
 
     line = do(partner, "invite", "--light")["line"]

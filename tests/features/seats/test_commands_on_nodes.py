@@ -72,7 +72,7 @@ def test_a_lone_founder_upgrades_and_invitations_carry_its_consent(owners, tmp_p
     wait_until(lambda: list_states(ann)[di.peer_id] == "refused", "the refusal")
     assert do(cy, "member", "leave") == {"withdrawn": True}
     assert cy.peer_id not in list_states(ann)
-    assert "carries 11" in cy.econode("invite").err  # three quarters of about 16,000
+    assert "carries 53" in cy.econode("invite").err  # a third of about 16,000
     bob.run("up", "--no-volunteer")
     wait_until(lambda: bob.peer_id not in list_states(ann), "Bob's withdrawal")
     assert ann.client.status().n == 1

@@ -18,7 +18,13 @@ from node.commands.common import (
     show,
 )
 from node.commands.member import confirm_growth
-from node.home.credits import INVITED_MAX, INVITED_PART
+from node.home.credits import (
+    INVITED_MAX,
+    INVITED_PART,
+    POOL_INVITED,
+    has_pool_defaults,
+    limit_invitation,
+)
 from node.machine.local_time import tell_day
 
 if TYPE_CHECKING:
@@ -64,8 +70,8 @@ def invite(
             "--credits",
             min=1,
             max=CREDITS_MAX,
-            help="Credits for the newcomer. [the minimum bond of an agent plus 1% of a founder's"
-            " initial credits: 26000 in a new network; if you have less, three quarters of yours]",
+            help="Credits for the newcomer. [5000000 in a new network of `econode up`, else"
+            " usually 26000; at most a third of yours]",
         ),
     ] = None,
     expires: Annotated[
@@ -116,14 +122,13 @@ def invite(
 
 
 def _fit_credits(usual: int, client: "NodeClient", as_json: bool) -> int:
-    """Choose an invitation's credits: `usual`, or three quarters of the account's free credits if
-    it has no more than `usual`. An owner who was itself invited with the usual amount can thus
-    invite others.
-    """
+    """Choose an invitation's credits: `usual`, or less if the account has few free credits."""
     own = client.status().own
-    if own is None or own.free > usual or own.free < SPENDABLE:
+    if own is None or own.free < SPENDABLE:
         return usual
-    credits = own.free * 3 // 4
+    credits = limit_invitation(usual, own.free)
+    if credits == usual:
+        return usual
     hint(
         f"the invitation carries {credits} of your {own.free} free credits: see --credits", as_json
     )
@@ -139,13 +144,16 @@ def _make_light(made: "InvitationLine") -> "InvitationLine":
 
 
 def choose_credits(genesis: "Genesis") -> int:
-    """The default of `--credits`: the minimum bond that a seller needs, plus credits to spend.
+    """The default of `--credits`: POOL_INVITED in a new network of `econode up`, and elsewhere the
+    minimum bond that a seller needs, plus credits to spend.
 
     The amount to spend is SPENDABLE. In networks founded with version 5 of the rules or later, it
     is a share of the founder's initial credits if that is more.
     """
     from protocols.named_rules import get_rules
 
+    if has_pool_defaults(genesis):
+        return POOL_INVITED
     is_new = get_rules(genesis.semantics or 0).check_fees
     share = min(genesis.members[0].free // INVITED_PART, INVITED_MAX) if is_new else 0
     return genesis.parameters.bond_min + max(SPENDABLE, share)

@@ -31,6 +31,7 @@ from node.features.invitations.commands.service import ServiceOption, require_sy
 from node.features.invitations.commands.sharing import ShareOption, describe_sharing, settle_sharing
 from node.features.invitations.commands.upgrading import offer_upgrade
 from node.features.invitations.commands.volunteering import VolunteerOption, settle_volunteering
+from node.home.credits import POOL_FREE, POOL_INVITED
 from node.machine.local_time import tell_day
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
     from node.home.folder import Home
 
 _PARTNER_PART = 5
-"""The first partner's invitation carries 1/_PARTNER_PART of the founder's free credits."""
+"""The first partner's invitation carries at most 1/_PARTNER_PART of the founder's free credits."""
 _VALID_MS = 7 * 86_400_000
 
 
@@ -70,7 +71,7 @@ def _up(
     start the same node, also one that has joined another's network.
 
     Until a partner has joined, the founder's node prints an invitation, the same one each time. It
-    carries a fifth of the founder's credits, and its consent to one seat in the committee. A node
+    carries starting credits, and the founder's consent to one seat in the committee. A node
     that offers work posts the bond that it lacks. A lone founder is offered newer rules.
     Behind a router, it offers to open a port there. With --json, prints one document when the
     node is ready.
@@ -129,7 +130,7 @@ def _complete_home(home: "Home", listen: list[str], address: str | None, as_json
         set_key(home.config_path, "network", "announce", [address])
     if is_founding:
         set_key(home.config_path, "consensus", "allow_single", True)
-        genesis = found_network(home, name_after_founder(home.load_public_key()))
+        genesis = found_network(home, name_after_founder(home.load_public_key()), free=POOL_FREE)
         hint(f"created the network {genesis.name} in {home.path}", as_json)
 
 
@@ -185,7 +186,7 @@ def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
         own = path.read_text(errors="replace") if path.exists() else ""
         return client.invitations.show(own) if own in waiting else None
     free = client.stake(me).accounts[0].free
-    made = client.invitations.make(max(1, free // _PARTNER_PART), _VALID_MS)
+    made = client.invitations.make(max(1, min(POOL_INVITED, free // _PARTNER_PART)), _VALID_MS)
     write_atomic(path, made.invitation.id.encode())
     return made
 

@@ -1,0 +1,7 @@
+"""Registers the feature `returns`: daily payments from a seller back to its buyers."""
+
+from node.feature import Feature
+from node.features.returns.handlers import ReturnHandlers
+from node.features.returns.service import FILE, FILE_BYTES_MAX, ReturnFlow
+
+FEATURE = Feature(handlers=ReturnHandlers, per_node=(ReturnFlow,), files={FILE: FILE_BYTES_MAX})

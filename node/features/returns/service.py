@@ -1,0 +1,157 @@
+"""Counts this node's earnings by partner from the ledger, and pays the daily returns."""
+
+from typing import Annotated
+
+import msgspec
+import trio
+from msgspec.structs import replace
+
+from crdt.facts import load_own_fact
+from identity.errors import EconodeError
+from identity.keys import compute_peer_id
+from identity.schema import U63, U63_MAX, Key
+from node.features.returns.schemas import DailyShare, Returns, Surplus
+from node.home.credits import choose_return_ppm
+from node.machine.json_files import read_json, write_json
+from node.place import NodeContext
+from node.problem import Problem
+from node.services.orders import order, require_rules
+from node.services.trading import describe_trading
+from protocols.agents import returns
+from protocols.named_rules import SINCE
+
+FILE = "returns.json"
+FILE_BYTES_MAX = 1 << 20
+_POLL_SECONDS = 300.0
+_FACTS_AT_ONCE = 200
+_LOSS = "earnings are counted again from the ledger, and the default share applies"
+
+
+class _File(msgspec.Struct, frozen=True):
+    """The content of returns.json. `earned` covers the log of `network` up to `position`, whose
+    entry has the hash `head`. `day` is the last day, counted from 1970, whose returns were made."""
+
+    daily_ppm: DailyShare | None = None
+    day: U63 | None = None
+    network: bytes = b""
+    position: U63 = 0
+    head: bytes = b""
+    earned: Annotated[
+        tuple[tuple[Key, int], ...], msgspec.Meta(max_length=returns.PARTNERS_MAX)
+    ] = ()
+
+
+class ReturnFlow:
+    """Returns a share of this node's surplus to its buyers once a day. Methods raise Problem."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._me = node.key.public
+        self._path = node.home.path / FILE
+        self._turn = trio.Lock()
+        self._news = trio.Event()
+        self._trouble = ""
+
+    async def run(self) -> None:
+        while True:
+            with trio.move_on_after(_POLL_SECONDS):
+                await self._news.wait()
+            self._news = trio.Event()
+            try:
+                await self._pay_due()
+                self._trouble = ""
+            except Problem as problem:
+                self._trouble = f"{problem.detail}; {problem.remedy}"
+            except EconodeError as error:
+                self._trouble = str(error)
+
+    def list_warnings(self) -> list[str]:
+        return [f"no credits were returned to buyers: {self._trouble}"] if self._trouble else []
+
+    async def describe(self) -> Returns:
+        async with self._turn:
+            record = await self._count(self._read())
+        books = self._node.main.chain.state.books
+        surpluses = returns.compute_surpluses(books, self._me, dict(record.earned))
+        rows = (
+            Surplus(compute_peer_id(key), credits, returns.count_returned(books, self._me, key))
+            for key, credits in sorted(surpluses.items(), key=lambda pair: -pair[1])
+        )
+        return Returns(self._get_share(record), tuple(x for x in rows if x.surplus or x.returned))
+
+    async def set_share(self, daily_ppm: int) -> None:
+        """Store the owner's choice. Today's returns follow at once, unless they were made."""
+        require_rules(self._node.main, SINCE.cells, "credits can be returned")
+        async with self._turn:
+            record = self._read()
+            yesterday = self._read_day() - 1
+            await self._write(
+                replace(record, daily_ppm=daily_ppm, day=max(record.day or 0, yesterday))
+            )
+        self._news.set()
+
+    async def _pay_due(self) -> None:
+        place = self._node.main
+        async with self._turn:
+            stored = self._read()
+            share = self._get_share(stored)
+            if not share or not describe_trading(place).works or place.seat.catch_up.is_behind():
+                return
+            record = await self._count(stored)
+            today = self._read_day()
+            days = 0 if record.day is None else today - record.day
+            books = place.chain.state.books
+            due = returns.plan_returns(books, self._me, dict(record.earned), share, days)
+            # The day is stored first: a crash then delays returns, and never doubles them.
+            if (record := replace(record, day=today)) != stored:
+                await self._write(record)
+        for payment in due:
+            await order(place, payment)
+
+    async def _count(self, record: _File) -> _File:
+        """The record with the earnings up to the end of the log."""
+        place = self._node.main
+        ledger = self._node.ledger
+        end = place.chain.get_position()
+        head = place.chain.get_head()
+        await place.flush()
+        record = await self._fit_to_log(record, end)
+        earned = dict(record.earned)
+        after = (record.position, U63_MAX)
+        while after[0] <= end and (
+            rows := await ledger.read_facts(
+                place.id, count_max=_FACTS_AT_ONCE, after=after, account=self._me
+            )
+        ):
+            for row in rows:
+                if row.position <= end:
+                    returns.count_work(earned, load_own_fact(row.data), self._me)
+            after = (rows[-1].position, rows[-1].item)
+        if any(last > record.position for _, last in await ledger.read_gaps(place.id)):
+            returns.restore_pruned(place.chain.state.books, self._me, earned)
+        return replace(record, position=end, head=head, earned=tuple(earned.items()))
+
+    async def _fit_to_log(self, record: _File, end: int) -> _File:
+        """Drop earnings that were counted in a history which the ledger has given up. Those of a
+        network's predecessor stay."""
+        node = self._node
+        if record.network != node.network:
+            return replace(record, network=node.network, position=0)
+        head = await node.ledger.get_entry_hash(node.main_id, record.position)
+        if record.position > end or head not in (None, record.head):
+            return replace(record, position=0, earned=())
+        return record
+
+    def _get_share(self, record: _File) -> int:
+        if record.daily_ppm is None:
+            return choose_return_ppm(self._node.genesis)
+        return record.daily_ppm
+
+    def _read_day(self) -> int:
+        return self._node.main.estimate_agreed_ms() // returns.DAY_MS
+
+    def _read(self) -> _File:
+        return read_json(self._path, _File, FILE_BYTES_MAX, _LOSS) or _File()
+
+    async def _write(self, record: _File) -> None:
+        await trio.to_thread.run_sync(write_json, self._path, record)
