@@ -84,6 +84,7 @@ nav:
           - reference/home.md
           - reference/networking.md
           - reference/recovery.md
+          - reference/successor.md
           - reference/upgrading.md
           - reference/deploy.md
       - Monitoring:

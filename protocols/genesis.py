@@ -17,6 +17,8 @@ from identity import keys, schema
 from identity.errors import EconodeError, InvalidBytes
 from identity.schema import Amount, Name, Positive, TimeMs
 from protocols.committee import Committee
+from protocols.named_rules import SINCE, get_rules
+from protocols.predecessor import Predecessor
 
 MEMBERS_MAX = 100
 ACCOUNTS_MAX = 10_000
@@ -210,7 +212,9 @@ class Founding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def compute_supply(self) -> int:
         """All credits of the network that this committee belongs to."""
         members = sum(member.bond + member.free for member in self.members)
-        return members + sum(allotment.free for allotment in self.accounts)
+        former = self.get_predecessor()
+        carried = former.count_credits() if former else 0
+        return members + carried + sum(allotment.free for allotment in self.accounts)
 
     def get_semantics(self) -> int:
         """The version of the rules that the committee's log begins with."""
@@ -220,6 +224,10 @@ class Founding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """The parameters with `seats_by_consent` filled in. It is 0 for a committee that another
         formed: any account with the bond may join."""
         return msgspec.structs.replace(self.parameters, seats_by_consent=0)
+
+    def get_predecessor(self) -> Predecessor | None:
+        """The state that is taken over from a network that has lost its quorum."""
+        return None
 
     def get_member_keys(self) -> tuple[bytes, ...]:
         """Public keys of the founding members, ascending."""
@@ -233,6 +241,15 @@ class Genesis(Founding, frozen=True, forbid_unknown_fields=True):
     """
 
     semantics: Semantics | msgspec.UnsetType = msgspec.UNSET
+    predecessor: Predecessor | msgspec.UnsetType = msgspec.UNSET
+
+    def get_predecessor(self) -> Predecessor | None:
+        return None if self.predecessor is msgspec.UNSET else self.predecessor
+
+    def compute_origin(self) -> bytes:
+        """The id of the first network in the line of predecessors; without any, the network's."""
+        former = self.get_predecessor()
+        return former.origin if former else self.compute_network_id()
 
     def get_semantics(self) -> int:
         return 1 if self.semantics is msgspec.UNSET else self.semantics
@@ -315,6 +332,11 @@ def _check(genesis: Genesis) -> None:
         if key in seen:
             raise InvalidGenesis(f"peer {peer} stands twice")
         seen.add(key)
+    if former := genesis.get_predecessor():
+        if not get_rules(genesis.get_semantics()).successors:
+            raise InvalidGenesis(f"predecessor: since version {SINCE.successors} of the rules only")
+        if flaw := former.find_flaw(seen):
+            raise InvalidGenesis(f"predecessor: {flaw}")
     if genesis.compute_supply() > schema.U63_MAX:
         raise InvalidGenesis("the credits add up to more than 2^63 - 1")
 

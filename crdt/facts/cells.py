@@ -12,6 +12,11 @@ from crdt.moves import Fact
 from identity.schema import U63, Key, Positive
 
 VALUE_BYTES_MAX = 4096
+RECORD_DEPOSIT = 256
+"""The deposit for a cell or a named writer. A cell adds one credit for each byte of its value."""
+PREPAID = "prepaid/"
+"""The name prefix of the cells that only `Prepay` writes."""
+PREPAID_DIGITS = 32
 
 NAME_CHARS_MAX = 64
 NAME_PATTERN = "^[A-Za-z0-9][A-Za-z0-9._/-]*"

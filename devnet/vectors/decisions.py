@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from crdt.facts.amendments import AllowanceTerms, Amendment, NewValue
 from crdt.facts.polls import PollTerms
 from devnet.vectors.stories import RIGHT
+from devnet.vectors.successors import successor
 from devnet.vectors.village import Village
 from protocols.economy.operations.amendments import ConsentAmendment, SetAllowance
 from protocols.economy.operations.polls import (
@@ -103,4 +104,5 @@ DECISION_STORIES: dict[str, Callable[[], Village]] = {
     "amendments": amendments,
     "allowances": allowances,
     "withdrawn-poll": withdrawn_poll,
+    "successor": successor,
 }

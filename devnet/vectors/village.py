@@ -105,6 +105,11 @@ class Village:
             parameters=Parameters(**{"snapshot_ms_min": 0, "snapshot_settlements": 1} | parameters),
             semantics=self._forced_version or semantics,
         )
+        self.begin(self.genesis)
+
+    def begin(self, genesis: Genesis) -> None:
+        """Begin a new log with this genesis."""
+        self.genesis = genesis
         self.committee = self.genesis.make_committee()
         self.chain = Chain(self.genesis, self.committee, partial(check_receipt, self.committee))
         self.time_ms = CREATED_MS

@@ -93,7 +93,7 @@ def found_network(
     genesis = Genesis(
         name=name,
         created_ms=read_clock_ms(),
-        members=(Member(*_find_own(home, address), bond, free),),
+        members=(Member(*find_own_address(home, address), bond, free),),
         accounts=tuple(map(_parse_account, accounts)),
         semantics=SUPPORTED,
     )
@@ -181,7 +181,7 @@ def _exists(path: Path) -> Exception:
     )
 
 
-def _find_own(home: Any, address: str | None) -> tuple[str, str]:
+def find_own_address(home: Any, address: str | None) -> tuple[str, str]:
     from node.home.addresses import check_dialable, find_dialable, has_any_port
     from node.home.config_file import load_config
     from node.problem import Problem

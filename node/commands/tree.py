@@ -47,7 +47,7 @@ _TITLES = {
     **_CORE_TITLES,
     "Run a node": "init id start config hook completion",
     "Buy and sell": "stake run task ask file graph reoffer tabs auction market variable a2a",
-    "Members and rules": "member committee genesis upgrade poll rules allowance returns",
+    "Members and rules": "member committee genesis upgrade poll rules allowance returns successor",
     "Share other state": "doc actor data cell lock elect once barrier count",
     "Know your peers": "name directory reputation",
     "Check and prove": "ledger proof evidence trace anomalies debug",

@@ -51,6 +51,7 @@ FEATURES = (
     "programs",
     "partners",
     "returns",
+    "successor",
     "overview",
 )
 """Names of the folders, in the order in which they start. A feature may import earlier ones."""

@@ -29,7 +29,9 @@ GIVEN_PARTS = 3
 def has_pool_defaults(genesis: "Genesis") -> bool:
     """Whether the POOL_ amounts apply. Networks that earlier releases made have a smaller supply,
     and their owners have not agreed to a return flow."""
-    return genesis.is_made_by_up() and genesis.compute_supply() >= POOL_FREE
+    former = genesis.get_predecessor()
+    supply = genesis.compute_supply() + (former.elsewhere if former else 0)
+    return genesis.is_made_by_up() and supply >= POOL_FREE
 
 
 def choose_return_ppm(genesis: "Genesis") -> int:

@@ -91,6 +91,7 @@ class Home:
         self.info_path = path / "node.json"
         self.port_path = path / "api.port"
         self.lock_path = path / "lock"
+        self.switch_path = path / "successor.pending"
         self.log_path = path / "node.log"
 
     def is_initialised(self) -> bool:
@@ -271,6 +272,14 @@ class Home:
     # --- genesis
 
     def load_genesis(self) -> Genesis:
+        if self.switch_path.exists():
+            raise Problem(
+                "switch-unfinished",
+                "this home's move to a successor network was interrupted",
+                where=str(self.switch_path),
+                remedy="run the same `econode successor` command again; nothing is lost",
+                status=409,
+            )
         if not self.genesis_path.exists():
             raise Problem(
                 "no-genesis",

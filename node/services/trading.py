@@ -18,6 +18,10 @@ STALLED_SECONDS = 30.0
 DIALLING_MS = 15_000
 """For this long after a start or a change of members, missing connections are no alarm."""
 _NAMED_MAX = 4
+_WAY_OUT = (
+    ". If the quorum is gone for good, go on with all credits and notes in a new network:"
+    " `econode successor found`"
+)
 
 
 def describe_trading(place: Place) -> Trading:
@@ -128,11 +132,13 @@ def _find_missing_members(place: Place, now_ms: int) -> Problem | None:
             f"committee {place.name} needs {committee.q} of its {committee.n} members, and these"
             f" are not connected: {_name(absent)}"
         )
+    way_out = _WAY_OUT if place.id == node.main_id else ""
     return Problem(
         "members-away",
         detail,
         remedy="payments and tasks wait meanwhile, and nothing is lost. Have the owner run"
-        " `econode up`; if its node runs, `econode peers` here shows why it is not reached",
+        " `econode up`; if its node runs, `econode peers` here shows why it is not reached"
+        + way_out,
     )
 
 

@@ -31,6 +31,7 @@ from protocols.economy.members import (
     borders,
     committees,
     fees,
+    inheritance,
     membership,
     votes,
 )
@@ -81,6 +82,8 @@ class EconomyState:
         """The ledger state, for reading only; `restore` replaces this object."""
         if isinstance(genesis, committees.FormedGenesis):
             self.books.borders[genesis.border.committee] = genesis.border
+        if former := genesis.get_predecessor():
+            self.books.cells = inheritance.make_cells(former)
         self._genesis_facts = tuple(accounts.mint(genesis))
         for fact in self._genesis_facts:
             self.books.emit(fact)

@@ -84,6 +84,7 @@ from protocols.messages import VIEW_CHANGE_BYTES_MAX
 from protocols.presence import read_presence
 from protocols.programs.manifest import decode_manifest
 from protocols.requests import parse_request
+from protocols.successor.founding import InvalidSuccessor
 from protocols.task_logs import RunReport, decode_report
 from protocols.votes.answers import InvalidAnswers, parse_form, unpack
 from protocols.votes.fold import Vote, count_votes
@@ -101,6 +102,7 @@ from tests.fuzz import (
     results,
     seeds,
     spaces,
+    successors,
 )
 from tests.fuzz.vectors import load_vectors
 
@@ -442,6 +444,9 @@ TARGETS: dict[str, Target] = {
     # Files and lines that people pass on.
     "light": judge("epoch-change", "epoch-change*", (InvalidBytes, StaleAnchor)),
     "light-state": Target(prove_state, (InvalidBytes, StaleAnchor), seeds.make_states),
+    "successor": Target(
+        successors.follow, (InvalidBytes, InvalidGenesis, InvalidSuccessor), successors.make_seeds
+    ),
     "light-formed": Target(
         decode_formed_proof,
         (InvalidBytes,),

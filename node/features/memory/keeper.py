@@ -151,7 +151,7 @@ class Keeper:
         return state.books.cells.get(keeper, SPACES + title, state.time_ms)
 
     async def _hold(self, keeper: bytes, title: str, name: str) -> HeldSpace:
-        id_ = rosters.compute_space_id(self._node.network, keeper, title)
+        id_ = rosters.compute_space_id(self._node.genesis.compute_origin(), keeper, title)
         held = self._store.get_tables().spaces
         if id_ in held and not held[id_].is_private:
             return held[id_]

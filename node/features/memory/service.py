@@ -78,7 +78,7 @@ class Memory:
         await self.store.open(self._node.key, self._node.config.storage.memory_bytes_max)
         with suppress(Problem):  # an alarm reports it
             self._exchange = await self.store.run(Exchange, self.sources.cite)
-            await self.store.run(_open_private, self._node.network)
+            await self.store.run(_open_private, self._node.genesis.compute_origin())
             await self._renew_index()
 
     async def rewind(self, cut: Cut) -> None:

@@ -12,21 +12,19 @@ it.
 import hashlib
 
 from crdt.facts import Move, Paid
+from crdt.facts.cells import PREPAID as PREPAID
+from crdt.facts.cells import PREPAID_DIGITS as PREPAID_DIGITS
+from crdt.facts.cells import RECORD_DEPOSIT as RECORD_DEPOSIT
 from crdt.facts.cells import CellEnded, CellWritten, WriterNamed
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.cells.store import Cell, Cells
 from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 
-RECORD_DEPOSIT = 256
-"""The deposit for a cell or a named writer. A cell adds one credit for each byte of its value."""
 DEPOSITS_MAX = 16 * 1024 * 1024
 """The limit on all deposits for cells and writers in a committee. It keeps the state small, however
 many credits there are.
 """
-PREPAID = "prepaid/"
-"""The name prefix of the cells that only `Prepay` writes."""
-PREPAID_DIGITS = 32
 PREPAID_DEPOSIT = RECORD_DEPOSIT + PREPAID_DIGITS
 SERIES_UNIT = 10**20
 """From version 5 of the rules on, the running total in a new `prepaid/` cell starts at the cell's

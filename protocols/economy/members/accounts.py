@@ -18,6 +18,7 @@ from crdt.facts import (
 from identity import keys
 from identity.errors import InvalidKey
 from protocols.economy.books import Books, compute_moves
+from protocols.economy.members import inheritance
 from protocols.economy.members.committees import FormedGenesis
 from protocols.economy.members.fees import begin_operation, find_purse
 from protocols.economy.model import Agent, OrderedOperation, Refused
@@ -45,10 +46,15 @@ def mint(genesis: Founding) -> list[Fact]:
             (COMMON, "minted", key, "free", member.free),
         )
         facts.append(Minted(account=key, founder=True, moves=moves))
+    former = genesis.get_predecessor()
     for allotment in genesis.accounts:
         key = keys.parse_peer_id(allotment.peer)
         moves = compute_moves((COMMON, "minted", key, "free", allotment.free))
+        if former and not moves:  # an empty account stays known, so its node may connect
+            moves = (Move(COMMON, "minted", key, "free", 0),)
         facts.append(Minted(account=key, moves=moves))
+    if former:
+        facts.extend(inheritance.mint(former))
     return facts
 
 

@@ -166,15 +166,15 @@ def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
     """The invitation that `econode up` prints for a founder who is still alone: the open one that
     an earlier `up` made, or else a new one.
 
-    Returns None if the network had other founders, if somebody has joined, or if an invitation that
-    the owner made in another way is still open.
+    Returns None if the network had other founders or a predecessor,
+    if somebody has joined, or if an invitation that the owner made in another way is still open.
     """
     from node.machine.files import write_atomic
 
     me = home.load_peer_id()
     if [each.peer for each in home.load_genesis().members] != [me] or client.status().n > 1:
         return None
-    if awaits_partners(client):
+    if awaits_partners(client) or home.load_genesis().get_predecessor():
         return None
     issued = client.invitations.list().invitations
     known = 1 + len(issued) + len(home.load_genesis().accounts)

@@ -1,0 +1,131 @@
+"""Moves a stopped node's home from its network to a successor, and keeps the former data.
+
+`begin` prepares the new files in a folder, and renames it to `Home.switch_path`. Until that moment
+the home is unchanged. From then on no node starts in it until `finish` has run, which may be
+interrupted and repeated. The caller holds the home's lock.
+"""
+
+import shutil
+import sqlite3
+from contextlib import closing, suppress
+from pathlib import Path
+
+from identity.errors import InvalidBytes
+from identity.keys import PrivateKey
+from node.features.calls import debts, totals
+from node.features.calls.record_file import decode_record, encode_record
+from node.features.seats import file as seats
+from node.features.successor.offers import Offer
+from node.home import contacts
+from node.home.config_edits import set_key
+from node.home.config_file import load_config
+from node.home.folder import HOME_MODE, Home, read_genesis
+from node.machine.files import PRIVATE_MODE, sync_path, write_atomic
+from node.maintenance.backup_file import DATABASES, SMALL_PARTS
+from protocols.calls.accounts import Account
+from protocols.calls.tabs import read_total
+from protocols.genesis import Genesis
+from protocols.successor.debts import carry_debts
+
+OFFER_FILE = "successor.cbor"
+KEPT = (
+    *("config.toml", "node.key", "ask.toml", "api.token", "api.port", "model-keys.json"),
+    *("router.asked", "share.asked", "names.json", "memory.sqlite3", "invitations.json"),
+    *("outvoted.json", "seller-records.json", "inviters.json", "usage.json", "returns.json"),
+    *("sales.json", "recent-sellers.json", "grants.sqlite3", "hooks.sqlite3"),
+)
+"""The files that stay valid. All others of a backup belong to the former network."""
+_REPLACED = (debts.FILE, seats.FILE, contacts.FILE, "genesis.json")
+_FOLDERS = ("unanswered", "batches", "call-results")
+_RESETS = {
+    "grants.sqlite3": "DELETE FROM holds",
+    "hooks.sqlite3": "UPDATE hooks SET position = 1, item = 0",
+}
+"""Statements that remove positions of the former log from databases that are kept."""
+
+
+def find_archive(home: Home, successor: Genesis) -> Path:
+    """The folder with the data of the network that `successor` follows."""
+    former = successor.get_predecessor()
+    assert former is not None
+    return home.path / f"predecessor-{former.network.hex()[:12]}"
+
+
+def begin(home: Home, offer: Offer, key: PrivateKey) -> None:
+    """Commit the home to the successor. Raises OSError or Problem."""
+    archive = find_archive(home, offer.genesis)
+    archive.mkdir(mode=HOME_MODE, exist_ok=True)
+    write_atomic(archive / OFFER_FILE, offer.data)
+    for name in _REPLACED:
+        with suppress(FileNotFoundError):
+            write_atomic(archive / name, (home.path / name).read_bytes(), mode=PRIVATE_MODE)
+    staged = Home(home.path / "successor.new")
+    if staged.path.exists():
+        shutil.rmtree(staged.path)
+    staged.make_folder()
+    staged.write_genesis(offer.genesis)
+    _stage_debts(home, staged, offer, key)
+    _stage_seats(home, staged, offer.genesis)
+    contacts.add_contacts(staged.path, ())  # the genesis has the founder's present address
+    sync_path(staged.path)
+    staged.path.rename(home.switch_path)
+    sync_path(home.path)
+
+
+def finish(home: Home) -> None:
+    """Put the former files aside, and the new ones in place. Raises OSError or Problem."""
+    staged = Home(home.switch_path)
+    if staged.genesis_path.exists():  # it is the last file to leave the folder
+        genesis = read_genesis(staged.genesis_path)
+        _put_aside(home, find_archive(home, genesis))
+        for name, statement in _RESETS.items():
+            if (home.path / name).exists():
+                with closing(sqlite3.connect(home.path / name, isolation_level=None)) as database:
+                    database.execute(statement)
+        if genesis.get_member_keys() == (home.load_public_key(),):
+            set_key(home.config_path, "consensus", "allow_single", True)
+        for name in _REPLACED:
+            with suppress(FileNotFoundError):
+                (staged.path / name).rename(home.path / name)
+            sync_path(home.path)
+    staged.path.rmdir()
+    sync_path(home.path)
+
+
+def _put_aside(home: Home, archive: Path) -> None:
+    for name in (*SMALL_PARTS, *DATABASES, *_FOLDERS):
+        if name not in (*KEPT, *_REPLACED):
+            for path in (home.path / f"{name}{end}" for end in ("", "-wal", "-shm", "-journal")):
+                if path.exists():
+                    path.rename(archive / path.name)
+    sync_path(archive)
+    sync_path(home.path)
+
+
+def _stage_seats(home: Home, staged: Home, genesis: Genesis) -> None:
+    """Keep the owner's request for a seat. Its decisions were about the former committee."""
+    former = seats.read_seats(home)
+    is_founder = genesis.get_member_keys() == (home.load_public_key(),)
+    request = None if is_founder else former.request
+    seats.write_seats(staged, seats.Seats(request=request, has_asked_owner=former.has_asked_owner))
+
+
+def _stage_debts(home: Home, staged: Home, offer: Offer, key: PrivateKey) -> None:
+    target = totals.TotalFile(staged.path / debts.FILE)
+    write_atomic(target.path, b"", mode=PRIVATE_MODE)
+    if load_config(home.config_path).network.light:
+        return  # a light node cannot see what it has settled
+    committee = offer.books.committee
+    owed = []
+    signed = []
+    # A running node drops damaged slots, too.
+    for data in totals.TotalFile(home.path / debts.FILE).read().values():
+        with suppress(InvalidBytes):
+            owed.append(decode_record(data, Account))
+    for data in totals.TotalFile(home.path / totals.NAME).read().values():
+        with suppress(InvalidBytes):
+            signed.append(read_total(data, committee.network, committee.id))
+    carried = carry_debts(offer.books, owed, signed, key, offer.genesis.make_committee())
+    for slot, account in enumerate(carried):
+        target.write(slot, encode_record(account))
+    sync_path(target.path)

@@ -1,0 +1,145 @@
+"""Derives the genesis of a successor from its predecessor's state, and checks such a genesis.
+
+The founder chooses only its address, the time and the version of the rules. Tasks, auctions and
+tabs end, and their escrow and deposits are free again.
+"""
+
+from collections import Counter
+
+from msgspec.structs import replace
+
+from crdt.facts import COMMON, Bucket
+from crdt.facts.cells import RECORD_DEPOSIT
+from identity.errors import EconodeError
+from identity.keys import compute_peer_id
+from protocols.economy.books import Books
+from protocols.economy.cells.rules import ACTORS
+from protocols.economy.semantics import SUPPORTED
+from protocols.genesis import (
+    Allotment,
+    Genesis,
+    InvalidGenesis,
+    Member,
+    dump_genesis,
+    name_after_founder,
+    parse_genesis,
+)
+from protocols.predecessor import CarriedBond, CarriedCell, CarriedWriter, Predecessor
+
+_OWNED: tuple[Bucket, ...] = ("free", "bonded", "locked", "escrow")
+REVISION_GAP = 1 << 24
+"""Cell revisions skip this many, since batches that the founder lacks may have given some out as
+fencing tokens."""
+
+
+class InvalidSuccessor(EconodeError):
+    """A successor cannot be founded so, or does not follow from its predecessor's state."""
+
+
+def count_holdings(books: Books) -> Counter[bytes]:
+    """All credits of each account. Those of a replaced key count for the key that replaced it."""
+    holdings = Counter[bytes]()
+    for account in books.stake.accounts():
+        holdings[_find_heir(books, account)] += sum(books.stake.get(account, x) for x in _OWNED)
+    return holdings
+
+
+def make_successor(
+    former: Genesis, books: Books, head: bytes, founder: bytes, address: str, now_ms: int
+) -> Genesis:
+    """The genesis of a network whose only member is `founder`. `books` is the state of the founding
+    committee of `former`, whose log ends with `head`. Raises InvalidSuccessor."""
+    free = count_holdings(books)
+    if not free[founder] or books.is_banned(founder):
+        raise InvalidSuccessor(
+            f"the founder {compute_peer_id(founder)} is banned or has no credits"
+        )
+    carried = _carry(former, books, head, founder)
+    for bond in carried.bonds:
+        free[bond.account] -= bond.amount
+    for cell in carried.cells:
+        free[cell.holder] -= cell.deposit
+    for named in carried.writers:
+        free[named.owner] -= RECORD_DEPOSIT
+    own = free.pop(founder)
+    bonded = max(books.get_standing_bond(founder), min(books.parameters.member_bond_min, own // 2))
+    genesis = Genesis(
+        name=name_after_founder(founder) if former.is_made_by_up() else former.name,
+        created_ms=now_ms,
+        members=(Member(compute_peer_id(founder), address, bonded, own - bonded),),
+        accounts=tuple(Allotment(compute_peer_id(key), free[key]) for key in sorted(free)),
+        parameters=books.parameters,
+        semantics=SUPPORTED,
+        predecessor=carried,
+    )
+    try:
+        return parse_genesis(dump_genesis(genesis))
+    except InvalidGenesis as error:
+        raise InvalidSuccessor(f"the state does not fit into a genesis: {error}") from None
+
+
+def check_successor(offered: Genesis, former: Genesis, books: Books, head: bytes) -> None:
+    """Raise InvalidSuccessor, naming a difference, unless `offered` follows from this state."""
+    if (version := offered.get_semantics()) > SUPPORTED:
+        raise InvalidSuccessor(
+            f"expected rules up to version {SUPPORTED}, got {version}: upgrade Econode"
+        )
+    founder = offered.get_member_keys()[0]
+    address = offered.members[0].address
+    derived = make_successor(former, books, head, founder, address, offered.created_ms)
+    expected = replace(derived, semantics=offered.semantics)
+    given = _list_free(offered)
+    for peer, credits in _list_free(expected).items():
+        if given.get(peer, 0) != credits:
+            raise InvalidSuccessor(
+                f"expected {credits} free credits for {peer}, got {given.get(peer, 0)}"
+            )
+    for field in Genesis.__struct_fields__:
+        if getattr(offered, field) != getattr(expected, field):
+            raise InvalidSuccessor(f"the genesis's `{field}` differs from the certified state")
+
+
+def compare_holdings(own: Books, offered: Books) -> dict[bytes, int]:
+    """The credits that each account gains, or loses, from the state `own` to `offered`."""
+    changes = count_holdings(offered)
+    changes.subtract(count_holdings(own))
+    return {account: change for account, change in sorted(changes.items()) if change}
+
+
+def _list_free(genesis: Genesis) -> dict[str, int]:
+    return {x.peer: x.free for x in genesis.accounts} | {x.peer: x.free for x in genesis.members}
+
+
+def _find_heir(books: Books, account: bytes) -> bytes:
+    while account in books.closed:
+        account = books.closed[account]
+    return account
+
+
+def _carry(former: Genesis, books: Books, head: bytes, founder: bytes) -> Predecessor:
+    earlier = former.get_predecessor()
+    others = (key for key in books.stake.accounts() if key != founder and key not in books.closed)
+    bonds = ((key, books.get_standing_bond(key)) for key in others)
+    # The records of actors are signed for the former network, so their cells would lead nowhere.
+    cells = (
+        x for x in books.cells if x.owner not in books.closed and not x.name.startswith(ACTORS)
+    )
+    writers = (pair for pair in sorted(books.cells.writers) if books.closed.keys().isdisjoint(pair))
+    return Predecessor(
+        network=former.compute_network_id(),
+        origin=former.compute_origin(),
+        position=books.position,
+        head=head,
+        treasury=books.stake.get(COMMON, "treasury"),
+        burned=books.stake.get(COMMON, "burned"),
+        elsewhere=books.stake.get_total("transit") + (earlier.elsewhere if earlier else 0),
+        cell_revision=books.cells.revision + REVISION_GAP,
+        bonds=tuple(CarriedBond(key, amount) for key, amount in bonds if amount > 0),
+        cells=tuple(
+            CarriedCell(
+                x.owner, x.name, x.value, x.revision, _find_heir(books, x.holder), x.ends_ms
+            )
+            for x in cells
+        ),
+        writers=tuple(CarriedWriter(*pair) for pair in writers),
+    )

@@ -1,0 +1,141 @@
+"""The file by which a founder offers a successor: its genesis, and a proof of the former state.
+
+The proof is a certified snapshot and the committed batches after it. An owner checks it from the
+former genesis alone, however long its node was off.
+"""
+
+from functools import partial
+from typing import Annotated, Literal, NamedTuple
+
+import msgspec
+
+from identity import schema
+from identity.envelope import Statement
+from identity.schema import TimeMs
+from protocols.archive import PROOF_STATEMENTS_MAX, StatementBytes
+from protocols.committee import Committee
+from protocols.economy.chain import Chain
+from protocols.economy.operations.receipts import check_receipt
+from protocols.genesis import GENESIS_BYTES_MAX, Genesis, decode_genesis
+from protocols.light import follow_epochs, make_anchor
+from protocols.light_state import StateBundle, verify_state
+from protocols.messages import BATCH_OPERATIONS_MAX, compute_batch_digest
+from protocols.pbft.proof import check_commit_proof
+from protocols.proof_file import unwrap, wrap
+from protocols.requests import parse_request
+from protocols.successor.founding import InvalidSuccessor, check_successor, compare_holdings
+
+FORMAT = "econode/successor"
+VERSION = 1
+FILE_BYTES_MAX = 256 * 1024 * 1024
+BATCHES_MAX = 65_536
+
+Standing = Literal["agrees", "outdated", "conflicts"]
+
+
+class CommittedBatch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A batch with the COMMITs of a quorum."""
+
+    time_ms: TimeMs
+    operations: Annotated[tuple[StatementBytes, ...], msgspec.Meta(max_length=BATCH_OPERATIONS_MAX)]
+    commits: Annotated[tuple[StatementBytes, ...], msgspec.Meta(max_length=PROOF_STATEMENTS_MAX)]
+
+
+class FinalProof(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The proof of a log's last state. Without a `snapshot`, the batches begin at position 1."""
+
+    snapshot: StateBundle | None
+    batches: Annotated[tuple[CommittedBatch, ...], msgspec.Meta(max_length=BATCHES_MAX)]
+
+
+class SuccessorOffer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A successor's encoded genesis, and the proof of the state that it takes over."""
+
+    genesis: Annotated[bytes, msgspec.Meta(max_length=GENESIS_BYTES_MAX)]
+    proof: FinalProof
+
+
+class History(NamedTuple):
+    """A proven state, with the last entries' hashes by position. `committees` has the members of
+    each epoch up to those who certified the snapshot."""
+
+    chain: Chain
+    committees: dict[int, Committee]
+    heads: dict[int, bytes]
+
+
+def encode_offer(genesis: Genesis, proof: FinalProof) -> bytes:
+    return wrap(FORMAT, VERSION, schema.encode(SuccessorOffer(schema.encode(genesis), proof)))
+
+
+def decode_offer(data: bytes) -> tuple[Genesis, FinalProof]:
+    """Decode a file without verifying it. Raises InvalidBytes or InvalidGenesis."""
+    payload = unwrap(FORMAT, VERSION, data, FILE_BYTES_MAX, "successor's file")
+    offer = schema.decode(payload, SuccessorOffer, size_max=FILE_BYTES_MAX)
+    return decode_genesis(offer.genesis), offer.proof
+
+
+def verify_offer(offered: Genesis, proof: FinalProof, former: Genesis) -> History:
+    """Check that `offered` follows from a certified state of `former`. Raises InvalidBytes or
+    InvalidSuccessor."""
+    network = former.compute_network_id()
+    named = offered.get_predecessor()
+    if named is None or named.network != network:
+        actual = named.network.hex()[:16] if named else "none"
+        raise InvalidSuccessor(f"expected the predecessor {network.hex()[:16]}, got {actual}")
+    history = replay_proof(proof, former)
+    check_successor(offered, former, history.chain.state.books, history.chain.get_head())
+    return history
+
+
+def replay_proof(proof: FinalProof, genesis: Genesis) -> History:
+    """Check every signature, and execute the batches. Raises InvalidBytes."""
+    first = genesis.make_committee()
+    chain = Chain(genesis, first, partial(check_receipt, first))
+    committees = {first.epoch: first}
+    if proof.snapshot is not None:
+        # The anchor's age is ignored: `judge_history` finds a forgery by former members.
+        anchor = make_anchor(genesis)
+        proven = verify_state(proof.snapshot, anchor, anchor.time_ms)
+        committees |= {x.epoch: x for x, _ in follow_epochs(anchor, proof.snapshot.epochs)[1]}
+        chain.load_state(proof.snapshot.state, proven.position, proven.head)
+    heads = {chain.get_position(): chain.get_head()}
+    for batch in proof.batches:
+        _execute(chain, batch)
+        heads[chain.get_position()] = chain.get_head()
+    return History(chain, committees, heads)
+
+
+def judge_history(own: History, offered: History) -> Standing:
+    """Compare an offered history with this node's. It is "outdated" if it lacks later changes of
+    credits or cells, and "conflicts" if it has other entries or members."""
+    if any(own.heads[at] != offered.heads[at] for at in own.heads.keys() & offered.heads.keys()):
+        return "conflicts"
+    mine = own.chain.state.books
+    theirs = offered.chain.state.books
+    if mine.position > theirs.position:
+        is_same = list(mine.cells) == list(theirs.cells) and not compare_holdings(mine, theirs)
+        return "agrees" if is_same else "outdated"
+    if mine.position in offered.heads:
+        return "agrees"
+    # The snapshot is newer than this node's log, so the last members known here must vouch for it.
+    return (
+        "agrees" if offered.committees.get(mine.committee.epoch) == mine.committee else "conflicts"
+    )
+
+
+def _execute(chain: Chain, batch: CommittedBatch) -> None:
+    committee = chain.get_committee()
+
+    def check(statement: Statement) -> None:
+        statement.check(committee.network)
+
+    requests = []
+    for data in batch.operations:
+        request, statement = parse_request(data, committee)
+        check(statement)
+        requests.append(request)
+    position = chain.get_position() + 1
+    digest = compute_batch_digest(batch.time_ms, [each.digest for each in requests])
+    check_commit_proof(committee, position, digest, batch.commits, check)
+    chain.execute(position, batch.time_ms, digest, requests)
