@@ -41,6 +41,7 @@ from protocols.memory.roster import Roster
 from protocols.presence import KIND as PRESENCE_KIND
 from protocols.presence import Presence
 from protocols.router import AnyHop
+from protocols.successor.proof import SuccessorOffer
 from protocols.task_logs import RunReport
 
 TARGET = Path(__file__).resolve().parents[2] / "docs" / "spec" / "protocol.cddl"
@@ -94,6 +95,12 @@ state-proof = [
   digest: bstr .size 32,
   payload: bstr .cbor StateBundle,
 ]
+successor-file = [
+  "econode/successor",
+  version: 1,
+  digest: bstr .size 32,
+  payload: bstr .cbor SuccessorOffer,
+]
 formed-proof = [
   "econode/light-formed",
   version: 1,
@@ -120,7 +127,16 @@ CHOICES: tuple[tuple[str, Any, str], ...] = (
     ("item", AnyItem, "an item of a peer's log; unknown kinds are kept and skipped"),
     ("archive-record", AnyRecord, "a record of an exported file of logs"),
 )
-FILES = (Genesis, FormedGenesis, Invitation, EvidenceFile, Bundle, StateBundle, ResultFile)
+FILES = (
+    Genesis,
+    FormedGenesis,
+    Invitation,
+    EvidenceFile,
+    Bundle,
+    StateBundle,
+    ResultFile,
+    SuccessorOffer,
+)
 STATE = (StateRecord, Profile, LoneTask)
 """The struct of a committee's state, and the parts of it that are encoded as separate
 byte strings.

@@ -34,7 +34,10 @@ def prove(village, start=0, end=None, signers=3):
     for step in steps:
         digests = [parse_request(data, committee)[0].digest for data in step.operations]
         vote = Commit(
-            view=0, seq=step.position + 1, digest=compute_batch_digest(step.time_ms, digests)
+            view=0,
+            clock_ms=step.time_ms,
+            seq=step.position + 1,
+            digest=compute_batch_digest(step.time_ms, digests),
         )
         keys = [village.keys[name] for name in village.members[:signers]]
         commits = tuple(village.seal(key, COMMIT_KIND, schema.encode(vote)) for key in keys)

@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from econode import Node
-from econode.errors import EconodeError
+from econode import connect
+from econode.errors import Error
+from node.home.config_edits import set_key
 from protocols.successor.proof import decode_offer, encode_offer
 from tests.system.network import RealNode, wait_until
 from tests.system.page_steps import do, make_address
@@ -18,7 +19,7 @@ OFFER = """
 name = "upper"
 kind = "command"
 target = ["tr", "a-z", "A-Z"]
-price = 300
+version = "1"
 """
 
 
@@ -37,7 +38,7 @@ def count_credits(node):
 
 def call(node):
     def ask():
-        with suppress(EconodeError), Node(node.home.path) as client:
+        with suppress(Error), connect(node.home.path) as client:
             return client.call("upper", "a") == b"A"
 
     wait_until(ask, "a call")
@@ -64,8 +65,10 @@ def test_survivors_go_on_with_credits_names_and_notes(owners, tmp_path):
         do(ann, "space", "allow", "lab", node.peer_id)
     with bob.home.config_path.open("a") as config:
         config.write(OFFER)
+    set_key(bob.home.config_path, "agent", "price_base", 300)
     for node in (bob, cy, di):
         node.run("up")
+        wait_until(lambda node=node: node.client.status().own.free, "credits")
     do(ann, "memory", "add", "the pump leaks", "--space", "lab")
     for node in (bob, cy):
         do(node, "space", "join", f"{ann.peer_id}/lab")
@@ -73,9 +76,8 @@ def test_survivors_go_on_with_credits_names_and_notes(owners, tmp_path):
     do(cy, "name", "set", "cy")
     do(cy, "memory", "add", "my own valve")
     do(cy, "token", "new", "agent")
-    wait_until(lambda: di.client.status().own.free, "Di's credits")
     di.stop()
-    for _ in range(110):  # beyond a checkpoint, which Di has not seen
+    for _ in range(510):  # beyond a snapshot, which Di has not seen
         ann.client.transfer(di.peer_id, 1)
     call(cy)
     ann.kill()
@@ -110,8 +112,9 @@ def test_survivors_go_on_with_credits_names_and_notes(owners, tmp_path):
     assert "my own valve" in cy.econode("memory", "search", "valve").out
     do(cy, "memory", "add", "the roof leaks", "--space", "lab")
 
-    assert "+110 credits" in di.econode("successor", "follow", founded["file"]).err
+    assert "+510 credits" in di.econode("successor", "follow", founded["file"]).err
     di.run("up")
+    wait_until(lambda: di.client.status().trading.works, "Di's connection")
     do(di, "space", "join", f"{ann.peer_id}/lab")
     wait_note(di, "pump")
     wait_note(di, "roof")
