@@ -55,6 +55,7 @@ WITH_KEY = ("node.key", "api.token")
 DISPOSABLE = (
     *("lock", "node.json", "node.log*", "files", "scratch", "native", "solver", "__pycache__"),
     *("*.sqlite3-wal", "*.sqlite3-shm", "*.sqlite3.schema-*", HEARD_FILE),
+    *("successor.new", "successor.pending"),  # no backup is made while the second exists
 )
 """Patterns of the files that a node recreates or does not need.
 

@@ -11,15 +11,13 @@ import msgspec
 
 from identity import schema
 from identity.envelope import Statement
-from identity.schema import TimeMs
-from protocols.archive import PROOF_STATEMENTS_MAX, StatementBytes
 from protocols.committee import Committee
 from protocols.economy.chain import Chain
 from protocols.economy.operations.receipts import check_receipt
 from protocols.genesis import GENESIS_BYTES_MAX, Genesis, decode_genesis
 from protocols.light import follow_epochs, make_anchor
 from protocols.light_state import StateBundle, verify_state
-from protocols.messages import BATCH_OPERATIONS_MAX, compute_batch_digest
+from protocols.messages import CommittedBatch, compute_batch_digest
 from protocols.pbft.proof import check_commit_proof
 from protocols.proof_file import unwrap, wrap
 from protocols.requests import parse_request
@@ -31,14 +29,6 @@ FILE_BYTES_MAX = 256 * 1024 * 1024
 BATCHES_MAX = 65_536
 
 Standing = Literal["agrees", "outdated", "conflicts"]
-
-
-class CommittedBatch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A batch with the COMMITs of a quorum."""
-
-    time_ms: TimeMs
-    operations: Annotated[tuple[StatementBytes, ...], msgspec.Meta(max_length=BATCH_OPERATIONS_MAX)]
-    commits: Annotated[tuple[StatementBytes, ...], msgspec.Meta(max_length=PROOF_STATEMENTS_MAX)]
 
 
 class FinalProof(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -137,5 +127,5 @@ def _execute(chain: Chain, batch: CommittedBatch) -> None:
         requests.append(request)
     position = chain.get_position() + 1
     digest = compute_batch_digest(batch.time_ms, [each.digest for each in requests])
-    check_commit_proof(committee, position, digest, batch.commits, check)
+    check_commit_proof(committee, position, digest, batch.proof, check)
     chain.execute(position, batch.time_ms, digest, requests)

@@ -10,6 +10,7 @@ from protocols.messages import (
     COMMIT_KIND,
     Checkpoint,
     Commit,
+    CommittedBatch,
     compute_batch_digest,
 )
 from protocols.proof_file import wrap
@@ -41,7 +42,7 @@ def prove(village, start=0, end=None, signers=3):
         )
         keys = [village.keys[name] for name in village.members[:signers]]
         commits = tuple(village.seal(key, COMMIT_KIND, schema.encode(vote)) for key in keys)
-        batches.append(proof.CommittedBatch(step.time_ms, step.operations, commits))
+        batches.append(CommittedBatch(vote.seq, step.time_ms, step.operations, commits))
     return proof.FinalProof(snapshot, tuple(batches))
 
 

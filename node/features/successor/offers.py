@@ -15,6 +15,7 @@ from node.problem import Problem
 from protocols.economy.books import Books
 from protocols.genesis import Genesis, InvalidGenesis
 from protocols.light_state import StateBundle
+from protocols.messages import CommittedBatch
 from protocols.successor import proof as proofs
 from protocols.successor.founding import InvalidSuccessor, compare_holdings, make_successor
 
@@ -108,11 +109,11 @@ async def _collect(ledger: Ledger, network: bytes, committee: bytes) -> proofs.F
         data = newest.join(await ledger.read_chunks(committee, newest.position))
         snapshot = StateBundle(network, committee, tuple(ends), newest.certificate, data)
         start = newest.position + 1
-    batches: list[proofs.CommittedBatch] = []
+    batches: list[CommittedBatch] = []
     while rows := await ledger.read_batches(
         committee, start + len(batches), count_max=REPLAY_BATCHES, bytes_max=REPLAY_BYTES
     ):
         batches += (
-            proofs.CommittedBatch(x.time_ms, tuple(x.operations), tuple(x.proof)) for x in rows
+            CommittedBatch(x.position, x.time_ms, tuple(x.operations), tuple(x.proof)) for x in rows
         )
     return proofs.FinalProof(snapshot, tuple(batches))

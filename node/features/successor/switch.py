@@ -12,6 +12,7 @@ from pathlib import Path
 
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
+from node.feature import load_features
 from node.features.calls import debts, totals
 from node.features.calls.record_file import decode_record, encode_record
 from node.features.seats import file as seats
@@ -21,7 +22,6 @@ from node.home.config_edits import set_key
 from node.home.config_file import load_config
 from node.home.folder import HOME_MODE, Home, read_genesis
 from node.machine.files import PRIVATE_MODE, sync_path, write_atomic
-from node.maintenance.backup_file import DATABASES, SMALL_PARTS
 from protocols.calls.accounts import Account
 from protocols.calls.tabs import read_total
 from protocols.genesis import Genesis
@@ -29,14 +29,14 @@ from protocols.successor.debts import carry_debts
 
 OFFER_FILE = "successor.cbor"
 KEPT = (
-    *("config.toml", "node.key", "ask.toml", "api.token", "api.port", "model-keys.json"),
     *("router.asked", "share.asked", "names.json", "memory.sqlite3", "invitations.json"),
     *("outvoted.json", "seller-records.json", "inviters.json", "usage.json", "returns.json"),
-    *("sales.json", "recent-sellers.json", "grants.sqlite3", "hooks.sqlite3"),
+    *("sales.json", "recent-sellers.json", "model-keys.json", "hooks.sqlite3"),
 )
-"""The files that stay valid. All others of a backup belong to the former network."""
+"""The features' files that stay valid. All their others belong to the former network."""
 _REPLACED = (debts.FILE, seats.FILE, contacts.FILE, "genesis.json")
 _FOLDERS = ("unanswered", "batches", "call-results")
+_CORE_DATABASES = ("votes.sqlite3", "ledger.sqlite3", "a2a.sqlite3")
 _RESETS = {
     "grants.sqlite3": "DELETE FROM holds",
     "hooks.sqlite3": "UPDATE hooks SET position = 1, item = 0",
@@ -93,7 +93,8 @@ def finish(home: Home) -> None:
 
 
 def _put_aside(home: Home, archive: Path) -> None:
-    for name in (*SMALL_PARTS, *DATABASES, *_FOLDERS):
+    declared = (name for each in load_features() for name in (*each.files, *each.databases))
+    for name in (*declared, *_CORE_DATABASES, *_FOLDERS):
         if name not in (*KEPT, *_REPLACED):
             for path in (home.path / f"{name}{end}" for end in ("", "-wal", "-shm", "-journal")):
                 if path.exists():

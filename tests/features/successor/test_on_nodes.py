@@ -53,10 +53,7 @@ def read_surplus(node):
     return next(iter(do(node, "returns")["partners"]), {"surplus": 0, "returned": 0})
 
 
-@pytest.mark.full
-@pytest.mark.timeout(600)
-def test_survivors_go_on_with_credits_names_and_notes(owners, tmp_path):
-    ann, bob, cy, di = owners
+def set_up(ann, bob, cy, di):
     ann.run("up", "--listen", make_address())
     wait_until(lambda: re.search(r"join econode1-", ann.read_log()), "the invitation")
     do(ann, "space", "new", "lab")
@@ -76,6 +73,13 @@ def test_survivors_go_on_with_credits_names_and_notes(owners, tmp_path):
     do(cy, "name", "set", "cy")
     do(cy, "memory", "add", "my own valve")
     do(cy, "token", "new", "agent")
+
+
+@pytest.mark.full
+@pytest.mark.timeout(600)
+def test_survivors_go_on_with_credits_names_and_notes(owners, tmp_path):
+    ann, bob, cy, di = owners
+    set_up(*owners)
     di.stop()
     for _ in range(510):  # beyond a snapshot, which Di has not seen
         ann.client.transfer(di.peer_id, 1)
