@@ -4,4 +4,9 @@ from node.feature import Feature
 from node.features.returns.handlers import ReturnHandlers
 from node.features.returns.service import FILE, FILE_BYTES_MAX, ReturnFlow
 
-FEATURE = Feature(handlers=ReturnHandlers, per_node=(ReturnFlow,), files={FILE: FILE_BYTES_MAX})
+FEATURE = Feature(
+    handlers=ReturnHandlers,
+    per_node=(ReturnFlow,),
+    files={FILE: FILE_BYTES_MAX},
+    on_cut={FILE: "names the entry that it has counted up to, and is counted anew without it"},
+)

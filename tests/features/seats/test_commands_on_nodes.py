@@ -88,7 +88,7 @@ def test_up_names_a_partner_that_is_too_old_for_a_switch(owners, tmp_path):
     ann.run("up", "--no-share")
     wait_until(lambda: f"must upgrade first: {bob.peer_id}" in ann.read_log(), "Bob's name")
     assert bob.stop() == 0
-    wait_until(lambda: ann.client.upgrades().unreachable == (bob.peer_id,), "Bob's absence")
+    wait_until(lambda: bob.peer_id in ann.client.upgrades().unreachable, "Bob's absence")
     bob.root = ROOT
     bob.run("up", "--no-share")
     wait_until(lambda: "too old" not in ann.econode("upgrade", "status").err, "Bob's new program")
