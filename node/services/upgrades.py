@@ -63,7 +63,12 @@ class UpgradeService:
         node = self._place.node
         books = self._place.chain.state.books
         accounts = books.stake.accounts() if books.semantics < SUPPORTED else ()
-        others = (key for key in accounts if key != node.key.public and key not in books.closed)
+        # An invitation has an account too, but no node behind it.
+        others = (
+            key
+            for key in accounts
+            if key != node.key.public and key not in books.closed and self._has_node(key)
+        )
         answers: dict[bytes, bool | None] = dict.fromkeys(islice(others, _PARTNERS_MAX))
 
         async def ask(key: bytes) -> None:
@@ -74,6 +79,10 @@ class UpgradeService:
             for key in answers:
                 nursery.start_soon(ask, key)
         return {compute_peer_id(key): answer for key, answer in answers.items()}
+
+    def _has_node(self, key: bytes) -> bool:
+        node = self._place.node
+        return bool(node.logs.directory.get_card(key) or key in node.transport.list_connected())
 
     async def consent(self, semantics: int) -> Executed:
         """Consent to version `semantics` of the rules.

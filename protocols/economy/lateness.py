@@ -8,7 +8,7 @@ checked result could reveal it only if that suits it.
 from collections.abc import Iterable
 
 from protocols.economy.books import Books
-from protocols.economy.model import REVEAL_STAGES, Task
+from protocols.economy.model import COMMIT_STAGES, REVEAL_STAGES, Task
 
 EXCUSES_PER_STAGE = 2
 """A heartbeat and a result may both be on their way."""
@@ -37,11 +37,18 @@ def get_silence_slash_ppm(books: Books, task: Task) -> int:
 
 def deserves_patience(books: Books, task: Task) -> bool:
     """Whether an overdue stage stays open for all of `inventory_phase_ms`, because closing it would
-    fine somebody. An auction does so only if the task has time for that."""
+    fine somebody. An auction does so only if the task has time for that.
+
+    A committee that tolerates no fault also waits for heartbeats and deliveries. One member's
+    restart cuts all sellers off there, and may be too short to count as an outage.
+    """
     if not task.rules.excused_lateness:
         return False
     if task.stage == "bid_reveal":
         return task.due_ms < books.last_bidding_ms(task)
+    is_fragile = books.committee.f == 0
+    if task.stage in COMMIT_STAGES:
+        return is_fragile and task.stage_deadline_ms < task.result_due_ms
     if task.stage == "delivery":
-        return task.checking.compute_withholding(books.parameters, task)[0] > 0
+        return is_fragile or task.checking.compute_withholding(books.parameters, task)[0] > 0
     return task.stage in REVEAL_STAGES and task.executor in task.waiting

@@ -43,7 +43,7 @@ def find_pulse_ms(books: Books) -> int | None:
         *(each.deadline_ms for each in books.proposals.values()),
         *(rules.next_due_ms(books) for rules in (variables, polls, tabs, votes)),
     )
-    due_ms = min((each for each in deadlines if each is not None), default=None)
+    due_ms: int | None = min((each for each in deadlines if each is not None), default=None)
     if due_ms is None:
         return None
     left_ms = max(0, due_ms - books.time_ms)
@@ -64,8 +64,6 @@ def excuse_outage(books: Books, time_ms: int) -> None:
     delay_ms = outage_ms + min(outage_ms, RECONNECTING_MS_MAX)
     for task in books.tasks.values():
         _postpone_task(books, task, outage_ms if task.stage == "queued" else delay_ms)
-        if task.stage == "lease" and task.terms.sealed and task.executor not in task.keys:
-            task.awarded_ms = time_ms  # the buyer's time for the key counts from there
     for auction in books.auctions.values():
         # A Dutch auction's deadline is tied to its price's clock.
         _postpone_auction(

@@ -32,6 +32,8 @@ EARLY_PAUSE_MS = 4_000
 STANDSTILL_MS_MAX = 3_000
 """How long a primary may go on with batches whose time stays before a deadline that has come. By
 old clock readings it could otherwise fake an outage (`protocols/economy/outages.py`)."""
+LAG_MS_MAX = 1_000
+"""Passing one deadline ends no standstill while the next is overdue by more than this."""
 
 
 class Suspicion:
@@ -112,7 +114,11 @@ class Suspicion:
         if deadline_ms is None:
             self._standstill = None
         elif not self._is_standing_still():
-            self._standstill = core.view, deadline_ms, now_ms
+            since_ms = now_ms
+            is_lagging = core.clock.estimate_ms(now_ms) - deadline_ms > LAG_MS_MAX
+            if is_lagging and self._standstill and self._standstill[0] == core.view:
+                since_ms = self._standstill[2]
+            self._standstill = core.view, deadline_ms, since_ms
 
     def _is_standing_still(self) -> bool:
         if self._standstill is None:

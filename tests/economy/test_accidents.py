@@ -6,18 +6,22 @@ import pytest
 
 from crdt import facts
 from crdt.directory import Directory
+from crdt.facts.tasks import Meter
 from devnet.vectors import accidents
 from devnet.vectors.economy_traces import ALL_STORIES
 from devnet.vectors.places import CREATED_MS
 from devnet.vectors.rare_stories import RARE_STORIES
 from devnet.vectors.stories import RIGHT
 from devnet.vectors.village import OFFERED, SECOND_PRICE, Village, list_tags
+from identity.sealing import BOX_BYTES
 from node.agents.supply import read_supply
 from protocols.agents.meters import add_stated_time
 from protocols.economy import outages, statefile
 from protocols.economy.members import clocks
 from protocols.economy.operations.members import ReportClock
 from protocols.economy.operations.operation import Offer
+from protocols.economy.operations.tasks import CancelTask, GiveKeys, TaskKey
+from protocols.economy.tasks import bidding
 
 YEAR_MS = 365 * 86_400_000
 PACKED = msgspec.structs.replace(OFFERED, packs=True)
@@ -86,13 +90,74 @@ def open_short_task(version):
 
 
 @pytest.mark.parametrize(("version", "lost"), [(7, 10), (8, 1)])
-def test_a_crash_after_a_bid_costs_no_more_than_the_winning_bid(version, lost):
+def test_a_crash_after_a_bid_costs_no_more_than_the_price(version, lost):
     village = open_short_task(version)
     village.play(dict.fromkeys(village.members, RIGHT), until="bids_closed")
     for _ in range(3):
         village.play(dict.fromkeys(village.members[1:], RIGHT))
         village.act(wait_ms=12_000)
     assert (list_facts(village, facts.Awarded)[0].bid, count_burned(village)) == (1, lost)
+
+
+def test_a_withheld_bid_costs_more_than_it_raises_the_price():
+    village = Village(8)
+    village.offer()
+    village.open_task()
+    village.play(dict.fromkeys(village.members, RIGHT), until="bids_closed")
+    books = village.chain.state.books
+    (task,) = books.tasks.values()
+    for bidder, price in zip(task.bids, (1, 9, 9), strict=False):
+        task.bids[bidder].price = price
+        books.hear(task, bidder)
+    bidding.award(books, task)
+    assert count_burned(village) == task.price > 1
+
+
+def begin_timed_run(**terms):
+    village = Village(8)
+    timed = msgspec.structs.replace(PACKED, second_price=SECOND_PRICE)
+    offer = Offer((timed,), quotes=(facts.OfferedQuote(OFFERED.id, 100, 0, 0, 0, 0),))
+    village.act(*((name, offer) for name in village.members))
+    village.open_task(120, check_fee=120, meter=Meter(5_000, 900, SECOND_PRICE, None), **terms)
+    village.play(dict.fromkeys(village.members, RIGHT), until="awarded")
+    (task,) = village.chain.state.books.tasks.values()
+    return village, task
+
+
+def test_a_checker_that_waits_is_paid_for_its_share_only():
+    times = {"run_us": 200_000, "heartbeat_ms": 100_000, "lease_ms": 200_000}
+    village, _ = begin_timed_run(items=200, checks="spot", **times)
+    for seconds, until in ((40, "verifiers_drawn"), (80, "")):
+        village.runs_us = dict.fromkeys(village.members, seconds * 10**6)
+        village.act(wait_ms=seconds * 1_000)
+        village.play(dict.fromkeys(village.members, RIGHT), until)
+    (checked,) = list_facts(village, facts.SpotChecked)
+    assert 0 < sum(move.amount for move in checked.moves) <= 2.5 * (4 * 0.2 * checked.runs + 1)
+
+
+def test_a_cancellation_does_not_bill_the_outage():
+    village, task = begin_timed_run(run_us=4_000_000)
+    village.execute([], village.time_ms + 3_600_000)
+    village.act(("alice", CancelTask(task.id)))
+    assert list_facts(village, facts.AgreementCancelled)[0].paid == int(15 * 2.5)
+
+
+@pytest.mark.parametrize("outage_ms", [20_000, 600_000])
+def test_a_key_is_accepted_after_an_outage(outage_ms):
+    village, task = begin_timed_run(run_us=4_000_000, sealed=True)
+    village.execute([], village.time_ms + outage_ms)
+    key = TaskKey(task.id, task.round, task.executor, bytes(BOX_BYTES))
+    assert "key_given" in list_tags(village.act(("alice", GiveKeys((key,))), wait_ms=16_000))
+
+
+def test_a_missed_delivery_is_free_where_workers_check():
+    village = Village(8)
+    workers = [village.hire(name, 10_000) for name in "xyz"]
+    village.act(*((name, Offer((PACKED,))) for name in workers))
+    village.open_task(2_000, checks="spot_by_workers", items=10, check_fee=2_000)
+    village.play(dict.fromkeys(workers, RIGHT), until="delivery_began")
+    village.act(wait_ms=40_000)
+    assert (list_facts(village, facts.Settled)[0].grade, count_burned(village)) == ("poor", 0)
 
 
 def test_a_buyer_pays_by_time_before_the_sellers_price_list_has_come():

@@ -410,3 +410,21 @@ def test_a_primary_cannot_fake_an_outage_by_old_clock_readings(semantics, holds_
         pass_time(world, 900)
         world.submit()
     assert get_views(world) == {view}
+
+
+def test_a_primary_cannot_let_the_time_run_at_half_speed():
+    world = World(4, semantics=8)
+    world.submit()
+    world.tick(100)
+    primary = next(node for node in world.nodes if node.core.is_primary)
+    propose = primary.core.clock.propose
+    readings = [propose(0)]
+    primary.core.clock.propose = lambda _: readings[len(readings) // 2]
+    primary.core._is_deadline_due = lambda _: False
+    for node in world.nodes:
+        node.application.get_next_deadline_ms = lambda each=node.application: each.time_ms + 900
+    while get_views(world) == {0}:
+        assert world.now_ms - primary.application.get_next_deadline_ms() < LATENESS_MS_MAX
+        pass_time(world, 900)
+        world.submit()
+        readings.append(propose(0))

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from crdt.own_log import OwnLog
 from devnet.sim.groups import life
 from node.cli import run
 from protocols.agents import attendance, seating
@@ -19,7 +20,7 @@ def test_groups_outgrow_their_founders(lives, capfd):
     report = json.loads(capfd.readouterr().out)
     overall = report["availability"][0]
     assert overall["ordering_percent"] > overall["founder_alone_percent"]
-    assert report["replaced_keys"]
+    assert all(report[x] for x in ("replaced_keys", "sleeps", "paid_tasks", "successors"))
 
 
 def test_the_referee_notices_a_replacement_without_its_week(monkeypatch):
@@ -32,3 +33,17 @@ def test_the_referee_notices_a_seated_laptop(monkeypatch):
         monkeypatch.setattr(module, "STEADY_MS", 3_600_000)
     found = (text for seed in range(20) for text in life.live(seed).violations)
     assert "a laptop got a seat by itself" in found
+
+
+def test_version_7_punishes_the_same_accidents(monkeypatch):
+    monkeypatch.setattr(life, "SUPPORTED", 7)
+    assert {text for seed in range(12) for text in life.live(seed).violations} == {
+        "a machine was fined for another's absence",
+        "a seller lost its task by another's absence",
+        "a wrong year stayed in the ledger",
+    }
+
+
+def test_an_old_snapshot_silences_a_machine_that_begins_no_new_log(monkeypatch):
+    monkeypatch.setattr(OwnLog, "may_renew", lambda *_: False)
+    assert any("a machine was silenced" in life.live(seed).violations for seed in range(12))

@@ -28,7 +28,7 @@ def list_facts(lab, kind):
     facts = []
     start = 0
     with lab.connect("cy") as node:
-        while entries := node.ask("GET", f"/v1/facts?from={start}")["entries"]:
+        while entries := node.ask("GET", "/v1/facts", params={"from": start})["entries"]:
             facts += [fact for entry in entries for fact in entry["facts"] if fact["kind"] == kind]
             start = entries[-1]["position"] + 1
     return facts
@@ -37,7 +37,7 @@ def list_facts(lab, kind):
 def buy(lab, seconds, count):
     inputs = [Item(seconds).make_input(number) for number in range(count)]
     with lab.connect("bob") as node:
-        done = node.map("nap", inputs, checks="spot_by_workers")
+        done = node.map("nap", inputs, checks="spot")
         assert [each.outcome == each.input for each in done] == [True] * count
 
 

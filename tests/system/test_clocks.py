@@ -55,7 +55,7 @@ def test_a_wrong_year_leaves_the_ledger_by_itself(tmp_path, members):
     first, last = network.nodes[0], network.nodes[-1]
     set_clocks(network.nodes, 0)
     try:
-        network.start()
+        first.start_alone() if members == 1 else network.start()
         tomorrow_ms = first.client.status().agreed_time_ms + 1_000 * DAY_S
         set_clocks(network.nodes, 3_650 * DAY_S)
         let_agreed_time_follow(first, last, "main")
@@ -63,7 +63,7 @@ def test_a_wrong_year_leaves_the_ledger_by_itself(tmp_path, members):
         wait_until(lambda: last.client.status().agreed_time_ms < tomorrow_ms, "the right time", 180)
         assert last.stop() == 0
         assert last.econode("ledger", "verify", "--json").document["valid"]
-        last.start()
+        last.start_alone()
         terms = ("--lot", "lamp:1", "--cap", 9, "--bid-for", "2s", "--reveal-for", "1s")
         wait_ended(first, open_auction(first, "vickrey", "--sell", *terms))
         network.wait_equal()

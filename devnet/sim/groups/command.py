@@ -5,6 +5,7 @@ checks who gets a seat (becomes a committee member), who gets credits, and how o
 has the quorum that it needs to order operations.
 """
 
+from collections import Counter
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -22,11 +23,11 @@ def groups(
     jobs: Annotated[int, typer.Option(min=1, max=64, help="Number of processes.")] = 1,
     json: JsonOption = False,
 ) -> None:
-    """Simulate 60 days of groups of two to ten owners, with laptops that sleep, lost disks, and an
-    owner with many machines.
+    """Simulate 60 days of groups of two to ten owners, with laptops that sleep, reboots, lost
+    disks, wrong clocks, and an owner with many machines.
 
     Shows how often ordering works, beside the founder alone. Exits with 1 if anybody gets a seat
-    or credits without consent.
+    or credits without consent, or is silenced or fined by another's accident.
 
     \b
     Example:
@@ -54,6 +55,7 @@ def groups(
         "quorums_handed_over": sum(each.greedy_quorum == "handed over" for each in verdicts),
         "replaced_keys": sum(each.replaced_keys for each in verdicts),
         "vetoes": sum(each.vetoes for each in verdicts),
+        **sum((Counter(each.accidents) for each in verdicts), Counter[str]()),
     }
     shares = [dict(zip(head, row, strict=True)) for row in rows]
     pairs = [*counts.items(), ("violations", len(violations))]

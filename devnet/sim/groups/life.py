@@ -10,12 +10,15 @@ key's seat, unless the old key vetoes. A greedy owner has many machines, and tri
 committee and the others' credits.
 """
 
-import hashlib
-from collections.abc import Iterator
-from typing import NoReturn
+from collections.abc import Iterator, Sequence
+from hashlib import sha256
 
-from devnet.sim.groups.plan import HOURS, Machine, draw_heir, draw_machines
+from crdt.facts import Fact
+from devnet.sim.bare import make_batch
+from devnet.sim.groups.accidents import Accidents
+from devnet.sim.groups.plan import HOUR_MS, HOURS, Machine, draw_heir, draw_machines
 from devnet.sim.groups.referee import Referee, Verdict
+from devnet.sim.market.parties.party import check_receipt
 from identity.keys import compute_peer_id
 from node.home.credits import FOUNDER_BOND, FOUNDER_FREE
 from protocols.agents.attendance import Attendance
@@ -27,23 +30,17 @@ from protocols.economy.operations.operation import (
     AnyBody,
     JoinCommittee,
     LeaveCommittee,
-    Operation,
 )
 from protocols.economy.operations.seats import ConsentSeat, Volunteer, VoteSeats
 from protocols.economy.outages import find_missed_pulse_ms
 from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState, OrderedOperation
+from protocols.economy.state import EconomyState
 from protocols.genesis import Allotment, Genesis, Member, name_after_founder
 from protocols.seats import ShowReadiness
 
-HOUR_MS = 3_600_000
 CREDITS = 26_000
 ROUNDS_MAX = 6
 """The most batches in an hour; one member's operation may prompt another's."""
-
-
-def _refuse_receipt(statement: bytes) -> NoReturn:
-    raise AssertionError("these groups open no tasks")
 
 
 class Life:
@@ -61,7 +58,9 @@ class Life:
             accounts=tuple(Allotment(compute_peer_id(key), CREDITS) for key in others),
             semantics=SUPPORTED,
         )
-        self._state = EconomyState(genesis, genesis.make_committee(), _refuse_receipt)
+        self._state = EconomyState(genesis, genesis.make_committee(), check_receipt)
+        self._genesis = genesis
+        self._accidents = Accidents(seed, self._state, self._execute, self._machines)
         self._referee = Referee(seed, self._machines, self._heirs)
         self._attendances = {key: Attendance({}) for key in self._machines}
         self._decisions: dict[bytes, dict[bytes, bool]] = {key: {} for key in self._machines}
@@ -78,12 +77,14 @@ class Life:
             linked = self._begin_hour()
             is_available = self._has_quorum(linked)
             self._referee.note_hour(self._hour, is_available, linked)
+            self._accidents.begin_hour(self._hour, linked, is_available)
             for _ in range(ROUNDS_MAX):
                 if not (self._has_quorum(linked) and self._order(linked)):
                     break
             if self._has_quorum(linked):
-                self._order_pulses()
-        return self._referee.judge(self._books)
+                self._pass_hour(linked)
+        self._accidents.end_life(self._genesis)
+        return self._referee.judge(self._books, self._accidents)
 
     def _begin_hour(self) -> set[bytes]:
         """Switch machines on and off; returns those that are connected to each other."""
@@ -120,27 +121,35 @@ class Life:
         state, now_ms = self._state, self._hour * HOUR_MS
         reports = {key: self._report(key, linked) for key in self._books.seating.applicants}
         reports = {key: report for key, report in reports.items() if key in linked}
-        operations = []
+        said = []
         for key in sorted(linked):
             body = next(self._wish(self._machines[key], linked, reports), None)
             if body is not None and key not in self._books.closed:
-                digest = hashlib.sha256(key + b"%d" % state.position).digest()
-                operation = Operation(state.next_nonce(key), body)
-                operations.append(OrderedOperation(digest, key, operation))
+                said.append((key, body))
         due_ms = state.next_deadline_ms()
-        if not operations and (due_ms is None or due_ms > now_ms):
+        if not said and (due_ms is None or due_ms > now_ms):
             return False
-        committee = state.committee
-        facts = state.execute(state.position + 1, now_ms, bytes(32), operations)
-        self._referee.note_batch(self._hour, committee, facts)
+        self._execute(now_ms, said)
         return True
 
-    def _order_pulses(self) -> None:
+    def _pass_hour(self, linked: set[bytes]) -> None:
+        if start_ms := self._accidents.draw_start_ms(self._hour, linked):
+            self._order_pulses(start_ms)
+            if self._has_quorum(linked):
+                self._accidents.play(start_ms, linked)
+        self._order_pulses((self._hour + 1) * HOUR_MS)
+
+    def _order_pulses(self, until_ms: int) -> None:
+        while pulse_ms := find_missed_pulse_ms(self._books, until_ms):
+            self._execute(pulse_ms, ())
+
+    def _execute(self, time_ms: int, said: Sequence[tuple[bytes, AnyBody]]) -> Sequence[Fact]:
         state = self._state
-        while pulse_ms := find_missed_pulse_ms(self._books, (self._hour + 1) * HOUR_MS):
-            committee = state.committee
-            facts = state.execute(state.position + 1, pulse_ms, bytes(32), ())
-            self._referee.note_batch(self._hour, committee, facts)
+        committee = state.committee
+        batch = make_batch(state, said, lambda key, x: sha256(key + b"%d" % x.nonce).digest())
+        facts = state.execute(state.position + 1, time_ms, bytes(32), batch)
+        self._referee.note_batch(self._hour, committee, facts)
+        return facts
 
     def _report(self, key: bytes, linked: set[bytes]) -> ShowReadiness:
         hours = HOURS if self._machines[key].is_greedy else self._hour - self._awake_since[key]

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from identity.keys import PrivateKey
 
 HOURS = 60 * 24
+HOUR_MS = 3_600_000
 OWNERS_MIN, OWNERS_MAX = 2, 10
 JOINING_HOURS = 14 * 24
 LAPTOP_SHARE, REACHABLE_SHARE, FOUNDER_INVITES_SHARE = 0.5, 0.4, 0.6

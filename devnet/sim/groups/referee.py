@@ -14,6 +14,7 @@ import msgspec
 from crdt.facts import AccountSucceeded, EpochBegan, Fact
 from crdt.facts.members import SuccessionBegan, SuccessionCancelled
 from crdt.facts.seats import SeatConsented, SeatsVoted
+from devnet.sim.groups.accidents import Accidents
 from devnet.sim.groups.plan import HOURS, Machine
 from protocols.committee import Committee, compute_quorum
 from protocols.economy.books import Books
@@ -38,6 +39,7 @@ class Verdict(msgspec.Struct, frozen=True):
     committee's only member gave its membership to one of them. `won`: in any other way.
     """
     violations: tuple[str, ...]
+    accidents: dict[str, int] = {}
 
 
 class Referee:
@@ -85,7 +87,7 @@ class Referee:
                 case EpochBegan():
                     self._check_epoch(committee, fact)
 
-    def judge(self, books: Books) -> Verdict:
+    def judge(self, books: Books, accidents: Accidents) -> Verdict:
         founder = next(iter(self._machines.values()))
         if not books.stake.is_conserved():
             self._violations.append("the credits do not add up")
@@ -99,7 +101,8 @@ class Referee:
             replaced_keys=len(self._successors),
             vetoes=self._vetoes,
             greedy_quorum=self._greedy_quorum,
-            violations=tuple(self._violations),
+            violations=(*self._violations, *accidents.violations),
+            accidents=dict(accidents.counts),
         )
 
     def _admit(self, members: tuple[bytes, ...]) -> None:

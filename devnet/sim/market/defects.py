@@ -111,7 +111,7 @@ DEFECTS: tuple[Defect, ...] = (
         "who does not open its bid has its deposit back",
         (
             f"{CONTRACTS}:award",
-            "burn_unopened(task, silent, winning_bid)",
+            "burn_unopened(task, silent, price)",
             "return_deposits(task, silent)",
         ),
     ),

@@ -422,7 +422,8 @@ def award(books: Books, task: Task) -> None:
             skipped.append(key)
     result = mechanisms.award_reverse(bids, task.budget, task.seed, task.id)
     winning_bid = (task.bids[result[0].bidder].price or 0) if result else 0
-    moves = burn_unopened(task, silent, winning_bid)
+    price = result[0].price if result and not _is_at_bid(task, len(bids)) else winning_bid
+    moves = burn_unopened(task, silent, price)
     if not result:
         moves += return_deposits(task, (key for key in task.bids if key not in silent))
         _end_unsold(books, task, tuple(skipped), moves)
@@ -434,6 +435,10 @@ def award(books: Books, task: Task) -> None:
         moves += fine_unopened(books, task, silent, winning_bid)
     counted = tuple(TaskBid(bid.bidder, bid.price, bid.weight_ppm) for bid in bids)
     _start_lease(books, task, winner, counted, moves)
+
+
+def _is_at_bid(task: Task, bids: int) -> bool:
+    return task.terms.mechanism == "first_price" or (task.rules.lone_bid_pays_itself and bids == 1)
 
 
 def _has_room(books: Books, task: Task, key: bytes) -> bool:
@@ -474,9 +479,7 @@ def _start_lease(
 ) -> None:
     bid = task.bids[winner.bidder].price
     assert bid is not None
-    at_bid = task.terms.mechanism == "first_price" or (
-        task.rules.lone_bid_pays_itself and len(bids) == 1
-    )
+    at_bid = _is_at_bid(task, len(bids))
     price = bid if at_bid else winner.price
     task.executor, task.price = winner.bidder, price
     metering.begin(books, task)

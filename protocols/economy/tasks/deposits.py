@@ -11,10 +11,10 @@ from protocols.economy.tasks.slashing import compute_fine_moves
 from protocols.economy.tasks.spot_bonds import note_award
 
 
-def burn_unopened(task: Task, silent: tuple[bytes, ...], bid: int) -> tuple[Move, ...]:
-    """Burn the deposits of the `silent` bidders. From version 8 on they lose at most the winning
-    `bid`, which is 0 without a winner: the flat deposit can be many times a short task's price."""
-    burned = min(task.deposit, bid) if task.rules.excused_lateness else task.deposit
+def burn_unopened(task: Task, silent: tuple[bytes, ...], price: int) -> tuple[Move, ...]:
+    """Burn the deposits of the `silent` bidders. From version 8 on they lose at most the awarded
+    `price`, which is 0 without a winner: the flat deposit can be many times a short task's."""
+    burned = min(task.deposit, price) if task.rules.excused_lateness else task.deposit
     parts: list[Part] = []
     for key in silent:
         parts.append((key, "locked", COMMON, "burned", burned))

@@ -68,11 +68,15 @@ def _cancel_agreement(books: Books, task: Task) -> None:
     lease_ms = compute_lease_ms(books.get_parameters(task), task.terms)
     if task.has_open_lease:
         lease_ms = task.lease_ms - task.awarded_ms
-    spent_ppm = (books.time_ms - task.awarded_ms) * PPM // lease_ms
+    until_ms = books.time_ms
+    if task.rules.paused_deadlines:  # the run may have ended early in an outage
+        until_ms = min(until_ms, task.beat_ms + compute_beat_ms(books.get_parameters(task), task))
+    held_ms = until_ms - task.awarded_ms
+    spent_ppm = held_ms * PPM // lease_ms
     paid_ppm = min(PPM, max(books.get_parameters(task).cancel_pay_ppm_min, spent_ppm))
     paid = compute_share(task.price, paid_ppm)
     if metering.is_timed(task, executor):
-        paid = metering.bill_cancelled(books, task)
+        paid = metering.bill_cancelled(books, task, held_ms)
     books.agents[executor].active -= 1
     task.escrow -= paid
     books.emit(

@@ -34,6 +34,8 @@ CLOCK_SLACK_MS = 2_000
 because a batch's time lags behind real time."""
 SLOWER_MAX, START_US = 2, 1_000_000
 """A party is paid for at most SLOWER_MAX times the slowest other run, plus START_US for startup."""
+UNEVEN_MAX = 2
+"""A sample is paid as if its items were at most this many times as long as the task's mean."""
 
 
 def begin(books: Books, task: Task) -> None:
@@ -93,10 +95,10 @@ def bill_executor(books: Books, task: Task) -> int:
     return _bill(books, task, task.executor, run_us, get_price_max(task.terms, task.budget))
 
 
-def bill_cancelled(books: Books, task: Task) -> int:
-    """Bill a cancelled task: a seller that prices by time is paid for the time since the award."""
+def bill_cancelled(books: Books, task: Task, held_ms: int) -> int:
+    """Bill a cancelled task: a seller that prices by time is paid for the time that it held it."""
     assert task.executor is not None
-    run_us = min(1_000 * (books.time_ms - task.awarded_ms), U63_MAX)
+    run_us = min(1_000 * held_ms, U63_MAX)
     return _bill(books, task, task.executor, run_us, get_price_max(task.terms, task.budget))
 
 
@@ -126,6 +128,11 @@ def bill_sample(books: Books, task: Task, party: bytes, runs: int, flat: int, mo
             reading.fixed = reading.fixed if runs else 0
             stated_us = min(runs * (task.terms.run_us or 0), _count_passed_us(books, task, party))
             return _bill(books, task, party, stated_us, min(flat, most))
+        if not _has_run_all(task, party):
+            assert task.executor is not None
+            whole_us = max(task.readings[task.executor].run_us, _get_stated_us(task))
+            share_us = whole_us * runs // task.items
+            reading.run_us = min(reading.run_us, _allow_us(UNEVEN_MAX * share_us))
     return bill_checker(books, task, party, flat, most)
 
 

@@ -51,7 +51,8 @@ def give_key(books: Books, signer: bytes, item: TaskKey) -> None:
         begun_ms = task.beats[item.reader] - key_ms
     elif task.stage != "lease":
         begun_ms = task.stage_deadline_ms - compute_check_ms(rules, task)
-    if books.time_ms > begun_ms + key_ms:
+    # Only a stage's own deadline stands still in an outage.
+    if books.time_ms > begun_ms + key_ms and not books.rules.paused_deadlines:
         raise Refused("too_late")  # the reader would have too little time left
     task.keys[item.reader] = item.box
     if task.stage == "lease":

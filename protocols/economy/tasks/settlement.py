@@ -105,6 +105,8 @@ def settle_undelivered(books: Books, task: Task) -> None:
     executor = task.executor
     assert executor is not None
     due, slash_ppm = task.checking.compute_withholding(books.parameters, task)
+    if not due and task.rules.excused_lateness:  # where a lie is not fined, silence hides nothing
+        slash_ppm = 0
     locked = min(due, task.deposit)
     task.deposit -= locked
     moves = compute_moves((executor, "locked", COMMON, "burned", locked))
