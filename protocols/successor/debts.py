@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from identity.keys import PrivateKey
-from protocols.calls.accounts import ACCOUNT_TAB, Account
+from protocols.calls.accounts import ACCOUNT_TAB, Account, drop_lost_payments
 from protocols.calls.rates import MICRO
 from protocols.calls.tabs import Terms, Total
 from protocols.committee import Committee
@@ -26,7 +26,7 @@ def carry_debts(
 ) -> list[Account]:
     """The accounts of the node with `key` in the successor. `books` is the state that is taken
     over, and `totals` has the buyer and the latest total of each of the node's tabs."""
-    accounts = {(each.buyer, each.seller): each for each in debts}
+    accounts = {(each.buyer, each.seller): drop_lost_payments(each, books) for each in debts}
     for buyer, total in totals:
         pair = (buyer, total.seller)
         tab = books.tabs.get(*pair)

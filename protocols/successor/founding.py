@@ -30,6 +30,8 @@ _OWNED: tuple[Bucket, ...] = ("free", "bonded", "locked", "escrow")
 REVISION_GAP = 1 << 24
 """Cell revisions skip this many, since batches that the founder lacks may have given some out as
 fencing tokens."""
+CLOCK_TOLERANCE_MS = 600_000
+"""How far a genesis may be ahead of a follower's clock. Agreed time never falls below it."""
 
 
 class InvalidSuccessor(EconodeError):
@@ -78,11 +80,18 @@ def make_successor(
         raise InvalidSuccessor(f"the state does not fit into a genesis: {error}") from None
 
 
-def check_successor(offered: Genesis, former: Genesis, books: Books, head: bytes) -> None:
+def check_successor(
+    offered: Genesis, former: Genesis, books: Books, head: bytes, now_ms: int
+) -> None:
     """Raise InvalidSuccessor, naming a difference, unless `offered` follows from this state."""
     if (version := offered.get_semantics()) > SUPPORTED:
         raise InvalidSuccessor(
             f"expected rules up to version {SUPPORTED}, got {version}: upgrade Econode"
+        )
+    if (ahead_ms := offered.created_ms - now_ms) > CLOCK_TOLERANCE_MS:
+        raise InvalidSuccessor(
+            f"expected a founding time in the past, got one {ahead_ms // 60_000} minutes ahead of"
+            " this machine's clock: if that clock is right, another owner must found the successor"
         )
     founder = offered.get_member_keys()[0]
     address = offered.members[0].address
@@ -104,6 +113,23 @@ def compare_holdings(own: Books, offered: Books) -> dict[bytes, int]:
     changes = count_holdings(offered)
     changes.subtract(count_holdings(own))
     return {account: change for account, change in sorted(changes.items()) if change}
+
+
+def is_same_inheritance(former: Genesis, own: Books, offered: Books) -> bool:
+    """Whether two states give a successor the same genesis and debts, and have the same bans."""
+
+    def summarize(books: Books) -> tuple[object, ...]:
+        carried = replace(_carry(former, books, b"", b""), position=0)
+        holdings = dict(count_holdings(books))
+        tabs = {(tab.buyer, tab.seller): tab for tab in books.tabs}
+        return carried, holdings, books.parameters, tabs, list_banned(books)
+
+    return summarize(own) == summarize(offered)
+
+
+def list_banned(books: Books) -> list[bytes]:
+    """The banned accounts. A successor does not take over their bans."""
+    return sorted(filter(books.is_banned, books.agents))
 
 
 def _list_free(genesis: Genesis) -> dict[str, int]:

@@ -11,6 +11,7 @@ import msgspec
 
 from identity import schema
 from identity.envelope import Statement
+from identity.errors import InvalidCertificate
 from protocols.committee import Committee
 from protocols.economy.chain import Chain
 from protocols.economy.operations.receipts import check_receipt
@@ -21,7 +22,7 @@ from protocols.messages import CommittedBatch, compute_batch_digest
 from protocols.pbft.proof import check_commit_proof
 from protocols.proof_file import unwrap, wrap
 from protocols.requests import parse_request
-from protocols.successor.founding import InvalidSuccessor, check_successor, compare_holdings
+from protocols.successor.founding import InvalidSuccessor, check_successor, is_same_inheritance
 
 FORMAT = "econode/successor"
 VERSION = 1
@@ -47,11 +48,20 @@ class SuccessorOffer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 class History(NamedTuple):
     """A proven state, with the last entries' hashes by position. `committees` has the members of
-    each epoch up to those who certified the snapshot."""
+    each epoch."""
 
     chain: Chain
     committees: dict[int, Committee]
     heads: dict[int, bytes]
+    proof: FinalProof
+    genesis: Genesis
+
+    def compute_digest(self, position: int) -> bytes:
+        """The digest of the state at one of the positions in `heads`."""
+        if position == self.chain.get_position():
+            return self.chain.compute_state_digest()
+        shorter = FinalProof(self.proof.snapshot, self.proof.batches[: position - min(self.heads)])
+        return replay_proof(shorter, self.genesis).chain.compute_state_digest()
 
 
 def encode_offer(genesis: Genesis, proof: FinalProof) -> bytes:
@@ -65,7 +75,7 @@ def decode_offer(data: bytes) -> tuple[Genesis, FinalProof]:
     return decode_genesis(offer.genesis), offer.proof
 
 
-def verify_offer(offered: Genesis, proof: FinalProof, former: Genesis) -> History:
+def verify_offer(offered: Genesis, proof: FinalProof, former: Genesis, now_ms: int) -> History:
     """Check that `offered` follows from a certified state of `former`. Raises InvalidBytes or
     InvalidSuccessor."""
     network = former.compute_network_id()
@@ -74,7 +84,7 @@ def verify_offer(offered: Genesis, proof: FinalProof, former: Genesis) -> Histor
         actual = named.network.hex()[:16] if named else "none"
         raise InvalidSuccessor(f"expected the predecessor {network.hex()[:16]}, got {actual}")
     history = replay_proof(proof, former)
-    check_successor(offered, former, history.chain.state.books, history.chain.get_head())
+    check_successor(offered, former, history.chain.state.books, history.chain.get_head(), now_ms)
     return history
 
 
@@ -89,29 +99,55 @@ def replay_proof(proof: FinalProof, genesis: Genesis) -> History:
         proven = verify_state(proof.snapshot, anchor, anchor.time_ms)
         committees |= {x.epoch: x for x, _ in follow_epochs(anchor, proof.snapshot.epochs)[1]}
         chain.load_state(proof.snapshot.state, proven.position, proven.head)
-    heads = {chain.get_position(): chain.get_head()}
-    for batch in proof.batches:
-        _execute(chain, batch)
+        _check_signers(proven.committee, chain)
+    heads = {}
+    for batch in (None, *proof.batches):
+        if batch is not None:
+            _execute(chain, batch)
         heads[chain.get_position()] = chain.get_head()
-    return History(chain, committees, heads)
+        committees[chain.get_committee().epoch] = chain.get_committee()
+    return History(chain, committees, heads, proof, genesis)
 
 
 def judge_history(own: History, offered: History) -> Standing:
-    """Compare an offered history with this node's. It is "outdated" if it lacks later changes of
-    credits or cells, and "conflicts" if it has other entries or members."""
-    if any(own.heads[at] != offered.heads[at] for at in own.heads.keys() & offered.heads.keys()):
+    """Compare an offered history with this node's. It "conflicts" if it has other entries, states
+    or members, and is "outdated" if it lacks later changes of what a successor takes over."""
+    shared = own.heads.keys() & offered.heads.keys()
+    if any(own.heads[at] != offered.heads[at] for at in shared) or not _held_office(own, offered):
+        return "conflicts"
+    # Neither heads nor COMMITs cover the state, so true batches may follow a false snapshot.
+    if shared and own.compute_digest(max(shared)) != offered.compute_digest(max(shared)):
         return "conflicts"
     mine = own.chain.state.books
     theirs = offered.chain.state.books
-    if mine.position > theirs.position:
-        is_same = list(mine.cells) == list(theirs.cells) and not compare_holdings(mine, theirs)
-        return "agrees" if is_same else "outdated"
-    if mine.position in offered.heads:
-        return "agrees"
-    # The snapshot is newer than this node's log, so the last members known here must vouch for it.
-    return (
-        "agrees" if offered.committees.get(mine.committee.epoch) == mine.committee else "conflicts"
-    )
+    if mine.position > theirs.position and not is_same_inheritance(own.genesis, mine, theirs):
+        return "outdated"
+    return "agrees"
+
+
+def _held_office(own: History, offered: History) -> bool:
+    """Whether the offer's signers were the members at its positions, as far as `own` knows."""
+    epochs = own.committees.keys() & offered.committees.keys()
+    if any(own.committees[epoch] != offered.committees[epoch] for epoch in epochs):
+        return False
+    known = own.chain.get_position()
+    if any(x.start <= known for x in offered.committees.values() if x.epoch not in epochs):
+        return False
+    end = offered.chain.get_position()
+    return all(x.start > end for x in own.committees.values() if x.epoch not in epochs)
+
+
+def _check_signers(signers: Committee, chain: Chain) -> None:
+    """Raise InvalidCertificate unless a snapshot lies in its signers' epoch, or ends that epoch."""
+    named = chain.get_committee()
+    position = chain.get_position()
+    is_within = named == signers and position >= signers.start
+    is_end = named.epoch == signers.epoch + 1 and position == named.start > signers.start
+    if not (is_within or is_end):
+        raise InvalidCertificate(
+            f"expected the members at position {position} to certify its state, got those of epoch"
+            f" {signers.epoch}"
+        )
 
 
 def _execute(chain: Chain, batch: CommittedBatch) -> None:

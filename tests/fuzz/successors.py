@@ -2,6 +2,8 @@
 
 from functools import cache
 
+from crdt.facts import EpochBegan
+from devnet.vectors.places import Seal
 from devnet.vectors.successors import make_predecessor
 from identity import schema
 from protocols.light_state import StateBundle
@@ -41,7 +43,11 @@ def prove(village, start=0, end=None, signers=3):
             digest=compute_batch_digest(step.time_ms, digests),
         )
         keys = [village.keys[name] for name in village.members[:signers]]
-        commits = tuple(village.seal(key, COMMIT_KIND, schema.encode(vote)) for key in keys)
+        epoch = sum(
+            isinstance(x, EpochBegan) for _, made in village.steps[: step.position] for x in made
+        )
+        where = (COMMIT_KIND, committee.network, committee.id, epoch)
+        commits = tuple(Seal(key, schema.encode(vote), *where).encode() for key in keys)
         batches.append(CommittedBatch(vote.seq, step.time_ms, step.operations, commits))
     return proof.FinalProof(snapshot, tuple(batches))
 
@@ -56,7 +62,7 @@ def found(village, name="m1"):
 
 def follow(payload: bytes) -> None:
     genesis, proven = proof.decode_offer(wrap(proof.FORMAT, proof.VERSION, payload))
-    proof.verify_offer(genesis, proven, get_village().genesis)
+    proof.verify_offer(genesis, proven, get_village().genesis, get_village().time_ms)
 
 
 def make_seeds() -> list[bytes]:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 _CHANGES_SHOWN = 20
 _OBJECTIONS = {
-    "outdated": "the successor lacks later changes of credits or cells in this node's ledger",
+    "outdated": "the successor lacks later changes of credits, cells or rules in this ledger",
     "conflicts": "the successor builds on another history than this node's ledger",
 }
 
@@ -129,20 +129,27 @@ def _review(home: "Home", offer: "Offer", accepts_differences: bool) -> None:
 
 
 def _move(home: "Home", offer: "Offer", is_confirmed: bool) -> None:
+    from identity.keys import compute_peer_id
     from node.features.successor import switch
-    from protocols.successor.founding import count_holdings
+    from protocols.successor.founding import count_holdings, list_banned
 
     key = home.load_key()
     books = offer.books
     risk = (
         f"the successor {offer.genesis.compute_network_id().hex()[:16]} goes on from position"
         f" {books.position}, of {tell_day(books.time_ms)}, where you have"
-        f" {count_holdings(books)[key.public]} credits. Its only member is"
+        f" {count_holdings(books)[key.public]} credits. It is dated"
+        f" {tell_day(offer.genesis.created_ms)}, and its only member is"
         f" {offer.genesis.members[0].peer}. Open tasks end and are refunded. This node leaves the"
         " former network, even if its members return."
     )
     if elsewhere := books.stake.get_total("transit"):
         risk += f" {elsewhere} credits in its other committees stay behind."
+    for peer in map(compute_peer_id, list_banned(books)):
+        hint(
+            f"a ban ends in the successor; to refuse that buyer: econode peers --block {peer}",
+            False,
+        )
     confirm(risk, "Move to the successor?", is_confirmed=is_confirmed)
     switch.begin(home, offer, key)
     switch.finish(home)

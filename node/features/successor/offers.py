@@ -61,7 +61,7 @@ def read_offer(home: Home, path: Path) -> Offer | None:
         genesis, proof = proofs.decode_offer(data)
         if genesis == former and genesis.get_predecessor():
             return None
-        history = proofs.verify_offer(genesis, proof, former)
+        history = proofs.verify_offer(genesis, proof, former, read_clock_ms())
     except (OSError, InvalidBytes, InvalidGenesis, InvalidSuccessor) as error:
         remedy = "nothing was changed; ask for the file that `econode successor found` wrote"
         raise Problem("invalid-successor", str(error), where=str(path), remedy=remedy) from None

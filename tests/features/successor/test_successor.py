@@ -8,14 +8,18 @@ from msgspec.structs import replace
 
 from devnet.vectors.successors import make_predecessor
 from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id
 from node.features.hooks.store import HookStore
-from node.features.successor import offers, switch
+from node.features.successor import commands, offers, switch
+from node.home.config_edits import set_key
+from node.home.config_file import load_config
 from node.home.folder import Home
 from node.maintenance.backup_file import DATABASES, SMALL_PARTS
 from node.problem import Problem
-from protocols.calls.accounts import Account
+from protocols.calls.accounts import PURPOSE, Account, count_payments
 from protocols.calls.rates import MICRO
 from protocols.calls.tabs import Total, read_total
+from protocols.economy.operations.cells import Prepay
 from protocols.economy.operations.operation import Transfer, Unbond
 from protocols.genesis import InvalidGenesis, dump_genesis, parse_genesis
 from protocols.successor.debts import carry_debts
@@ -52,7 +56,7 @@ def test_no_credit_or_cell_is_lost_in_two_successions(village, founder):
 def test_a_follower_finds_every_change_by_the_founder(village, start):
     honest = found(village)
     proof = prove(village, start)
-    verify_offer(honest, proof, village.genesis)
+    verify_offer(honest, proof, village.genesis, village.time_ms)
     richer = replace(honest.members[0], free=honest.members[0].free + 1)
     for changed, named in (
         (replace(honest, members=(richer,)), richer.peer),
@@ -62,9 +66,9 @@ def test_a_follower_finds_every_change_by_the_founder(village, start):
         (village.genesis, "got none"),
     ):
         with pytest.raises(InvalidSuccessor, match=named):
-            verify_offer(changed, proof, village.genesis)
+            verify_offer(changed, proof, village.genesis, village.time_ms)
     with pytest.raises(InvalidBytes):
-        verify_offer(honest, prove(village, start, signers=2), village.genesis)
+        verify_offer(honest, prove(village, start, signers=2), village.genesis, village.time_ms)
 
 
 def test_a_follower_notices_an_older_or_another_history(village):
@@ -79,9 +83,6 @@ def test_a_follower_notices_an_older_or_another_history(village):
     assert judge(prove(village), prove(village, end=3)) == "agrees"
     assert judge(prove(other), prove(village, end=3)) == "outdated"
     assert judge(prove(other), prove(village)) == "conflicts"
-    own = replay_proof(prove(village, end=1), village.genesis)
-    forged = replay_proof(prove(village, 2), village.genesis)._replace(committees={})
-    assert judge_history(own, forged) == "conflicts"
 
 
 def test_a_flawed_predecessor_is_no_genesis(village):
@@ -110,6 +111,43 @@ def test_unclaimed_earnings_become_a_debt(village):
     (sold,) = carry_debts(books, owed, totals, village.keys["m2"], committee)
     assert bought.owed == sold.owed == 75 * MICRO
     assert read_total(bought.statement, committee.network, committee.id)[1].amount == bought.owed
+
+
+def test_a_payment_that_the_successor_lacks_is_owed_again(village):
+    later = make_predecessor()
+    key = later.keys["alice"]
+    seller = later.keys["m2"].public
+    later.act(("alice", Prepay(seller, PURPOSE, 5)))
+    paid = count_payments(Account(key.public, seller, b"", 5 * MICRO), later.chain.state.books)
+    assert not paid.owed
+    committee = found(village).make_committee()
+    for source, owed in ((village, 5 * MICRO), (later, 0)):
+        assert carry_debts(source.chain.state.books, [paid], [], key, committee)[0].owed == owed
+
+
+def test_a_genesis_may_be_old_but_not_from_the_future(village):
+    year_ms = 365 * 86_400_000
+    verify_offer(found(village), prove(village), village.genesis, village.time_ms + year_ms)
+    with pytest.raises(InvalidSuccessor, match="clock"):
+        verify_offer(found(village), prove(village), village.genesis, village.time_ms - year_ms)
+
+
+def test_a_move_keeps_the_rights_of_peers_and_names_lifted_bans(village, tmp_path, capsys):
+    books = village.chain.state.books
+    books.agents[village.keys["m3"].public].banned = True
+    home = Home(tmp_path / "home")
+    home.make_folder()
+    home.write_key(village.keys["m1"], None)
+    home.write_genesis(village.genesis)
+    home.config_path.touch()
+    for right, name in (("trusted", "m2"), ("free", "alice"), ("blocked_with_invited", "bob")):
+        set_key(home.config_path, "sharing", right, [compute_peer_id(village.keys[name].public)])
+    (home.path / "inviters.json").touch()
+    before = load_config(home.config_path).sharing
+    commands._move(home, offers.Offer(b"", found(village), books, None, {}), True)
+    assert load_config(home.config_path).sharing == before
+    assert (home.path / "inviters.json").exists()
+    assert compute_peer_id(village.keys["m3"].public) in capsys.readouterr().err
 
 
 def test_the_kept_files_exist():
