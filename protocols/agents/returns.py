@@ -1,7 +1,7 @@
 """Plans the return flow: each day a seller pays back a share of its surplus with each buyer.
 
 The surplus with a partner is what the partner has paid for work, less what it was paid for work,
-less the returns so far. It depends only on credits that were paid, so more keys bring no more.
+less the returns so far. No key gets back more than it has paid.
 Returns are `prepay` operations, whose sums the ledger keeps: a node whose files go back to an old
 copy still knows what it has returned.
 """
@@ -60,6 +60,22 @@ def compute_surpluses(books: Books, me: bytes, earned: Mapping[bytes, int]) -> d
 def _count_prepaid(books: Books, payer: bytes, to: bytes) -> int:
     purposes = (PURPOSE, accounts.PURPOSE, tabs.PURPOSE)
     return sum(count_prepaid(books.cells, payer, to, each) % SERIES_UNIT for each in purposes)
+
+
+def discount_received(
+    books: Books, me: bytes, earned: dict[bytes, int], seen: Mapping[bytes, int]
+) -> dict[bytes, int]:
+    """Lower `earned`, so that the returns received beyond the sums `seen` only offset a deficit.
+    The rest repays purchases that the count lacks. Returns the next call's `seen`.
+
+    Earlier returns are left alone, so that a buyer which begins to sell returns its earnings.
+    """
+    received = {}
+    for partner, surplus in compute_surpluses(books, me, earned).items():
+        if total := count_returned(books, partner, me):
+            received[partner] = total
+            earned[partner] -= max(0, min(surplus, total - seen.get(partner, 0)))
+    return received
 
 
 def restore_pruned(books: Books, me: bytes, earned: dict[bytes, int]) -> None:

@@ -25,6 +25,7 @@ FILE_BYTES_MAX = 1 << 20
 _POLL_SECONDS = 300.0
 _FACTS_AT_ONCE = 200
 _LOSS = "earnings are counted again from the ledger, and the default share applies"
+_Sums = Annotated[tuple[tuple[Key, int], ...], msgspec.Meta(max_length=returns.PARTNERS_MAX)]
 
 
 class _File(msgspec.Struct, frozen=True):
@@ -36,9 +37,9 @@ class _File(msgspec.Struct, frozen=True):
     network: bytes = b""
     position: U63 = 0
     head: bytes = b""
-    earned: Annotated[
-        tuple[tuple[Key, int], ...], msgspec.Meta(max_length=returns.PARTNERS_MAX)
-    ] = ()
+    earned: _Sums = ()
+    received: _Sums = ()
+    """The returns from each partner that `earned` takes into account."""
 
 
 class ReturnFlow:
@@ -127,9 +128,16 @@ class ReturnFlow:
                 if row.position <= end:
                     returns.count_work(earned, load_own_fact(row.data), self._me)
             after = (rows[-1].position, rows[-1].item)
-        if any(last > record.position for _, last in await ledger.read_gaps(place.id)):
-            returns.restore_pruned(place.chain.state.books, self._me, earned)
-        return replace(record, position=end, head=head, earned=tuple(earned.items()))
+        is_pruned = any(last > record.position for _, last in await ledger.read_gaps(place.id))
+        lacks_predecessor = (
+            not (record.position or record.earned) and self._node.genesis.get_predecessor()
+        )
+        books = place.chain.state.books
+        if is_pruned or lacks_predecessor:
+            returns.restore_pruned(books, self._me, earned)
+        received = returns.discount_received(books, self._me, earned, dict(record.received))
+        record = replace(record, earned=tuple(earned.items()), received=tuple(received.items()))
+        return replace(record, position=end, head=head)
 
     async def _fit_to_log(self, record: _File, end: int) -> _File:
         """Drop earnings that were counted in a history which the ledger has given up. Those of a
@@ -139,7 +147,7 @@ class ReturnFlow:
             return replace(record, network=node.network, position=0)
         head = await node.ledger.get_entry_hash(node.main_id, record.position)
         if record.position > end or head not in (None, record.head):
-            return replace(record, position=0, earned=())
+            return replace(record, position=0, earned=(), received=())
         return record
 
     def _get_share(self, record: _File) -> int:

@@ -6,6 +6,7 @@ from devnet.sim.friends import EVEN, UNEVEN, Pool, live_year
 from devnet.sim.market.years import Village
 from node.home.credits import FOUNDER_FREE, POOL_INVITED, POOL_RETURN_PPM, limit_invitation
 from protocols.agents import returns
+from protocols.economy.operations.cells import Prepay
 from protocols.economy.operations.operation import Transfer
 
 
@@ -75,6 +76,25 @@ def test_an_old_or_pruned_count_returns_nothing_twice_and_goes_on():
     returns.restore_pruned(pool.state.books, seller.public, old)
     pool.buy(pool.founder, seller, 50_000)
     assert plan(pool, seller) == 1_000
+
+
+@pytest.mark.parametrize("is_recounted", [False, True])
+def test_a_buyer_returns_nothing_until_it_sells(is_recounted):
+    pool = Pool()
+    seller = pool.invite("seller")
+    buyer = pool.invite("buyer")
+    pool.buy(buyer, seller, 1_000_000)
+    earned = pool.earned[buyer.public]
+    if is_recounted:
+        earned.clear()
+    seen = {}
+    for _ in range(2):
+        pool.order(seller.public, Prepay(buyer.public, returns.PURPOSE, 500_000))
+        seen = returns.discount_received(pool.state.books, buyer.public, earned, seen)
+        assert plan(pool, buyer) == 0
+    pool.buy(seller, buyer, 100_000)
+    returns.discount_received(pool.state.books, buyer.public, earned, seen)
+    assert plan(pool, buyer) == 2_000
 
 
 def test_payments_for_tasks_count(monkeypatch):
