@@ -55,7 +55,12 @@ async def test_two_connections_of_one_process_are_no_copy():
     async with running(peer, node):
         await node._host.dial(peer.public_key, address_of(peer).multiaddr)
         await peer._host.dial(node.public_key, address_of(node).multiaddr)
-        await until(peer.copies._list_multiple)
-        (connections,) = peer.copies._list_multiple()
-        assert await peer.copies._compare(connections) is False
+
+        async def is_compared():
+            # A connection that the other side has not yet taken up gives no verdict.
+            verdicts = [await peer.copies._compare(x) for x in peer.copies._list_multiple()]
+            assert True not in verdicts
+            return False in verdicts
+
+        await until(is_compared)
         assert not node.copies.list_alarms()
