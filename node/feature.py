@@ -8,14 +8,18 @@ must start quickly, so it does not load that module. The folder's `routes.py`, `
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, cached_property
 from typing import Any, Literal, Protocol
 
 from node.features import import_from_features
 from node.home.folder import Home
+from node.ledger.operations import has_gap
 from node.place import NodeContext, Place
 from node.routes.route import Route
 from node.service_set import ServiceSet
+from protocols.economy.model import compute_task_id
+
+_NONCES_SEARCHED = 65_536
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +46,7 @@ class Socket:
     serve: Callable[[ServiceSet, Any, Any, Any], Awaitable[None]]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Cut:
     """The loss of a committee's history from `position` on. Another history will reuse its
     positions, nonces, task ids, tab numbers and cell revisions.
@@ -57,8 +61,24 @@ class Cut:
 
     @property
     def is_exact(self) -> bool:
-        """Whether the committee's state is that just before `position`, and not an earlier one."""
+        """Whether the committee's state is that just before `position`, and not an earlier one.
+        If it is not, an exact cut follows once the node has fetched the other history."""
         return self.place.chain.get_position() + 1 >= self.position
+
+    async def is_log_whole(self) -> bool:
+        """Whether the log has no gaps, so that a task which it lacks was never opened."""
+        return not await has_gap(self.place.node.ledger, self.place.id, 0)
+
+    @cached_property
+    def unused_task_ids(self) -> frozenset[bytes]:
+        """The id of the first task of each of this node's next operations. A recorded task with
+        such an id is lost, which this shows even without the log."""
+        node = self.place.node
+        first = self.place.chain.get_next_nonce(node.key.public)
+        return frozenset(
+            compute_task_id(node.network, self.place.id, node.key.public, nonce, 0)
+            for nonce in range(first, first + _NONCES_SEARCHED)
+        )
 
 
 class Rewinder(Protocol):

@@ -26,7 +26,7 @@ from node.problem import Problem
 from node.routes.route import Replay
 from node.routes.table import find_route
 from node.schemas.answer import CHANGES, KEY_HEADER, TEMPORARY
-from node.schemas.kept import KeptAnswer, make_done
+from node.schemas.kept import BEGUN, NOTHING_BEGUN, KeptAnswer, make_done
 from node.services.once import ASKED, Asked, Begun, explain_unknown
 from protocols.bounded import put_newest
 
@@ -34,12 +34,6 @@ KEY_CHARS_MAX = 128
 SECRETS_KEPT_MAX = 64
 UNFINISHED = 504
 """The HTTP status of an unfinished request, which continues when the client repeats it."""
-NOTHING_BEGUN, BEGUN = "nothing-begun", "begun"
-"""Until a request's response is stored, the `media` field of its record holds one of these markers.
-They say whether the request has led to a committee operation yet.
-
-Older releases, which did not record progress, left that field empty.
-"""
 _KEY = re.compile(rf'"?([A-Za-z0-9._:-]{{1,{KEY_CHARS_MAX}}})"?', re.ASCII)
 
 

@@ -26,6 +26,7 @@ from node.ledger.rebuild import CUT_BACK
 from node.ledger.rows import decode_list
 from node.machine.clock import read_clock_ms
 from node.machine.json_files import write_json
+from node.maintenance.lost_answers import withdraw_answers
 from node.maintenance.restore import stop_own_work
 from node.problem import Problem
 from protocols.economy.operations.operation import decode_operation
@@ -147,7 +148,7 @@ def rejoin(home: Home, split: Split, loss: Loss) -> Path:
         votes.execute("PRAGMA synchronous = FULL")
         votes.execute("DELETE FROM rows WHERE committee = ?", (committee,))
     stop_own_work(home)
-    _cut_log(home.ledger_path, committee, position)
+    _cut_log(home.ledger_path, home.load_public_key(), committee, position)
     record = read_record(home.path).settle(split.committee, read_clock_ms())
     others = tuple(each for each in record.splits if each.committee != split.committee)
     source = Source(split.committee, split.position, split.peer)
@@ -156,7 +157,7 @@ def rejoin(home: Home, split: Split, loss: Loss) -> Path:
     return folder
 
 
-def _cut_log(path: Path, committee: bytes, position: int) -> None:
+def _cut_log(path: Path, me: bytes, committee: bytes, position: int) -> None:
     """Delete the committee's rows from `position` on, in one transaction.
 
     The triggers that keep the log append-only are dropped meanwhile. The derived tables are marked
@@ -165,6 +166,7 @@ def _cut_log(path: Path, committee: bytes, position: int) -> None:
     with closing(sqlite3.connect(path, isolation_level=None)) as ledger:
         ledger.execute("PRAGMA synchronous = FULL")
         ledger.execute("BEGIN IMMEDIATE")
+        withdraw_answers(ledger, me, committee, position)
         found = "SELECT name, sql FROM sqlite_schema WHERE type = 'trigger'"
         triggers = ledger.execute(found).fetchall()
         for name, _ in triggers:

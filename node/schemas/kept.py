@@ -18,6 +18,13 @@ LONG_ANSWERS_BYTES_MAX = 64 << 20
 
 Beyond it, the oldest responses are replaced by the error `done-already`; their keys stay.
 """
+NOTHING_BEGUN = "nothing-begun"
+BEGUN = "begun"
+"""Until a request's response is stored, the `media` field of its record holds one of these markers.
+They say whether the request has led to a committee operation yet.
+
+Older releases, which did not record progress, left that field empty.
+"""
 
 
 class KeptAnswer(msgspec.Struct, frozen=True):

@@ -70,7 +70,7 @@ class Debts:
 
     async def rewind(self, cut: Cut) -> None:
         """Count lost payments as owed again."""
-        if cut.is_main:
+        if cut.is_main and cut.is_exact:
             for account in list(self._file.records.values()):
                 self._file.put(accounts.drop_lost_payments(account, cut.place.chain.state.books))
             await self._file.sync()

@@ -122,7 +122,7 @@ class Totals:
     async def rewind(self, cut: Cut) -> None:
         """Drop the totals of lost tabs, which would supersede the tabs of the other history."""
         for pair, kept in list(self._kept.items()):
-            if cut.is_main and kept.tab > self.read_cover(*pair).tab:
+            if cut.is_main and cut.is_exact and kept.tab > self.read_cover(*pair).tab:
                 del self._kept[pair]
                 self._write(kept.slot, b"")
         with suppress(OSError):  # as in `run`

@@ -26,6 +26,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.services import once
+from node.services.trading import lacks_own_operations
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import OpenTasks
 from protocols.requests import parse_request
@@ -117,7 +118,7 @@ class Settling:
                     if each.committee == place.id and each.request not in job.record.undecided
                     if (id_ := bytes.fromhex(each.shown.id)) not in running
                 }
-                if ended and not place.seat.catch_up.is_behind():
+                if ended and not (place.seat.catch_up.is_behind() or lacks_own_operations(place)):
                     await place.flush()
                     path = self._node.home.ledger_path
                     found = await trio.to_thread.run_sync(read_ended, path, place.id, [*ended])
@@ -137,21 +138,30 @@ class Settling:
                 if begun.committee == cut.place.id and begun.position >= cut.position:
                     record.undecided[digest] = replace(begun, position=cut.position - 1)
                     self._store.put(record.id, record)
+            if not cut.is_exact:
+                return
+            lost = set[bytes]()
             after = 0
             while page := (await self._store.read_tasks(record.id, after, _REWOUND_AT_ONCE))[0]:
                 after = page[-1].number
                 for entry in page:
                     if entry.committee == cut.place.id and entry.request not in record.undecided:
-                        await self._rewind_task(job, entry, cut.place)
+                        if entry.request in lost or await self._is_lost(entry.shown, cut):
+                            lost.add(entry.request)
+                            self._rewind_task(job, entry, is_running=False)
+                        elif bytes.fromhex(entry.shown.id) in cut.place.chain.state.books.tasks:
+                            self._rewind_task(job, entry, is_running=True)
 
-    async def _rewind_task(self, job: Job, entry: Entry, place: Place) -> None:
+    async def _is_lost(self, task: JobTask, cut: Cut) -> bool:
+        place = cut.place
+        id_ = bytes.fromhex(task.id)
+        if id_ in place.chain.state.books.tasks or await self._node.ledger.get_task(place.id, id_):
+            return False
+        return await cut.is_log_whole() or id_ in cut.unused_task_ids
+
+    def _rewind_task(self, job: Job, entry: Entry, *, is_running: bool) -> None:
         record = job.record
         task = entry.shown
-        id_ = bytes.fromhex(task.id)
-        is_running = id_ in place.chain.state.books.tasks
-        ended_before = task.ended_ms is not None and task.ended_ms < place.chain.get_time_ms()
-        if not is_running and (ended_before or await self._node.ledger.get_task(place.id, id_)):
-            return
         record.paid -= task.paid
         if task.state == "settled":
             record.done -= task.items

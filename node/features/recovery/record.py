@@ -67,7 +67,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     """
     source: Source | None = None
     cuts: dict[CommitteeHex, U63] = {}
-    """For each committee that was rejoined since the last start: the position of the split. The
+    """For each committee that was rejoined: the position of the split. The
     home's other files are yet to be rewound to it.
     """
 

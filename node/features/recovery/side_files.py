@@ -1,13 +1,15 @@
 """Rewinds the home's other files when the ledger has lost its newest part for good.
 
 That is so at the first start after `econode ledger rejoin`, and when a committee's only member ends
-its wait after a restore. Any other restored node gets the same history back.
+its wait after a restore. Any other restored node gets the same history back. If `rejoin` had to cut
+shared history, too, the files are rewound again once the node has fetched the other history.
 """
 
 import logging
 import sqlite3
 from contextlib import closing
 
+import trio
 from msgspec.structs import replace
 
 from node.feature import Cut, Rewinder, load_features
@@ -15,12 +17,14 @@ from node.features.recovery.record import write_record
 from node.features.recovery.splits import Splits
 from node.grants.book import GrantBook
 from node.logger.lines import about
-from node.place import NodeContext
+from node.place import NodeContext, Place
 from node.problem import Problem
+from node.services.trading import CATCHING_UP, lacks_own_operations
 
 logger = logging.getLogger("econode.recovery")
 
 _A2A_FILE = "a2a.sqlite3"
+_POLL_SECONDS = 0.1
 
 
 class _A2aTasks:
@@ -29,13 +33,14 @@ class _A2aTasks:
     async def rewind(self, cut: Cut) -> None:
         node = cut.place.node
         path = node.home.path / _A2A_FILE
-        if not path.exists():
+        if not (cut.is_exact and path.exists()):
             return
+        is_log_whole = await cut.is_log_whole()
         with closing(sqlite3.connect(path)) as db, db:
             lost = []
             for (task,) in db.execute("SELECT task FROM tasks").fetchall():
                 rows = [await node.ledger.get_task(x, bytes.fromhex(task)) for x in [*node.places]]
-                if not any(rows):
+                if not any(rows) and (is_log_whole or bytes.fromhex(task) in cut.unused_task_ids):
                     lost.append((task,))
             db.executemany("DELETE FROM tasks WHERE task = ?", lost)
             running = [(id_.hex(),) for id_ in cut.place.chain.state.books.tasks]
@@ -58,6 +63,14 @@ class SideFiles:
         self._alarms: dict[str, str] = {}
         node.services.share(_A2aTasks())
         node.services.late_loads.append(self._finish_rejoin)
+        node.obstacles.append(self._explain)
+
+    async def run(self) -> None:
+        while self._get_cuts():
+            await trio.sleep(_POLL_SECONDS)
+            for place in filter(self._is_due, list(self._node.places.values())):
+                await self.rewind(Cut(place, place.chain.get_position() + 1))
+        await trio.sleep_forever()
 
     def list_alarms(self) -> list[str]:
         return list(self._alarms.values())
@@ -73,13 +86,36 @@ class SideFiles:
                     f" {cut.position}: {error}; stop the node, and move the file away"
                 )
                 logger.error("%s", self._alarms[name], extra=about("file_not_rewound", file=name))
+        if cut.is_exact:
+            self._forget_cut(cut.place.id.hex())
 
     async def _finish_rejoin(self) -> None:
-        splits = self._node.services[Splits]
-        if not splits.record.cuts:
-            return
-        for committee, position in splits.record.cuts.items():
+        for committee, position in self._get_cuts().items():
             if place := self._node.places.get(bytes.fromhex(committee)):
                 await self.rewind(Cut(place, position))
-        splits.record = replace(splits.record, cuts={})
-        write_record(self._node.home.path, splits.record)
+            else:
+                self._forget_cut(committee)
+
+    def _get_cuts(self) -> dict[str, int]:
+        return self._node.services[Splits].record.cuts
+
+    def _forget_cut(self, committee: str) -> None:
+        cuts = dict(self._get_cuts())
+        if cuts.pop(committee, None) is not None:
+            splits = self._node.services[Splits]
+            splits.record = replace(splits.record, cuts=cuts)
+            write_record(self._node.home.path, splits.record)
+
+    def _is_due(self, place: Place) -> bool:
+        """Whether the node has fetched the history for which its files were waiting."""
+        position = self._get_cuts().get(place.id.hex())
+        if position is None or lacks_own_operations(place):
+            return False
+        return Cut(place, position).is_exact
+
+    def _explain(self, place: Place) -> Problem | None:
+        """Hold back new operations, which would take the ids of lost tasks and tabs."""
+        if not self._is_due(place):
+            return None
+        detail = "this node has rejoined, and is rewinding its other files"
+        return Problem(CATCHING_UP, detail, remedy="try again", status=503)

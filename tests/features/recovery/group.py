@@ -4,6 +4,7 @@ import shutil
 from contextlib import asynccontextmanager
 
 import trio
+from msgspec.structs import replace
 
 from devnet.founding import found, write_home
 from devnet.manifest import choose_addresses
@@ -119,10 +120,10 @@ class Owner:
             restore_backup(backup, self.home, key=None, votes_are_current=lies, progress=ignore)
         shutil.rmtree(lost)
 
-    async def rejoin(self):
+    async def rejoin(self, **changes):
         """Give up this node's side of a split, and start again. Returns what was lost."""
         await self.stop()
-        split = find_split(self.home)
+        split = replace(find_split(self.home), **changes)
         loss = read_loss(self.home, split)
         rejoin(self.home, split, loss)
         await self.start()

@@ -4,9 +4,14 @@ A scene is a generator with three parts: what the owner does in the history that
 in the history that is lost, and what must hold afterwards.
 """
 
+import httpx
+import msgspec
+from starlette.responses import Response
+
 from crdt.facts import OfferedCapability, TaskTerms
 from econode.gateways.a2a_tasks import TaskBook
 from identity.keys import PrivateKey
+from node.api.idempotency import Idempotent
 from node.consensus.account import Account
 from node.features.calls.debts import Debts
 from node.features.calls.totals import Totals
@@ -19,11 +24,14 @@ from node.features.memory.keeper import Keeper
 from node.features.memory.schemas import SpaceOrder
 from node.features.memory.service import Memory
 from node.features.partners.usage import UsageBook
+from node.features.returns.service import ReturnFlow
 from node.features.sharing.blocking import Blocking
 from node.grants.book import GrantBook
 from node.grants.records import Hold
+from node.ledger.kept_answers import AnswerStore
 from node.schemas.tokens import TokenOrder
-from node.services.orders import order
+from node.services.orders import order, order_fact
+from protocols.agents import returns
 from protocols.calls import accounts
 from protocols.calls.rates import MICRO
 from protocols.economy.model import compute_task_id
@@ -36,8 +44,9 @@ from protocols.economy.operations.operation import (
     TaskSpec,
     Transfer,
 )
-from protocols.economy.operations.tabs import FundTab
+from protocols.economy.operations.tabs import ClaimTab, FundTab
 from protocols.submitter import Submitter
+from tests.waiting import until
 
 
 async def add_silent_seller(founder):
@@ -72,14 +81,21 @@ async def jobs(owner, _):
         await service.settling.record(job, owner.place, [b"m" * 16], ordered)
         return id_, job
 
+    ended, _ = await add_task()
+    await order(owner.place, CancelTask(ended))
     kept, _ = await add_task()
     yield
     _, job = await add_task()
     await order(owner.place, CancelTask(kept))
     await owner.node.services[Jobs].settling.settle(job)
     yield
-    tasks, _ = await owner.node.services[Jobs]._store.read_tasks(bytes(32), 0, 10)
-    assert [(each.shown.id, each.shown.state) for each in tasks] == [(kept.hex(), "open")]
+
+    async def is_rewound():
+        tasks, _ = await owner.node.services[Jobs]._store.read_tasks(bytes(32), 0, 10)
+        states = [(each.shown.id, each.shown.state) for each in tasks]
+        return states == [(ended.hex(), "cancelled"), (kept.hex(), "open")]
+
+    await until(is_rewound)
 
 
 async def a2a(owner, _):
@@ -113,23 +129,28 @@ async def grants(owner, _):
     book.hold([hold])
     yield
     book = owner.node.services[GrantBook]
-    assert not any(each.executed for each in book.holds.get(hold.operation, ()))
+    await until(lambda: not any(each.executed for each in book.holds.get(hold.operation, ())))
     assert not any(each.spent for each in book.list())
 
 
 async def totals(owner, other):
-    async def sign_total():
-        await order(owner.place, FundTab(other.key.public, 10))
+    async def sign_total(seller=other.key.public):
+        await order(owner.place, FundTab(seller, 10))
         service = owner.node.services[Totals]
-        pair = (owner.key.public, other.key.public)
+        pair = (owner.key.public, seller)
         terms = service.make_terms(*pair, service.read_cover(*pair).tab)
         assert service.get(terms) is None
         service.put(terms, terms.sign(owner.key, 1, MICRO))
         assert service.get(terms)
+        return terms
 
+    seller = PrivateKey.generate().public
+    await order(owner.place, Transfer(seller, 50))
+    shared = await sign_total(seller)
     yield
     await sign_total()
     yield
+    assert owner.node.services[Totals].get(shared)
     await sign_total()
 
 
@@ -143,7 +164,7 @@ async def debts(owner, other):
     yield
     await settle(5)
     yield
-    assert owner.node.services[Debts].get(*pair).paid == 2 * MICRO
+    await until(lambda: owner.node.services[Debts].get(*pair).paid == 2 * MICRO)
 
 
 async def hooks(owner, _):
@@ -170,10 +191,13 @@ async def memory(owner, _):
     yield
     await owner.node.services[Keeper].change(SpaceOrder("notes", notes_max=20))
     yield
-    await owner.node.services[Memory].tick()
-    space = owner.node.services[Memory].find("notes")
-    assert space.is_current
-    assert space.roster.notes_max == 10
+
+    async def is_rewound():
+        await owner.node.services[Memory].tick()
+        space = owner.node.services[Memory].find("notes")
+        return space.is_current and space.roster.notes_max == 10
+
+    await until(is_rewound)
 
 
 async def usage(owner, other):
@@ -195,6 +219,48 @@ async def inviters(owner, _):
     assert newcomer not in owner.node.services[Blocking]._payers
 
 
+async def idempotency_keys(owner, _):
+    payee = PrivateKey.generate().public
+
+    async def pay(amount):
+        async def app(*request):
+            done = await order_fact(owner.place, Transfer(payee, amount), bool)
+            await Response(msgspec.json.encode(done))(*request)
+
+        transport = httpx.ASGITransport(Idempotent(app, AnswerStore(owner.node.ledger)))
+        async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
+            assert (await client.post("/", headers={"Idempotency-Key": str(amount)})).is_success
+
+    await pay(100)
+    yield
+    await pay(20)
+    yield
+    for amount in (100, 20, 20):
+        await pay(amount)
+    assert owner.place.chain.state.stake.get(payee, "free") == 120
+
+
+async def recount(owner, other):
+    async def read_surplus():
+        flow = owner.node.services[ReturnFlow]
+        await flow._write(await flow._count(flow._read()))
+        return sum(each.surplus for each in (await flow.describe()).partners)
+
+    # The log has no purchase for this return, as after pruning or in a successor.
+    await order(other.place, Prepay(owner.key.public, returns.PURPOSE, 5_000))
+    yield
+    await order(other.place, FundTab(owner.key.public, 700))
+    service = other.node.services[Totals]
+    pair = (other.key.public, owner.key.public)
+    terms = service.make_terms(*pair, service.read_cover(*pair).tab)
+    await order(owner.place, ClaimTab(other.key.public, terms.sign(other.key, 1, 700 * MICRO)))
+    assert await read_surplus() > 0
+    yield
+    assert await read_surplus() == 0
+
+
+OTHER_SCENES = {"idempotency keys": idempotency_keys, "returns.json": recount}
+"""Scenes for records that follow the ledger without a rewinder."""
 SCENES = {
     "jobs.sqlite3": jobs,
     "a2a.sqlite3": a2a,

@@ -3,11 +3,13 @@
 import shutil
 
 import pytest
+import trio
 
+from node.feature import Cut
 from node.features.recovery.record import read_record
 from node.features.recovery.side_files import SideFiles, list_rewinders
 from tests.features.recovery.group import open_group, until
-from tests.features.recovery.side_files import SCENES, add_silent_seller
+from tests.features.recovery.side_files import OTHER_SCENES, SCENES, add_silent_seller
 
 pytestmark = [pytest.mark.trio, pytest.mark.usefixtures("brief_waits"), pytest.mark.timeout(600)]
 
@@ -17,21 +19,27 @@ async def play_next_part(scenes):
     for name, scene in scenes.items():
         try:
             await anext(scene, None)
-        except AssertionError as failure:
+        except (AssertionError, trio.TooSlowError) as failure:
             failures[name] = failure
     assert not failures, ", ".join(failures)
 
 
 @pytest.mark.parametrize(
-    "way", ["rejoin", "resume", pytest.param("restore", marks=pytest.mark.full)]
+    "way", ["rejoin", "refetch", "resume", pytest.param("restore", marks=pytest.mark.full)]
 )
-async def test_each_file_follows_the_ledger(tmp_path, way):
+async def test_each_file_follows_the_ledger(tmp_path, way, monkeypatch):
+    async def is_log_whole(_):
+        return False
+
+    rejoins = way in ("rejoin", "refetch")
+    if way == "refetch":  # as if the split lay in a pruned part of the log
+        monkeypatch.setattr(Cut, "is_log_whole", is_log_whole)
     async with open_group(tmp_path, bid_phase_ms=600_000) as group:
         ann = group.founder
         await add_silent_seller(ann)
         bob = await group.add("bob")
-        owner, other = (bob, ann) if way == "rejoin" else (ann, bob)
-        scenes = {name: scene(owner, other) for name, scene in SCENES.items()}
+        owner, other = (bob, ann) if rejoins else (ann, bob)
+        scenes = {name: scene(owner, other) for name, scene in (SCENES | OTHER_SCENES).items()}
         await play_next_part(scenes)
         await group.level()
         backup = await ann.back_up()
@@ -46,12 +54,12 @@ async def test_each_file_follows_the_ledger(tmp_path, way):
                     shutil.copy(path, ann.home.path)
         await ann.start()
         await ann.resume()
-        if way == "rejoin":
+        if rejoins:
             await ann.pay(bob, 1)
             await bob.start()
             await until(lambda: bob.code == "ledger-split", "Bob's alarm")
-            await bob.rejoin()
+            await bob.rejoin(is_first=way == "rejoin")
             await group.level()
+        await until(lambda: not read_record(owner.home.path).cuts, "the rewinding")
         await play_next_part(scenes)
         assert not owner.node.services[SideFiles].list_alarms()
-        assert not read_record(owner.home.path).cuts
