@@ -25,6 +25,7 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.schemas.refusals import Rejection, explain_refusal
+from node.services.trading import find_refusal, lacks_own_operations
 from protocols.economy.operations.operation import Transfer
 from protocols.submitter import Submitter
 
@@ -124,6 +125,8 @@ class InvitationBook:
         """Take back the credits of expired invitations, until cancelled."""
         while True:
             await await_beat(LOOK_SECONDS)
+            if lacks_own_operations(self._node.main) or find_refusal(self._node.main):
+                continue  # a lost return would count twice if it were repeated before `rewind`
             try:
                 for invitation in self.list():
                     if invitation.state == "expired":

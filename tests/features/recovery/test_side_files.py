@@ -1,19 +1,17 @@
 """Each feature says what becomes of its files when the ledger loses history."""
 
-from importlib import import_module
-
 import pytest
 
-from node.features import FEATURES
+from node.features import import_from_features
 from node.features.recovery.side_files import list_rewinders
 from tests.features.recovery.side_files import SCENES
 
 pytestmark = pytest.mark.registry
 
 
-@pytest.mark.parametrize("name", FEATURES)
-def test_each_file_is_rewound_or_has_a_reason_to_stay(name):
-    feature = import_module(f"node.features.{name}.feature").FEATURE
+@pytest.mark.parametrize("module", list(import_from_features("feature")), ids=lambda x: x.__name__)
+def test_each_file_is_rewound_or_has_a_reason_to_stay(module):
+    feature = module.FEATURE
     declared = {file for file, fate in feature.on_cut.items() if fate}
     assert declared == {*feature.files, *feature.databases}, "name each file in `Feature.on_cut`"
 

@@ -1,6 +1,7 @@
 """A home's files follow its ledger back, in each way in which that can lose history."""
 
 import shutil
+import traceback
 
 import pytest
 import trio
@@ -20,8 +21,8 @@ async def play_next_part(scenes):
         try:
             await anext(scene, None)
         except (AssertionError, trio.TooSlowError) as failure:
-            failures[name] = failure
-    assert not failures, ", ".join(failures)
+            failures[name] = "".join(traceback.format_exception(failure))
+    assert not failures, "\n".join(failures.values())
 
 
 @pytest.mark.parametrize(
