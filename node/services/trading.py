@@ -19,8 +19,8 @@ DIALLING_MS = 15_000
 """For this long after a start or a change of members, missing connections are no alarm."""
 _NAMED_MAX = 4
 _WAY_OUT = (
-    ". If the quorum is gone for good, go on with all credits and notes in a new network:"
-    " `econode successor found`"
+    ". If the quorum is gone for good, agree with the other owners on a new network: one runs"
+    " `econode successor found`, and the others `econode successor follow`"
 )
 
 

@@ -45,10 +45,12 @@ def test_a_run_goes_on_while_the_founder_reboots(lab):
     with ThreadPoolExecutor(1) as pool:
         job = pool.submit(buy, lab, 50, 1)
         wait_until(lambda: job.done() or list_facts(lab, "progressed"), "a heartbeat", 60)
-        lab.nodes["ann"].kill()
-        up_s = lab.type("cy", "status")["uptime_s"]
-        lab.wait("cy", lambda x: x.ask("GET", "/v1/status")["uptime_s"] > up_s + 25, "wait")
-        lab.start("ann", "up")
+        lab.nodes.pop("ann").kill()
+        try:
+            up_s = lab.type("cy", "status")["uptime_s"]
+            lab.wait("cy", lambda x: x.ask("GET", "/v1/status")["uptime_s"] > up_s + 25, "wait")
+        finally:
+            lab.start("ann", "up")
         job.result()
     assert list_facts(lab, "deadlines_postponed")
     assert {each["round"] for each in list_facts(lab, "awarded")} == {1}

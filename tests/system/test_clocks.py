@@ -59,7 +59,9 @@ def test_a_wrong_year_leaves_the_ledger_by_itself(tmp_path, members):
         tomorrow_ms = first.client.status().agreed_time_ms + 1_000 * DAY_S
         set_clocks(network.nodes, 3_650 * DAY_S)
         let_agreed_time_follow(first, last, "main")
+        assert first.econode("invite", "--credits", 20).code == 0
         set_clocks(network.nodes, 0)
+        assert any("ahead of this node's clock" in x for x in first.client.status().warnings)
         wait_until(lambda: last.client.status().agreed_time_ms < tomorrow_ms, "the right time", 180)
         assert last.stop() == 0
         assert last.econode("ledger", "verify", "--json").document["valid"]
@@ -67,6 +69,7 @@ def test_a_wrong_year_leaves_the_ledger_by_itself(tmp_path, members):
         terms = ("--lot", "lamp:1", "--cap", 9, "--bid-for", "2s", "--reveal-for", "1s")
         wait_ended(first, open_auction(first, "vickrey", "--sell", *terms))
         network.wait_equal()
+        assert '"open"' not in first.econode("invite", "list", "--json").out
         assert last.client.status().agreed_time_ms < tomorrow_ms
     finally:
         network.end()

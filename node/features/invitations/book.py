@@ -19,7 +19,7 @@ from identity.keys import PrivateKey
 from node.consensus.account import Account
 from node.feature import Cut
 from node.features.invitations.file import Kept, read_file, write_file
-from node.features.invitations.schemas import Invitation, State
+from node.features.invitations.schemas import DURATION_MS_MAX, Invitation, State
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.place import NodeContext
@@ -206,7 +206,9 @@ class InvitationBook:
         return "used" if self._node.main.chain.state.stake.has(account) else "unpaid"
 
     def _has_expired(self, expires_ms: int) -> bool:
-        return expires_ms <= self._node.main.estimate_agreed_ms()
+        left_ms = expires_ms - self._node.main.estimate_agreed_ms()
+        # One that was made in a wrong year would otherwise stay open for years.
+        return not 0 < left_ms <= 2 * DURATION_MS_MAX
 
     def _is_over(self, invitation: Invitation) -> bool:
         """Whether the invitation's account is empty, and will stay so."""

@@ -214,6 +214,9 @@ class Splits:
         lead = status.executed - place.chain.get_position()
         if lead == 0:
             return status.head != place.chain.get_head()
+        core = place.seat.core
+        if lead > 0 and core.is_member and core.committee.n == 1 and not core.memory.is_restored:
+            return True  # the only member's log grows by its own batches, even in a split
         is_stuck = known.seen_s - known.shared_s >= STUCK_SECONDS
         # Compare at once if this node is far behind: it would otherwise catch up by copying the
         # peer's state, and lose its own history without noticing the split.

@@ -22,7 +22,7 @@ from protocols.named_rules import SINCE
 
 FILE = "returns.json"
 FILE_BYTES_MAX = 1 << 20
-_POLL_SECONDS = 300.0
+_POLL_SECONDS = 60.0
 _FACTS_AT_ONCE = 200
 _LOSS = "earnings are counted again from the ledger, and the default share applies"
 _Sums = Annotated[tuple[tuple[Key, int], ...], msgspec.Meta(max_length=returns.PARTNERS_MAX)]
@@ -96,9 +96,13 @@ class ReturnFlow:
         async with self._turn:
             stored = self._read()
             share = self._get_share(stored)
-            if not share or not describe_trading(place).works or place.seat.catch_up.is_behind():
+            if not share or place.seat.catch_up.is_behind():
                 return
             record = await self._count(stored)
+            if not describe_trading(place).works:
+                if record != stored:  # a successor takes over only what is stored
+                    await self._write(record)
+                return
             today = self._read_day()
             days = 0 if record.day is None else today - record.day
             books = place.chain.state.books

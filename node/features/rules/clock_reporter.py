@@ -10,6 +10,7 @@ from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
 from node.place import Place
 from node.services.trading import find_refusal
+from node.text.quantities import render_duration
 from protocols.economy.members import clocks
 from protocols.economy.operations.members import ReportClock
 from protocols.step import Certified, Executed, Transferred
@@ -36,6 +37,16 @@ class ClockReporter:
                 self._place.account.try_submit(ReportClock(read_clock_ms()))
                 due_s = now_s + clocks.REPORT_MS / 1000
 
+    def list_warnings(self) -> list[str]:
+        lead_ms = self._place.chain.get_time_ms() - read_clock_ms()
+        if lead_ms < clocks.LEAD_MS_MIN:
+            return []
+        warning = (
+            f"the time of committee {self._place.name} is {render_duration(lead_ms)} ahead of this"
+            " node's clock: one of them is wrong; see `econode doctor`"
+        )
+        return [warning]
+
     def _is_wanted(self) -> bool:
         place = self._place
         books = place.chain.state.books
@@ -47,9 +58,9 @@ class ClockReporter:
         for fact in executed.facts:
             if type(fact) is TimeCorrected:
                 logger.warning(
-                    "the time of committee %s was %d days ahead, and its members have set it back",
+                    "the time of committee %s was %s ahead, and its members have set it back",
                     self._place.name,
-                    fact.lead_ms // 86_400_000,
+                    render_duration(fact.lead_ms),
                     extra=about("time_corrected"),
                 )
 

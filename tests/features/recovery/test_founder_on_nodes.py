@@ -187,6 +187,29 @@ async def test_going_on_without_a_partner_stops_only_that_partner(tmp_path):
 
 
 @pytest.mark.full
+async def test_an_old_copy_of_the_founder_stops_although_its_log_keeps_growing(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr("node.features.recovery.splits.STUCK_SECONDS", float("inf"))
+    async with open_group(tmp_path) as group:
+        ann, bob = group.founder, await group.add("bob")
+        await group.stop()
+        copy = shutil.copytree(ann.home.path, tmp_path / "copy")
+        await ann.start()
+        await bob.start()
+        for _ in range(10):
+            await ann.pay(bob, 5)
+        await group.level()
+        await group.stop()
+        shutil.rmtree(ann.home.path)
+        copy.rename(ann.home.path)
+        await ann.start()
+        await ann.pay(bob, 7)
+        await bob.start()
+        await until(lambda: ann.code == "ledger-split", "the founder stops")
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("decision", ["founder rejoins", "partner rejoins", "founder resumes"])
 async def test_an_old_copy_of_the_founders_home_stops_both_until_an_owner_decides(
     tmp_path, decision
