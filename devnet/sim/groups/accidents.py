@@ -103,7 +103,7 @@ class Accidents:
         founder = alive[0]
         now_ms = HOURS * HOUR_MS
         offered = make_successor(genesis, books, bytes(32), founder, "/ip4/192.0.2.1/tcp/1", now_ms)
-        check_successor(offered, genesis, books, bytes(32))
+        check_successor(offered, genesis, books, bytes(32), now_ms)
         state = EconomyState(offered, offered.make_committee(), check_receipt)
         if compare_holdings(books, state.books):
             self.violations.append("a successor changed balances")
