@@ -86,18 +86,20 @@ class Runs:
     ) -> None:
         try:
             with scope:
-                keep(duty, await self._finish(duty, attempt))
+                await self._finish(duty, attempt, keep)
         except ExecutorClosed:
             return
         finally:
             del self._scopes[duty.task, duty.round]
         self._wake()
 
-    async def _finish(self, duty: Duty, attempt: Attempt[T]) -> T | Failure:
-        """Run the duty, retrying transient failures, and return its result or a failure.
+    async def _finish(
+        self, duty: Duty, attempt: Attempt[T], keep: Callable[[Duty, T | Failure], None]
+    ) -> None:
+        """Run the duty, retrying transient failures, and keep its result or a failure.
 
         The run is ended shortly before the task's deadline, so that the failure can still be
-        reported in time: a missed deadline costs a deposit.
+        reported in time: a missed deadline pauses this seller.
         """
         state = self._place.chain.state
         get_left_s = partial(compute_left_s, state, duty) if can_fail(duty) else lambda: inf
@@ -114,10 +116,12 @@ class Runs:
 
         tell = partial(self._tell_run, self._place, duty)
         async with move_on_when_due(get_left_s, may_move=state.books.rules.paused_deadlines):
-            return await repeat(run, get_left_s, tell, compute_patience_s(state, duty))
+            # Leaving the block yields to tasks that drop the data of runs without an outcome.
+            keep(duty, await repeat(run, get_left_s, tell, compute_patience_s(state, duty)))
+            return
         logger.warning(
             "task %s: the time that its requester allows is up",
             duty.task.hex()[:8],
             extra=about("capability_failed", task=duty.task, reason=OUT_OF_TIME),
         )
-        return Failure(OUT_OF_TIME)
+        keep(duty, Failure(OUT_OF_TIME))

@@ -39,14 +39,15 @@ def deserves_patience(books: Books, task: Task) -> bool:
     """Whether an overdue stage stays open for all of `inventory_phase_ms`, because closing it would
     fine somebody. An auction does so only if the task has time for that.
 
-    A committee that tolerates no fault also waits for heartbeats and deliveries. One member's
+    A committee with no member to spare also waits for heartbeats and deliveries. One member's
     restart cuts all sellers off there, and may be too short to count as an outage.
     """
     if not task.rules.excused_lateness:
         return False
     if task.stage == "bid_reveal":
         return task.due_ms < books.last_bidding_ms(task)
-    is_fragile = books.committee.f == 0
+    members = filter(books.committee.is_member, {*task.inventories, *task.waiting})
+    is_fragile = len(list(members)) <= books.committee.q
     if task.stage in COMMIT_STAGES:
         return is_fragile and task.stage_deadline_ms < task.result_due_ms
     if task.stage == "delivery":

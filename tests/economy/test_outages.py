@@ -5,6 +5,7 @@ import trio
 
 from devnet.vectors.operation_steps import ALL_STORIES
 from devnet.vectors.village import BATCH_MS, RUNNING, Village, list_tags
+from node.agents import runs
 from node.work.patience import move_on_when_due
 from protocols.agents.attendance import Attendance
 from protocols.economy import outages
@@ -66,6 +67,24 @@ def test_an_idle_committee_owes_no_pulse():
     village = Village(8)
     village.offer()
     assert village.chain.get_next_deadline_ms() is None
+
+
+async def test_no_other_task_runs_between_a_runs_end_and_the_keeping_of_its_outcome(monkeypatch):
+    village, task = begin_run(8)
+    (duty,) = village.chain.state.duties(task.executor)
+    events = []
+
+    async def repeat(*_):
+        events.append("ended")
+
+    monkeypatch.setattr(runs, "repeat", repeat)
+    async with trio.open_nursery() as nursery:
+        started = runs.Runs(village, print, nursery.cancel_scope.cancel, 1)
+        started.start(nursery, duty, None, lambda *_: events.append("kept"))
+        while True:
+            assert events != ["ended"]
+            await trio.lowlevel.checkpoint()
+    assert events == ["ended", "kept"]
 
 
 async def test_a_run_lasts_until_its_postponed_deadline(autojump_clock):

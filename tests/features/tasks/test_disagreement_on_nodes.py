@@ -135,7 +135,7 @@ def test_serve_offers_nothing_whose_result_differs_from_a_checked_one(network, t
         serving.wait_for("exact: others run it again")
 
 
-def test_a_killed_node_is_told_of_its_pause_and_its_fine(network):
+def test_a_killed_node_is_told_of_its_pause_and_is_not_fined(network):
     odd, buyer = network.nodes[3], network.nodes[0].client
     (odd.home.path / "hangs").touch()
     task = submit(network, b"hang")
@@ -144,7 +144,7 @@ def test_a_killed_node_is_told_of_its_pause_and_its_fine(network):
     wait_until(lambda: buyer.task(task).executor not in (None, odd.peer_id), "another executor")
     odd.start()
     assert "resumes its offers automatically" in wait_told(odd, "warnings", "was paused")
-    assert task[:12] in wait_told(odd, "warnings", "credits of a deposit")
+    assert not any(task[:12] in x and "deposit" in x for x in odd.client.status().warnings)
     assert "was paused" in odd.econode("doctor").out
     assert "was paused" in odd.read_log()
 
