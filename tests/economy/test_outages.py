@@ -71,7 +71,7 @@ def test_an_idle_committee_owes_no_pulse():
 
 async def test_no_other_task_runs_between_a_runs_end_and_the_keeping_of_its_outcome(monkeypatch):
     village, task = begin_run(8)
-    (duty,) = village.chain.state.duties(task.executor)
+    duty = next(x for x in village.chain.state.duties(task.executor) if x.kind == "work")
     events = []
 
     async def repeat(*_):
