@@ -144,6 +144,8 @@ def test_an_offer_and_an_idle_batch_cost_the_same_among_many_agents(sizes):
         market.run([], wait_ms=60_000)
 
     for market in sizes:
+        while market.state.books.tasks:  # other tests leave some, and then no batch is idle
+            market.run([], wait_ms=60_000)
         market.sell(1)
     few, many = (count_lines(lambda market=market: work(market)) for market in sizes)
     assert many < 1.2 * few

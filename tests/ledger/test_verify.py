@@ -212,7 +212,7 @@ def test_a_judge_that_an_earlier_release_listed_twice_is_no_finding():
     def is_told(stored):
         row = fold_task(None, opened, 0)
         rows = (msgspec.structs.replace(row, scores=each) for each in (stored, first + second))
-        check = SimpleNamespace(_older={})
+        check = SimpleNamespace(_older={}, _movable=set())
         return CommitteeCheck._is_told(check, *(_make_row(bytes(16), each) for each in rows))
 
     assert is_told(first + second + first)

@@ -67,7 +67,7 @@ WORK: tuple[Defect, ...] = (
     make(
         "lone_bidder_gets_the_budget",
         "a single bid is paid the whole budget",
-        (f"{TASKS}.bidding:_start_lease", "len(bids) == 1", "False"),
+        (f"{TASKS}.bidding:_is_at_bid", "bids == 1", "False"),
     ),
     make(
         "deposit_by_the_budget",

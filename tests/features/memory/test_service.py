@@ -34,6 +34,7 @@ class Rig:
 
     def __init__(self, folder):
         self.node, self.cells = Mock(key=KEYS[0], network=bytes(32)), {}
+        self.node.genesis.compute_origin.return_value = self.node.network
         self.node.home.path, self.node.config.storage.memory_bytes_max = folder, 1 << 30
         self.node.main.chain.state.books.cells.get = lambda _, name, __: self.cells.get(name)
         self.streams = self.node.transport.open_side.return_value

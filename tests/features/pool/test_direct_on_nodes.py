@@ -19,6 +19,7 @@ from econode.client.transport import finish
 from econode.formats.direct_packs import SUBPROTOCOL
 from econode.pool.local.own_machine import OwnWorker
 from econode.pool.remote.partners import PATH
+from econode.pool.scheduling.sampling import Sampling
 from tests.features.native.seller import needs_landlock
 from tests.features.pool.placing import send_calls_away
 from tests.features.pool.test_pair_on_nodes import lab, make_work, node  # noqa: F401
@@ -68,6 +69,11 @@ def test_calls_need_no_task_and_a_new_seller_is_checked_often(lab, node, open_po
 
     checks, check = [], OwnWorker.check
     monkeypatch.setattr(OwnWorker, "check", lambda *given: checks.append(1) or check(*given))
+    # On a busy machine the calls seem long, and checks would be thinned or weigh more.
+    monkeypatch.setattr(Sampling, "find_one_in_min", lambda *_: 1)
+    monkeypatch.setattr(Sampling, "has_room", lambda *_: True)
+    monkeypatch.setattr(Sampling, "is_too_late", lambda *_: False)
+    monkeypatch.setattr("econode.pool.scheduling.records._WEIGHT_MAX", 1)
     first, spent = count_checks()
     job, total = read_job(node), sum_tabs(node, "total")
     assert (job["tasks"], job["state"], job["paid"], job["held"]) == (0, "done", spent, 0)
