@@ -63,11 +63,11 @@ class UpgradeService:
         node = self._place.node
         books = self._place.chain.state.books
         accounts = books.stake.accounts() if books.semantics < SUPPORTED else ()
-        # An invitation has an account too, but no node behind it.
+        # Used invitations and replaced keys leave empty accounts, with no node behind them.
         others = (
             key
             for key in accounts
-            if key != node.key.public and key not in books.closed and self._has_node(key)
+            if key != node.key.public and any(books.stake.get(key, x) for x in ("free", "bonded"))
         )
         answers: dict[bytes, bool | None] = dict.fromkeys(islice(others, _PARTNERS_MAX))
 
@@ -79,10 +79,6 @@ class UpgradeService:
             for key in answers:
                 nursery.start_soon(ask, key)
         return {compute_peer_id(key): answer for key, answer in answers.items()}
-
-    def _has_node(self, key: bytes) -> bool:
-        node = self._place.node
-        return bool(node.logs.directory.get_card(key) or key in node.transport.list_connected())
 
     async def consent(self, semantics: int) -> Executed:
         """Consent to version `semantics` of the rules.

@@ -14,7 +14,8 @@ GUEST, HEIR = PrivateKey(b"g" * 32), PrivateKey(b"h" * 32)
 
 @pytest.fixture
 def village(tmp_path):
-    network = Network(tmp_path, 4, accounts=[GUEST, HEIR])
+    # From version 8 on, a jump of the clocks counts as an outage, and lets no week pass.
+    network = Network(tmp_path, 4, accounts=[GUEST, HEIR], semantics=7)
     try:
         set_clocks(network.nodes, 0)
         network.start()
