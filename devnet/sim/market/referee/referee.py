@@ -343,13 +343,18 @@ class Referee(Results):
 
     def _check_deposits(self, fact: Awarded | Unsold, round_: Round, winner: bytes | None) -> None:
         """Check that losing bidders get their deposits back if they revealed their bids, and lose
-        them otherwise.
+        them otherwise; from version 8 of the rules on, only as much as the price.
         """
+        price = fact.price if isinstance(fact, Awarded) else 0
+        burned = {x.source: x.amount for x in fact.moves if x.target_bucket == "burned"}
         for move in fact.moves:
             if move.source_bucket != "locked":
                 continue
             if move.source == winner == move.target and self.fold.jobs[fact.task].under_v5:
                 continue  # see `_check_task_deposit`
+            is_rest = move.target == move.source and burned.get(move.source, 0) == price
+            if is_rest and self.world.state.books.rules.excused_lateness:
+                continue
             has_opened = move.source in round_.opened
             due = move.source if has_opened else bytes(32)
             if move.source == winner or move.target != due:
