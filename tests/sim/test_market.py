@@ -60,7 +60,7 @@ SCENARIO_SEED = 5
 OTHER_SEEDS = {"idle_holder": 1, "withheld_delivery": 6, "repeating_liar": 1}
 """Where the attack comes to nothing in that one: nobody lets it, or the liar has won every task
 before its first strike, and cannot repeat its lie."""
-OTHER_SEEDS |= {"crying_executor": 7, "hostile_buyer": 1}
+OTHER_SEEDS |= {"crying_executor": 7, "hostile_buyer": 1, "spoiled_ranks": 3}
 """Where the attack costs next to nothing in that one, so that the luck of the draws decides."""
 DUTCH_SEED = 2
 LASTING = ("staller", "slow_executor", "copying_verifier")
@@ -155,11 +155,7 @@ def make_former(seed, attack=None, *, version=4, usual=False):
 
 
 def list_attacks():
-    for name, attack in sorted(ATTACKS.items()):
-        if name in ON_EXTRAS:
-            yield pytest.param(name, marks=pytest.mark.full)
-        elif attack.is_tried:
-            yield name
+    return [name for name in sorted(ATTACKS) if name in ON_EXTRAS or ATTACKS[name].is_tried]
 
 
 QUICK_ATTACKS = "lying_executor", "lying_verifier", "shill_bid", "junk_delivery", "stingy_buyer"
