@@ -137,6 +137,7 @@ async def test_the_services_are_found_and_made_as_before(tmp_path):
             found = old(lambda x=name: getattr(owner, f"{x}_of")("main"))
             is_extra = name in ("auctions", "history", "market")
             assert found is (old(lambda x=name: read(x)) if is_extra else read(name))
+        await until(place.chain.state.announced)  # else the two answers may differ by it
         upgrades = old(lambda: take("node.place_upgrades:PlaceUpgrades")(place, service.order))
         assert await old(lambda: upgrades.upgrades()) == await service.upgrades.show()
         crossings = old(lambda: take("node.crossing_service:PlaceCrossings")(place))
