@@ -1,4 +1,4 @@
-"""What forks cost, among real processes: a committee halts, a copied home begins a new log."""
+"""Forked logs on real nodes: a committee halts, and a copied home begins a new peer log."""
 
 import contextlib
 import shutil

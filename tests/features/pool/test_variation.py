@@ -237,7 +237,7 @@ def test_a_value_that_travels_as_a_file_is_compared_on_this_machine(tmp_path, mo
 
 @pytest.mark.parametrize("is_running", [False, True])
 def test_a_study_that_shutdown_cuts_short_gives_no_verdict(tmp_path, is_running):
-    """It would otherwise warn that a sound function gives another result in each run."""
+    """A verdict would make the Executor warn that a deterministic function varies."""
     worker = OwnWorker(tmp_path)
     check = worker.check
     get_child = worker._checking._get_child

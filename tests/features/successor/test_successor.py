@@ -1,4 +1,4 @@
-"""What a successor takes over, what a follower notices, and a home's move to it."""
+"""Successor networks: the inherited state, the checks by owners who follow, and moving a home."""
 
 import os
 from itertools import count
