@@ -45,7 +45,7 @@ def list_lacks(call: Call, notes: Notes, rules: OfferRules) -> Iterator[Lack]:
         elif kind in (failures.READ, failures.UPDATE):
             lack = _judge_read(call, name, rules, has_failed=kind == failures.READ)
         elif kind == failures.WRITE:
-            lack = _judge_write(call, name)
+            lack = judge_write(call, name)
         elif kind == failures.START:
             lack = _judge_start(call, name)
         elif kind in _UNNAMED:
@@ -114,7 +114,7 @@ def is_offered(call: Call, name: str, rules: OfferRules) -> bool:
     return not os.path.isabs(name) and folder == rules.folder and rules.covers(path)
 
 
-def _judge_write(call: Call, name: str) -> Lack | None:
+def judge_write(call: Call, name: str) -> Lack | None:
     path = os.path.normpath(os.path.join(call.context.folder, name))
     if not os.path.isdir(os.path.dirname(path)):
         return None

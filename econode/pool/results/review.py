@@ -22,7 +22,13 @@ from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.dispatcher import Dispatcher
 from econode.pool.results.decoding import Reply
 from econode.pool.results.notes import clean
-from econode.pool.results.partner_failures import Lack, explain_missing, is_offered, list_lacks
+from econode.pool.results.partner_failures import (
+    Lack,
+    explain_missing,
+    is_offered,
+    judge_write,
+    list_lacks,
+)
 from econode.pool.scheduling.events import Cause, KeptHome, Returned, SellerExcluded, WaitingFailed
 from econode.runtime.surroundings import (
     FAILED,
@@ -229,8 +235,9 @@ class Review:
         folder, shown = call.context.folder, repr(name[:200])
         path = os.path.normpath(os.path.join(folder, name))
         if kind == WRITE:
-            is_possible = os.path.isdir(os.path.dirname(path))
-            return f"changes {shown}, which other machines cannot" if is_possible else ""
+            # Later replies repeat a failed write as a note, and any reply may be read first.
+            lack = judge_write(call, name)
+            return lack.reason if lack else ""
         if not os.path.exists(path) or path == sys.executable:
             return ""
         if kind == READ and call.has_run_beside and not call.reads.is_older(path):

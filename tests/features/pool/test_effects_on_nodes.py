@@ -63,9 +63,7 @@ def test_results_and_files_are_those_of_a_process_pool(lab, tmp_path, name):
     assert (found.spent == 0) == found.stays
     if found.warns:
         (warning,) = found.warnings
-        # A worker repeats a failed write in its later replies, and one of them may be read first.
-        is_repeated = re.search("write|link", name) and "which other machines cannot" in warning
-        assert found.warns in warning or is_repeated
+        assert found.warns in warning
     else:
         assert not found.warnings
         assert found.checks["spot_by_buyer"]
