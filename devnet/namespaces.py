@@ -1,4 +1,4 @@
-"""A simulated internet of Linux network namespaces, in which each machine is behind a NAT router.
+"""A simulated internet of Linux network namespaces, with machines behind NAT routers.
 
 It has no route out, so nothing in it reaches this machine's network. It needs root, `ip` and `nft`.
 """
@@ -9,6 +9,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
+from enum import StrEnum
 from pathlib import Path
 
 from devnet.slow_line import open_tap
@@ -35,18 +36,44 @@ table ip router {
 }
 """
 """The rules of a home router: all traffic may go out, and only forwarded ports lead in."""
+_FIREWALL_RULES = """
+table ip6 router {
+    chain through {
+        type filter hook forward priority 0; policy drop;
+        iifname "lan" accept
+        ct state established,related accept
+    }
+}
+"""
+
+
+class Access(StrEnum):
+    """How a machine is connected to the internet."""
+
+    OPEN = "open"
+    KEEPS_PORTS = "port-preserving"
+    RANDOM_PORTS = "random ports"
+    DOUBLE_NAT = "double NAT"
+    """Two routers in a row, which both keep ports."""
+    IPV6 = "IPv6 behind a firewall"
+    """Its IPv4 has random ports, as behind a carrier's NAT."""
 
 
 class Internet:
     """The machines `names`, each with a router of its own, and a switch between the routers.
 
     `lines` has the Mbit/s and the round trip in milliseconds of the routers with a slow line.
+    `access` names the machines that have something else than one router that keeps ports.
     """
 
     def __init__(
-        self, names: Sequence[str], lines: Mapping[str, tuple[float, float]] | None = None
+        self,
+        names: Sequence[str],
+        lines: Mapping[str, tuple[float, float]] | None = None,
+        access: Mapping[str, Access] | None = None,
     ) -> None:
         self._lines = lines or {}
+        self._access = dict.fromkeys(names, Access.KEEPS_PORTS) | dict(access or {})
         self._prefix, self._undo = f"econode{os.getpid()}", contextlib.ExitStack()
         self._numbers = {name: number for number, name in enumerate(names, 1)}
         self._addresses_given = 0
@@ -63,25 +90,62 @@ class Internet:
         switch = self._add("switch")
         _run("ip", "-n", switch, "link", "add", "bridge", "up", "type", "bridge")
         for name, number in self._numbers.items():
-            machine, router = self._add(name), self._add(f"{name}-router")
+            edge = self._add(self._name_edge(name))
             if name in self._lines:
                 self._connect_slowly(name)
             else:
-                self._connect(router, "wan", switch, f"port{number}")
+                self._connect(edge, "wan", switch, f"port{number}")
             _run("ip", "-n", switch, "link", "set", f"port{number}", "master", "bridge")
             self.renumber(name)
-            self._connect(machine, "lan", router, "lan")
-            _run("ip", "-n", router, "address", "add", f"10.0.{number}.1/24", "dev", "lan")
-            _run("ip", "-n", machine, "address", "add", f"10.0.{number}.2/24", "dev", "lan")
-            _run("ip", "-n", machine, "route", "add", "default", "via", f"10.0.{number}.1")
-            self._add_rules(name, _ROUTER_RULES)
-            with self.enter(f"{name}-router"):
-                Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+            self._build_home(name, number)
+
+    def _name_edge(self, name: str) -> str:
+        """The role of the namespace that has the machine's public address."""
+        return name if self._access[name] is Access.OPEN else f"{name}-router"
+
+    def _build_home(self, name: str, number: int) -> None:
+        access = self._access[name]
+        if access is Access.OPEN:
+            return
+        router = self._name_edge(name)
+        rules = _ROUTER_RULES
+        if access in (Access.RANDOM_PORTS, Access.IPV6):
+            rules = rules.replace("masquerade", "masquerade fully-random")
+        if access is Access.DOUBLE_NAT:
+            self._add_behind(router, rules, f"{name}-inner", "wan", f"100.64.{number}")
+            router = f"{name}-inner"
+        self._add_behind(router, rules, name, "lan", f"10.0.{number}")
+        if access is Access.IPV6:
+            self._add_ipv6(name, number)
+
+    def _add_behind(self, router: str, rules: str, role: str, port: str, subnet: str) -> None:
+        self._connect(self._add(role), port, f"{self._prefix}-{router}", "lan")
+        self._ip(router, f"address add {subnet}.1/24 dev lan")
+        self._ip(role, f"address add {subnet}.2/24 dev {port}")
+        self._ip(role, f"route add default via {subnet}.1")
+        self._add_rules(router, rules)
+        with self.enter(router):
+            Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+
+    def _add_ipv6(self, name: str, number: int) -> None:
+        router = self._name_edge(name)
+        self._ip(router, f"address add 2001:db8::{number}/64 dev wan nodad")
+        self._ip(router, f"address add 2001:db8:{number}::1/64 dev lan nodad")
+        self._ip(name, f"address add 2001:db8:{number}::2/64 dev lan nodad")
+        self._ip(name, f"route add default via 2001:db8:{number}::1")
+        for other in set(self._numbers.values()) - {number}:
+            self._ip(router, f"route add 2001:db8:{other}::/64 via 2001:db8::{other}")
+        self._add_rules(router, _FIREWALL_RULES)
+        with self.enter(router):
+            Path("/proc/sys/net/ipv6/conf/all/forwarding").write_text("1")
+
+    def _ip(self, role: str, command: str) -> None:
+        _run("ip", "-n", f"{self._prefix}-{role}", *command.split())
 
     def forward(self, name: str, port: int) -> None:
         """Forward a TCP port of a machine's router to the machine."""
         rule = f'iifname "wan" tcp dport {port} dnat to 10.0.{self._numbers[name]}.2'
-        self._add_rules(name, f"add rule ip router forwarded {rule}\n")
+        self._add_rules(f"{name}-router", f"add rule ip router forwarded {rule}\n")
 
     def set_connected(self, name: str, is_connected: bool) -> None:
         """Drop all of a machine's packets without a sign, or carry them again."""
@@ -99,7 +163,8 @@ class Internet:
     def renumber(self, name: str) -> None:
         """Give a machine's router a new public address instead of its old one."""
         self._addresses_given += 1
-        router, address = f"{self._prefix}-{name}-router", f"198.51.100.{self._addresses_given}"
+        router = f"{self._prefix}-{self._name_edge(name)}"
+        address = f"198.51.100.{self._addresses_given}"
         # Change the MAC address, too: other routers have cached it for the old IP address, which
         # would otherwise keep working.
         hardware = f"02:00:00:00:00:{self._addresses_given:02x}"
@@ -140,7 +205,10 @@ class Internet:
 
     def _connect_slowly(self, name: str) -> None:
         taps = []
-        for role, port in ((f"{name}-router", "wan"), ("switch", f"port{self._numbers[name]}")):
+        for role, port in (
+            (self._name_edge(name), "wan"),
+            ("switch", f"port{self._numbers[name]}"),
+        ):
             with self.enter(role):
                 taps.append(open_tap(port))
                 self._undo.callback(os.close, taps[-1])
@@ -150,8 +218,8 @@ class Internet:
         self._undo.enter_context(line)
         self._undo.callback(line.kill)
 
-    def _add_rules(self, name: str, rules: str) -> None:
-        _run("ip", "netns", "exec", f"{self._prefix}-{name}-router", "nft", "-f", "-", given=rules)
+    def _add_rules(self, role: str, rules: str) -> None:
+        _run("ip", "netns", "exec", f"{self._prefix}-{role}", "nft", "-f", "-", given=rules)
 
 
 def switch_to(namespace: int) -> None:

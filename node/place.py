@@ -26,10 +26,12 @@ from node.consensus.accuser import Accuser
 from node.consensus.driver import Driver
 from node.consensus.payer import Payer
 from node.consensus.vote_log import VoteLog
-from node.home.addresses import is_websocket, is_wildcard, list_dialable
+from node.home.addresses import is_wildcard
 from node.home.config import Config
 from node.home.contacts import CONTACT_ADDRESSES_MAX, KeptContact
+from node.home.distance import choose_varied, find_distance
 from node.home.folder import Home
+from node.home.interfaces import expand_wildcards
 from node.ledger.epoch_ends import seek_ends
 from node.ledger.ledger import Ledger
 from node.ledger.replay import Replayed, replay
@@ -38,7 +40,7 @@ from node.light.following import MARKET_SECONDS, REQUESTERS_MAX, Following
 from node.light.logs import LightLogs
 from node.links.address_book import AddressBook, Standing, is_usable
 from node.links.circuit import is_circuit
-from node.links.relay import RelayLimits
+from node.links.relay import read_limits
 from node.links.transport import ADDRESSES_PER_PEER_MAX, PEERS_MAX, PeerAddress, Transport
 from node.logger.lines import about
 from node.machine.clock import read_timer_ms
@@ -114,6 +116,10 @@ class NodeContext:
         """The nodes that this node's invitations to the network named, with their addresses."""
         self.outside_address: str | None = None
         """The multiaddr that the router forwards to this node; `node/features/router/` sets it."""
+        self.observed_address: str | None = None
+        """The outside address of a router that forwards nothing; the same feature sets it."""
+        self.replies: dict[bytes, list[KeptContact]] = {}
+        """The addresses in newcomers' replies. Unlike contacts, they get no rights."""
         self.follow: Callable[[bytes], None] = lambda _: None
         """Makes the node follow a formed committee, by id. `node/opener.py` sets it."""
         self.is_stop_attended = False
@@ -143,10 +149,11 @@ class NodeContext:
             allow=self._may_link,
             is_member=self._is_member,
             frame_bytes_max=FRAME_BYTES_MAX,
-            relay_limits=_read_limits(self.config),
+            relay_limits=read_limits(self.config.relay) if self.config.relay.enabled else None,
             list_own=self._list_direct,
             is_bonded=self._is_bonded,
         )
+        transport.adds_ipv6 = self.config.network.ipv6
         if self.config.network.compress:
             transport.compressed = CALLS, FILES
         return transport
@@ -191,9 +198,15 @@ class NodeContext:
         send messages even without a known account, and are dialled when this node lacks peers.
         """
         self.contacts = {}
+        self.replies = {}
         for each in contacts:
-            if each.peer != self.key.public and is_usable(each.address):
+            if each.peer == self.key.public or not is_usable(each.address):
+                continue
+            if each.invitation is None:
                 self.contacts.setdefault(each.peer, []).append(each)
+            else:
+                self.replies.setdefault(each.peer, []).append(each)
+                self.replies.setdefault(each.invitation, []).append(each)
 
     def _is_bonded(self, key: bytes) -> bool:
         """Whether the account has the bond that a seller needs, in any committee of this node."""
@@ -207,12 +220,17 @@ class NodeContext:
         """The addresses at which others dial this node. Relay addresses, if any, come last."""
         relayed = self.transport.reach.addresses
         room = ADDRESSES_PER_PEER_MAX - 1 - len(relayed)
-        return (*self._list_direct()[:room], *relayed) if relayed else self._list_direct()
+        return (*choose_varied(self._list_direct(), room), *relayed)
 
     def _list_direct(self) -> tuple[str, ...]:
-        announced = tuple(self.config.network.announce)
-        outside = (self.outside_address,) if self.outside_address else ()
-        return announced or (*outside, *list_dialable(self.transport.listen_addresses()))
+        if self.config.network.announce:
+            return tuple(self.config.network.announce)
+        listening = (*self.transport.listen_addresses(), *self.transport.ipv6_addresses)
+        local = expand_wildcards(listening)
+        if self.outside_address:
+            return (self.outside_address, *local)
+        observed = [self.observed_address] if self.observed_address else []
+        return tuple(dict.fromkeys([*local[:1], *observed, *local[1:]]))
 
     def list_peers(self) -> list[PeerAddress]:
         """The addresses of all peers to dial: members, configured peers, and peers of features.
@@ -296,34 +314,22 @@ class NodeContext:
     def _list_addresses(self, peer: bytes, chosen: str | None, told: str | None) -> list[str]:
         """A peer's addresses, in the order in which to try them.
 
-        `chosen`, from the config, comes first. Then come those that the peer itself announced (on
-        the local network, in its signed address record, in its log), and those from invitations.
-        Without `chosen`, the genesis's address `told` comes last, in case all others are outdated.
+        `chosen`, from the config, comes first, and then the nearest. Among equally near ones, those
+        that the peer itself announced (on the local network, in its signed address record, in its
+        log) come before those from older invitations. Without `chosen`, the genesis's address
+        `told` comes last, in case all others are outdated.
         """
         card, entry = self.logs.directory.get_card(peer), self.addresses.get(peer)
         carded = [] if card is None else [each for each in card.addresses if not is_wildcard(each)]
         signed, signed_ms = (entry.addresses, entry.record.time_ms) if entry else ((), 0)
-        named = self.contacts.get(peer, [])[:CONTACT_ADDRESSES_MAX]
-        # An invitation's address goes first if it is newer than the signed ones, or is a WebSocket:
-        # `econode join` stores a WebSocket address only if it could not reach the peer's TCP port.
-        first = [x.address for x in named if x.given_ms > signed_ms or is_websocket(x.address)]
-        now = [*self.neighbours.list_addresses(peer), *first, *signed, *carded]
+        named = [*self.replies.get(peer, ()), *self.contacts.get(peer, ())][:CONTACT_ADDRESSES_MAX]
+        newer = [each.address for each in named if each.given_ms > signed_ms]
+        now = [*self.neighbours.list_addresses(peer), *newer, *signed, *carded]
         now = list(dict.fromkeys([*now, *(each.address for each in named)]))
-        now = now[: ADDRESSES_PER_PEER_MAX - 1]
+        now = choose_varied(now, ADDRESSES_PER_PEER_MAX - 1)
+        now.sort(key=find_distance)
         found = [chosen, *now] if chosen else [*now, told]
         return list(dict.fromkeys(address for address in found if address))
-
-
-def _read_limits(config: Config) -> RelayLimits | None:
-    relay = config.relay
-    if not relay.enabled:
-        return None
-    return RelayLimits(
-        places=relay.peers_max,
-        circuits=relay.peer_circuits_max,
-        bytes_per_s=relay.peer_bytes_per_s,
-        seconds=relay.circuit_hours * 3600,
-    )
 
 
 class Place:

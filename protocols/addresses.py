@@ -20,6 +20,10 @@ FEATURE = "addresses"
 ADDRESSES_MAX = 7
 ADDRESS_CHARS_MAX = 256
 RECORD_BYTES_MAX = 4_096
+PRESENCE_FEATURE = "present"
+PRESENT_MAX = 256
+_KEY_BYTES = 32
+PRESENCE_BYTES_MAX = PRESENT_MAX * _KEY_BYTES
 _NO_COMMITTEE = bytes(COMMITTEE_ID_BYTES)
 
 
@@ -37,6 +41,13 @@ class AddressRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     reachable: bool
     epoch: U63
     time_ms: U63
+
+
+def read_present(frame: bytes) -> frozenset[bytes]:
+    """The keys of the nodes that a peer is connected to. Raises InvalidBytes."""
+    if len(frame) % _KEY_BYTES or len(frame) > PRESENCE_BYTES_MAX:
+        raise InvalidSchema(f"expected up to {PRESENT_MAX} keys, got {len(frame)} bytes")
+    return frozenset(frame[at : at + _KEY_BYTES] for at in range(0, len(frame), _KEY_BYTES))
 
 
 def sign_record(key: PrivateKey, network: bytes, record: AddressRecord) -> bytes:

@@ -15,6 +15,7 @@ ALLOWED = {
     "there is no shell": "zsh and fish, as Chromium",
     "there is no nginx": "as Chromium",
     "there is no miniupnpd": "as Chromium",
+    "there is no coturn": "as Chromium",
     "there is no systemd-analyze": "it comes with systemd, which containers lack",
     "there is no second Python": "only tests with the marker `full` need one",
     "there is no system Python": "other users need the tests' version of Python in /usr/bin",
@@ -47,6 +48,7 @@ NOT_AS_ROOT = (
     "only root",
     "no network namespaces",
     "there is no miniupnpd",
+    "there is no coturn",
     "there is no system Python",
 )
 """The reasons in ALLOWED that leave out the tests which need root."""

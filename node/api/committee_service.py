@@ -23,6 +23,7 @@ from node.features.models.service import ModelService
 from node.features.offers.offered import list_offered
 from node.features.partners.service import Partners
 from node.features.router.keeper import PortKeeper
+from node.features.router.outside import OutsideWatch
 from node.features.seats.application import Application
 from node.features.seats.book import SeatBook
 from node.features.seats.steward import Steward
@@ -148,6 +149,7 @@ class CommitteeService(TaskService):
             trading=describe_trading(place),
             depends_on=describe_reliance(place),
             router=node.services[PortKeeper].state,
+            outside=node.services[OutsideWatch].describe(),
             prepaid=node.services[Outlook].describe() if place is node.main else None,
             models=node.services[ModelService].list_names(),
             sharing=node.services[Sharing].describe(),

@@ -48,6 +48,16 @@ def tell_name(peer_id: str, name: str | None) -> str:
     return str(name) if is_chosen else f"{name or ''} …{peer_id[-8:]}".lstrip()
 
 
+def _describe_links(found: PartnerList) -> str:
+    parts = []
+    for kind, words in (("direct", "direct to"), ("relayed", "through a relay to")):
+        names = [tell_name(x.peer_id, x.name) for x in found.partners if x.link == kind]
+        if names:
+            shown = ", ".join(names) if len(names) <= _NAMED_MAX else f"{len(names)} partners"
+            parts.append(f"{words} {shown}")
+    return "; ".join(parts)
+
+
 def list_partners(found: PartnerList) -> list[tuple[str, str]]:
     lines = []
     for each in found.partners[:_NAMED_MAX]:
@@ -56,4 +66,6 @@ def list_partners(found: PartnerList) -> list[tuple[str, str]]:
         lines.append(("partner", f"{tell_name(each.peer_id, each.name)}: {state}; offers {offers}"))
     if (more := found.count - len(lines)) > 0:
         lines.append(("partners", f"{more} more: see `econode directory find`"))
+    if links := _describe_links(found):
+        lines.append(("links", links))
     return lines or [("partners", "none yet: econode invite")]

@@ -21,6 +21,7 @@ from node.commands import (
     network,
     proof,
     recovery,
+    relay,
     reputation,
     stake,
     start,
@@ -45,7 +46,7 @@ _CORE_TITLES = {
 """The headings of `--help`, each with its commands."""
 _TITLES = {
     **_CORE_TITLES,
-    "Run a node": "init id start config hook completion",
+    "Run a node": "init id start config hook relay completion",
     "Buy and sell": "stake run task ask file graph reoffer tabs auction market variable a2a",
     "Members and rules": "member committee genesis upgrade poll rules allowance returns successor",
     "Share other state": "doc actor data cell lock elect once barrier count",
@@ -148,6 +149,7 @@ app.add_typer(config.app, name="config")
 mcp.register(app)
 a2a.register(app)
 app.command("completion")(completion.completion)
+app.command("relay")(relay.relay)
 trace.register(app)
 app.add_typer(genesis.app, name="genesis")
 app.add_typer(committee.app, name="committee")

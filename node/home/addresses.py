@@ -64,6 +64,11 @@ def read_websocket(address: str) -> WebAddress:
     return WebAddress(kind, host, int(port), rest != ["ws"])
 
 
+def write_tcp(host: str, port: int) -> str:
+    """The multiaddr of an IP address and a TCP port."""
+    return f"/{'ip6' if ':' in host else 'ip4'}/{host}/tcp/{port}"
+
+
 def has_any_port(address: str) -> bool:
     """Whether a multiaddr has port 0, which lets the system choose one."""
     return address.split("/")[3:5] == ["tcp", "0"]
@@ -163,6 +168,12 @@ def list_dialable(listen: Iterable[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(open_ or [there for _, there in found]))
 
 
+def find_outward_port(listen: Iterable[str]) -> int:
+    """The port of the first plain TCP listener that other machines reach; 0 if there is none."""
+    outward = (each for each in listen if not _ALONE.match(each) and not is_websocket(each))
+    return next((int(each.split("/")[4]) for each in outward), 0)
+
+
 def find_dialable(listen: str) -> str:
     """`listen` as others dial it: a wildcard becomes this machine's address on its main route."""
     if "/ip4/0.0.0.0/" in listen:
@@ -209,6 +220,20 @@ def describe_reach(address: str) -> str:
     if kind in _FAMILIES and not ipaddress.ip_address(host).is_global:
         return "which only machines in your local network or VPN reach"
     return "whose port your firewall must let in"
+
+
+def read_relay(text: str) -> tuple[bytes, str]:
+    """The key and the multiaddr in a relay's `PEERID@ADDRESS`. Raises Unclear."""
+    peer, _, place = tidy(text).partition("@")
+    try:
+        key = keys.parse_peer_id(peer)
+        keys.check_public_key(key)
+    except InvalidKey:
+        raise Unclear(f"{text!r} is not PEERID@ADDRESS, as `econode relay` prints it") from None
+    address = read_address(place)
+    if is_wildcard(address) or has_any_port(address):
+        raise Unclear(f"nobody can connect to a relay at {address}")
+    return key, address
 
 
 def parse_identity(text: str, address: str | None) -> tuple[str, str]:

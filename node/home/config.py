@@ -65,13 +65,20 @@ class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " With /ws at its end, an address accepts WebSocket connections.",
         ),
     ] = ("/ip4/0.0.0.0/tcp/4710",)
+    ipv6: Annotated[
+        bool,
+        Meta(
+            description="If `listen` has 0.0.0.0 and no IPv6 address, also listen on all IPv6"
+            " addresses, at the same port.",
+        ),
+    ] = True
     announce: Annotated[
         tuple[MultiaddrText, ...],
         Meta(
             max_length=ADDRESSES_MAX,
             description="Addresses at which peers reach this node, shown by `econode id`. Empty:"
-            " the listening addresses, with 0.0.0.0 replaced by this machine's address. Set it if"
-            " a router forwards a port to this node, or a proxy its WebSocket connections.",
+            " the listening addresses, with 0.0.0.0 replaced by this machine's addresses. Set it"
+            " if a router forwards a port to this node, or a proxy its WebSocket connections.",
         ),
     ] = ()
     open_port: Annotated[
@@ -91,6 +98,31 @@ class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " running node renews it after a third of this time, and at least once a minute.",
         ),
     ] = 1_200
+    stun: Annotated[
+        bool,
+        Meta(
+            description="Ask `stun_servers` for the router's outside address while no peer tells"
+            " it, so that two homes connect without an open port. `--stun` of `econode up` and"
+            " `econode join` sets it. No server is contacted without it.",
+        ),
+    ] = False
+    stun_servers: Annotated[
+        tuple[Annotated[str, Meta(max_length=256)], ...],
+        Meta(
+            min_length=1,
+            max_length=4,
+            description="STUN servers, as HOST:PORT (UDP). The next is asked if one is slow to"
+            " answer. They see your outside address, and nothing of the network.",
+        ),
+    ] = ("stun.cloudflare.com:3478", "stun.nextcloud.com:443")
+    relays: Annotated[
+        tuple[Annotated[str, Meta(max_length=240)], ...],
+        Meta(
+            max_length=2,
+            description="Standalone relays through which this node is reached, as PEERID@ADDRESS:"
+            " see `econode relay`. Empty: those that members use. `econode up --relay` sets it.",
+        ),
+    ] = ()
     peers: Annotated[
         dict[str, MultiaddrText],
         Meta(

@@ -10,7 +10,7 @@ import tomllib
 import typing
 from typing import Any, Literal
 
-from node.home.addresses import read_address
+from node.home.addresses import read_address, read_relay
 from node.text.quantities import Unclear, read_duration, read_size, read_whole, tidy
 
 _UNITS_MS = {"_hours": 3_600_000, "_s": 1_000}
@@ -46,6 +46,10 @@ def read_value(name: str, hint: Any, value: Any) -> Any:
         return read_address(value) if isinstance(value, str) else value
     if not isinstance(value, str):
         return value
+    if name == "network.relays":
+        read_relay(value)
+    if name == "network.stun_servers":
+        read_address(value)
     if name in _TARGETS and value.startswith("~/"):
         return os.path.expanduser(value)  # as a shell does for each word
     kinds = typing.get_args(hint) if typing.get_origin(hint) is not Literal else (hint,)

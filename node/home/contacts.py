@@ -1,7 +1,7 @@
-"""Reads and writes contacts.json: the peers and addresses from the invitations that a node got.
+"""Reads and writes contacts.json: the peers and addresses from invitations and from replies.
 
-Only `econode join` writes the file. The node reads it whenever it changes, so an invitation also
-helps a node that is running.
+Only commands write the file. The node reads it whenever it changes, so an invitation or a reply
+also helps a node that is running.
 """
 
 from collections.abc import Iterable
@@ -15,16 +15,18 @@ from node.machine.json_files import read_json, write_json
 
 FILE = "contacts.json"
 FILE_BYTES_MAX = 64 * 1024
-CONTACTS_MAX = 16
-CONTACT_ADDRESSES_MAX = 2
+CONTACTS_MAX = 64
+CONTACT_ADDRESSES_MAX = 6
 
 
-class KeptContact(msgspec.Struct, frozen=True):
+class KeptContact(msgspec.Struct, frozen=True, omit_defaults=True):
     """One address of a peer, and the time when this node got the invitation that names it."""
 
     peer: Key
     address: Annotated[str, msgspec.Meta(max_length=256)]
     given_ms: TimeMs
+    invitation: Key | None = None
+    """If the address is from the peer's reply to an invitation: that invitation's key."""
 
 
 class _File(msgspec.Struct, frozen=True):
@@ -42,7 +44,11 @@ def add_contacts(home: Path, contacts: Iterable[KeptContact]) -> None:
     """Add contacts at the front of the file, and drop the oldest over the limit. Raises Problem."""
     kept: list[KeptContact] = []
     for contact in (*contacts, *read_contacts(home)):
-        known = [each.address for each in kept if each.peer == contact.peer]
+        known = [
+            each.address
+            for each in kept
+            if (each.peer, each.invitation) == (contact.peer, contact.invitation)
+        ]
         if contact.address not in known and len(known) < CONTACT_ADDRESSES_MAX:
             kept.append(contact)
     write_json(home / FILE, _File(tuple(kept[:CONTACTS_MAX])))

@@ -43,7 +43,7 @@ from multiaddr import Multiaddr  # type: ignore[import-untyped]
 
 from identity.errors import InvalidKey
 from identity.keys import PEER_ID_BYTES, compute_peer_id, parse_peer_id
-from node.home.addresses import is_websocket, read_websocket
+from node.home.addresses import is_websocket, read_websocket, write_tcp
 from node.links import libp2p_shims
 from node.links.accounts import Accounts
 from node.links.libp2p_shims import NoAutoConnector
@@ -348,11 +348,8 @@ def _find_address(connection: Any) -> str:
 
 
 def _read_remote_address(read_write_closer: Any) -> str:
-    # libp2p's own get_remote_address returns None for IPv6.
-    try:
-        return str(read_write_closer.stream.socket.getpeername()[0])
-    except OSError:
-        return ""
+    remote = read_write_closer.get_remote_address()
+    return str(remote[0]) if remote else ""
 
 
 def _wrap_websocket(stream: WebSocketStream, *, is_initiator: bool) -> RawConnection:
@@ -361,7 +358,7 @@ def _wrap_websocket(stream: WebSocketStream, *, is_initiator: bool) -> RawConnec
     Limits and bans use that address even if it is a proxy's: a forwarding header could be forged.
     """
     host, port = stream.stream.socket.getpeername()[:2]
-    remote = Multiaddr(f"/{'ip6' if ':' in host else 'ip4'}/{host.partition('%')[0]}/tcp/{port}/ws")
+    remote = Multiaddr(write_tcp(host.partition("%")[0], port) + "/ws")
     return RawConnection(stream, is_initiator, addresses=[remote])
 
 
@@ -383,8 +380,10 @@ class Host:
         is_account: Callable[[bytes], bool] = lambda _peer: False,
         on_violation: Callable[[bytes, str], None] = lambda _peer, _reason: None,
         is_bonded: Callable[[bytes], bool] = lambda _peer: False,
+        network_id: bytes = b"",
     ) -> None:
         libp2p_shims.install()
+        self.network_id = network_id
         keys = create_new_key_pair(seed)
         security = NoiseTransport(keys, create_new_noise_key_pair().private_key)
         store = PeerStore()
@@ -514,8 +513,12 @@ class Host:
         for connection in known:
             connection.muxed_conn.abort()
 
-    async def dial(self, public_key: bytes, address: str) -> Any:
+    async def dial(
+        self, public_key: bytes, address: str, on_handshake: Callable[[], None] = lambda: None
+    ) -> Any:
         """Connect to `public_key` at `address`. Raises DialError.
+
+        `on_handshake` is called when some program has accepted the connection.
 
         This bypasses libp2p's `dial_peer`, which would wait 250 ms (its happy-eyeballs delay),
         remember failures for 60 s, and try stale addresses.
@@ -534,7 +537,7 @@ class Host:
             reason = f"{address}: no answer in {DIAL_SECONDS_MAX:.0f} s"
             with trio.move_on_after(DIAL_SECONDS_MAX):
                 try:
-                    connection = await self._dial(make_peer_id(public_key), place)
+                    connection = await self._dial(make_peer_id(public_key), place, on_handshake)
                     connection.muxed_conn.dialled = address
                     return connection
                 # One failed dial is ordinary, whatever libp2p wraps it in; the caller tries again.
@@ -543,11 +546,10 @@ class Host:
                     kind = TurnedAway if _was_cut(error) else kind
         raise kind(reason)
 
-    async def _dial(self, peer_id: ID, address: str) -> Any:
-        if not is_websocket(address):
-            return await self.swarm.dial_addr(Multiaddr(address), peer_id)
+    async def _dial(self, peer_id: ID, address: str, on_handshake: Callable[[], None]) -> Any:
         raw = await self._connect(address)
         try:
+            on_handshake()
             return await self.swarm.upgrade_outbound_raw_conn(raw, peer_id)
         except BaseException:  # also when cancelled
             with shield_for(CLOSE_SECONDS_MAX):

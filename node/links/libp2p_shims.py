@@ -9,6 +9,7 @@ the table again, drop what was fixed, raise `LIBP2P_VERSION`. What a subclass ca
 |---|---|
 | `muxer_multistream.Yamux` | named directly, `muxer_opt` is ignored; see `node/links/yamux.py` |
 | `TrioTCPStream.__init__`, `.read` | a socket read for each Noise length, one for each body |
+| `TrioTCPStream.get_remote_address` | returns None for IPv6 |
 | `multiselect_communicator.read_delim` | no bound: a stranger's protocol name of any size |
 | `serialization.key_type_to_public_key_deserializer` | to check one RSA key may take 4 ms or more |
 | `tcp._set_reuse_flags` | SO_REUSEPORT lets two processes share one port without an error |
@@ -26,6 +27,7 @@ import importlib.metadata
 import logging
 import types
 import weakref
+from contextlib import suppress
 from typing import Any
 
 import libp2p.crypto.serialization as serialization
@@ -123,6 +125,15 @@ _PUBLIC_KEYS = {KeyType.Ed25519.value: Ed25519PublicKey.from_bytes}
 """The only key type that is decoded. Peers and gossip with other keys are refused anyway."""
 
 
+def _get_remote_address(self: Any) -> tuple[str, int] | None:
+    if self._cached_remote_address is None:
+        with suppress(OSError, ValueError):  # closed already, or no IP socket
+            host, port = self.stream.socket.getpeername()[:2]
+            self._cached_remote_address = host.partition("%")[0].removeprefix("::ffff:"), port
+    address: tuple[str, int] | None = self._cached_remote_address
+    return address
+
+
 def _set_reuse_flags(sock: trio.socket.SocketType) -> None:
     sock.setsockopt(trio.socket.SOL_SOCKET, trio.socket.SO_REUSEADDR, 1)
 
@@ -210,6 +221,7 @@ def _list_patches() -> list[tuple[Any, str, Any]]:
         (muxer_multistream, "Yamux", BoundedYamux),
         (io_trio.TrioTCPStream, "__init__", _init_tcp_stream),
         (io_trio.TrioTCPStream, "read", _read_tcp_stream),
+        (io_trio.TrioTCPStream, "get_remote_address", _get_remote_address),
         (multiselect_communicator, "read_delim", _read_negotiation),
         (serialization, "key_type_to_public_key_deserializer", _PUBLIC_KEYS),
         (tcp, "_set_reuse_flags", _set_reuse_flags),

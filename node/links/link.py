@@ -14,10 +14,10 @@ from libp2p.stream_muxer.exceptions import MuxedStreamError
 from identity.keys import compute_peer_id
 from node.links.backlog import Backlog
 from node.links.circuit import is_circuit
+from node.links.dial_race import dial_any
 from node.links.framing import OutQueue
 from node.links.host import DialError, Host, TurnedAway
 from node.links.rate import Pace, RateLimit
-from node.links.relayed import dial
 from node.links.stream import BoundedStream
 from node.links.yamux import shield_for
 from node.logger.lines import about
@@ -33,7 +33,6 @@ _AWAITED_SECONDS = 3.0  # the longest pause before dialling a peer that a featur
 SETTLED_SECONDS = 5.0  # a stream that lasted this long resets the backoff
 STALE_SECONDS = 10.0  # queued frames are dropped when the peer is absent this long
 RESET_SECONDS_MAX = 1.0
-DIRECT_SECONDS_MAX = 1.0  # timeout of a direct dial, if a relay address is known, too
 SEEK_SECONDS = 60.0
 """While a link goes through a relay, the interval between attempts to connect directly."""
 HASTE_SECONDS, HASTE_BURST_MAX = 15.0, 4
@@ -84,7 +83,7 @@ class Link:
         self._on_refused = on_refused
         self._streams = 0  # the number of streams opened so far
         self.addresses: tuple[str, ...] = ()
-        """The peer's addresses. Relay addresses come last."""
+        """The peer's addresses, the preferred ones first."""
         self.queue = OutQueue()
         self.is_running = False
         self.frames_in = self.frames_out = self.bytes_in = self.bytes_out = self.drops = 0
@@ -156,10 +155,10 @@ class Link:
     def describe(self) -> LinkInfo:
         muxed = self._connection.muxed_conn if self._connection is not None else None
         rtt = muxed.rtt() if muxed else 0
-        known = self.addresses[0] if self.addresses else (muxed.dialled if muxed else "")
+        known = self.addresses[0] if self.addresses else ""
         return LinkInfo(
             self.peer,
-            (muxed and (muxed.relay or muxed.punched)) or known,
+            (muxed and (muxed.relay or muxed.punched or muxed.dialled)) or known,
             self._connection is not None,
             rtt * 1000 if rtt else None,
             self.frames_in,
@@ -178,7 +177,8 @@ class Link:
         then this returns. At most once in SETTLED_SECONDS, a lost stream is retried without a
         pause, to tell a dead peer from a brief failure.
         """
-        failures, turn, lost_at = 0, 0, trio.current_time()
+        failures = 0
+        lost_at = trio.current_time()
         is_hurried, hurried_at = False, -math.inf
         try:
             while True:
@@ -188,18 +188,14 @@ class Link:
                 self._poked = trio.Event()
                 began, streams = trio.current_time(), self._streams
                 with trio.CancelScope() as self._scope:
-                    await self._hold(host, protocol, connection, turn)
+                    await self._hold(host, protocol, connection)
                 now, was_up = trio.current_time(), self._streams > streams
                 if is_hurried and not was_up:
                     self._on_refused()
-                if now - began > SETTLED_SECONDS:
+                if was_up and now - began > SETTLED_SECONDS:
                     failures, lost_at = 0, now
                 elif not is_hurried:
                     failures += 1
-                if was_up and not failures:
-                    turn = 0
-                elif not is_hurried:  # try the next address: an outdated one may never answer
-                    turn += 1
                 if now - lost_at > STALE_SECONDS:
                     self.drops += self.queue.clear()
                 is_hurried = was_up and now - hurried_at > SETTLED_SECONDS
@@ -215,11 +211,11 @@ class Link:
         finally:
             self.drops += self.queue.clear()
 
-    async def _hold(self, host: Host, protocol: str, connection: Any, turn: int) -> None:
+    async def _hold(self, host: Host, protocol: str, connection: Any) -> None:
         stream, self._was_turned_away = None, False
         try:
             if connection is None:
-                connection = await self._dial(host, self.addresses[turn % len(self.addresses)])
+                connection = await dial_any(host, self.peer, self.addresses)
             stream = await host.open_stream(connection, protocol)
             logger.info(
                 "linked to %s",
@@ -266,13 +262,6 @@ class Link:
             if stream is not None:
                 with shield_for(RESET_SECONDS_MAX):
                     await stream.reset()
-
-    async def _dial(self, host: Host, address: str) -> Any:
-        """Dial one address, with a short timeout if a relay is the fallback. Raises DialError."""
-        is_last_way = is_circuit(address) or not is_circuit(self.addresses[-1])
-        with trio.move_on_after(math.inf if is_last_way else DIRECT_SECONDS_MAX):
-            return await dial(host, self.peer, address)
-        raise DialError(f"{address}: no answer in {DIRECT_SECONDS_MAX:.0f} s")
 
     async def _seek_direct(self, host: Host) -> None:
         """Keep trying the peer's direct addresses while the link is relayed.

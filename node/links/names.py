@@ -4,6 +4,8 @@ import re
 
 import trio
 
+from node.home.addresses import write_tcp
+
 ADDRESSES_MAX = 4
 _NAMED = re.compile(r"/(dns|dns4|dns6)/([^/]+)/tcp/([0-9]+)")
 _FAMILIES = {
@@ -30,6 +32,4 @@ async def resolve(address: str) -> list[str]:
     except UnicodeError as error:  # a label of the name is empty or too long
         raise OSError(f"no host has such a name: {error}") from None
     hosts = list(dict.fromkeys(str(place[0]) for *_, place in found))
-    return [
-        f"/{'ip6' if ':' in host else 'ip4'}/{host}/tcp/{port}" for host in hosts[:ADDRESSES_MAX]
-    ]
+    return [write_tcp(host, int(port)) for host in hosts[:ADDRESSES_MAX]]

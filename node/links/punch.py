@@ -1,4 +1,4 @@
-"""A direct connection between two members whose routers let nobody in: hole punching over TCP.
+"""A direct connection between two peers whose routers let nobody in: hole punching over TCP.
 
 Both connect to each other at the same moment, so that each router takes the other's first packet
 for an answer. That needs a port whose address outside the router is known. Each node takes the
@@ -7,7 +7,7 @@ is not shared. Routers that choose another outside port for each destination spo
 then stays on the relay, and the pause before the next attempt grows.
 
 Protocol: the libp2p specification of DCUtR. There the peer that was called over the relay asks for
-the attempt. Members call each other, so here the one with the smaller key asks.
+the attempt. Our nodes call each other, so here the one with the smaller key asks.
 """
 
 import ipaddress
@@ -15,6 +15,7 @@ import logging
 import random
 import re
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -27,6 +28,7 @@ from libp2p.relay.circuit_v2.pb.dcutr_pb2 import HolePunch
 from multiaddr import Multiaddr  # type: ignore[import-untyped]
 
 from identity.keys import compute_peer_id
+from node.home.addresses import write_tcp
 from node.links.circuit import receive_message, send_message
 from node.links.host import DIAL_SECONDS_MAX, DialError, Host, make_peer_id, read_public_key
 from node.links.wire import find_tcp
@@ -35,6 +37,7 @@ from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.ports import share_port
 from node.text.causes import name_cause
+from protocols.bounded import put_newest
 
 logger = logging.getLogger("econode.links")
 
@@ -51,6 +54,7 @@ PAUSE_SECONDS_MAX = 3600.0
 ASKED_SECONDS_MIN = 30.0
 RESET_SECONDS_MAX = 1.0
 PORT_MIN = 1024
+_REMEMBERED_PEERS = 1_024
 _PLACE = re.compile(r"/ip4/([0-9.]+)/tcp/([0-9]+)")
 
 Place = tuple[str, int]
@@ -65,21 +69,23 @@ class _Rest:
 
 
 class Puncher:
-    """Replaces relayed connections to members with direct ones.
+    """Replaces relayed connections with direct ones.
 
-    `own` is this node's key. `list_members` returns the peers to try.
+    `own` is this node's key. `list_linked` returns the peers to try.
     """
 
     def __init__(
-        self, host: Host, own: bytes, list_members: Callable[[], Collection[bytes]]
+        self, host: Host, own: bytes, list_linked: Callable[[], Collection[bytes]]
     ) -> None:
-        self._host, self._own, self._list_members = host, own, list_members
+        self._host = host
+        self._own = own
+        self._list_linked = list_linked
         self._rests: dict[bytes, _Rest] = {}
 
     async def run(self) -> None:
-        """Until cancelled, try hole punching with each relayed member in turn."""
+        """Until cancelled, try hole punching with each relayed peer in turn."""
         while True:
-            for peer in self._list_members():
+            for peer in self._list_linked():
                 connection = self._host.get_connection(peer)
                 if self._own < peer and self._is_due(peer, connection):
                     rest = self._rests[peer]
@@ -90,7 +96,7 @@ class Puncher:
             await await_beat(LOOK_SECONDS)
 
     async def answer(self, stream: Any) -> None:
-        """Take part in a hole punching attempt that a member requests over a relayed connection."""
+        """Take part in a hole punching attempt that a peer requests over a relayed connection."""
         peer = read_public_key(stream.muxed_conn.peer_id)
         connection = self._host.swarm.find(stream.muxed_conn)
         if peer is not None and peer < self._own and self._is_due(peer, connection):
@@ -100,12 +106,13 @@ class Puncher:
             await stream.reset()
 
     def _is_due(self, peer: bytes, connection: Any) -> bool:
-        """Whether the peer is a member on a relayed connection, and its backoff is over."""
+        """Whether the peer is linked through a relay, and its backoff is over."""
         if connection is None or not connection.muxed_conn.relay:
             return False
-        members = self._list_members()
-        self._rests = {each: self._rests.get(each) or _Rest() for each in members}
-        return peer in members and trio.current_time() >= self._rests[peer].until
+        if peer not in self._list_linked():
+            return False
+        put_newest(self._rests, peer, self._rests.get(peer) or _Rest(), _REMEMBERED_PEERS)
+        return trio.current_time() >= self._rests[peer].until
 
     async def _try(self, peer: bytes, relayed: Any, asked: Any = None) -> bool:
         """Make one hole punching attempt, and return whether it gave a direct connection.
@@ -116,14 +123,15 @@ class Puncher:
         try:
             below = find_tcp(relayed.muxed_conn.secured_conn)
             target = read_place(below.peer_place)
-            own = await self._ask_own_place(below.carrier)
+            own = await ask_own_place(self._host, self._host.swarm.find(below.carrier))
             source = _share_port(below.carrier)
             stream = stream or await self._host.open_stream(relayed, PUNCH_PROTOCOL)
             with trio.fail_after(AGREE_SECONDS_MAX):
                 named = await (_follow if asked else _lead)(stream, own)
             if below.peer_place not in named:
                 raise DialError("the peer claims another address than the one the relay sees")
-            await self._meet(peer, source, target, is_client=bool(asked))
+            direct = await _connect(source, target)
+            await adopt(self._host, peer, direct, target, is_client=bool(asked))  # as DCUtR says
         except Exception as error:  # as in `Host.dial`; the link stays on its relay
             cause = name_cause(error)
             logger.debug(
@@ -137,34 +145,37 @@ class Puncher:
         logger.info("%s needs no relay any more", name, extra=about("punched", peer=name))
         return True
 
-    async def _ask_own_place(self, to_relay: Any) -> bytes:
-        """Ask the relay for this node's address as seen from outside."""
-        with trio.fail_after(AGREE_SECONDS_MAX):
-            connection = self._host.swarm.find(to_relay)
-            stream = await self._host.open_stream(connection, IDENTIFY_PROTOCOL)
-            try:
-                return (await receive_message(stream, Identify)).observed_addr
-            finally:
-                with shield_for(RESET_SECONDS_MAX):
-                    await stream.reset()
 
-    async def _meet(self, peer: bytes, source: Place, target: Place, *, is_client: bool) -> None:
-        """Connect simultaneously and do the handshakes. By DCUtR, the asked peer is the client."""
-        raw = RawConnection(TrioTCPStream(await _connect(source, target)), is_client)
-        swarm, peer_id = self._host.swarm, make_peer_id(peer)
+async def adopt(
+    host: Host, peer: bytes, stream: trio.SocketStream, target: Place, *, is_client: bool
+) -> None:
+    """Do the handshakes on a connection that both sides have opened. Raises many types."""
+    raw = RawConnection(TrioTCPStream(stream), is_client)
+    peer_id = make_peer_id(peer)
+    try:
+        with trio.fail_after(DIAL_SECONDS_MAX):
+            secured = await host.swarm.upgrader.upgrade_security(raw, is_client, peer_id)
+            if secured.get_remote_peer() != peer_id:
+                raise DialError("another peer answered at that address")
+            muxed: Any = await host.swarm.upgrader.upgrade_connection(secured, peer_id)
+            muxed.punched = write_tcp(*target)
+            # an inbound connection wakes the peer's link
+            await host.swarm.add_conn(muxed, "inbound")
+    except BaseException:  # also when cancelled
+        with shield_for(RESET_SECONDS_MAX):
+            await raw.close()
+        raise
+
+
+async def ask_own_place(host: Host, connection: Any) -> bytes:
+    """Ask a peer for the address from which it sees this connection come. Raises many types."""
+    with trio.fail_after(AGREE_SECONDS_MAX):
+        stream = await host.open_stream(connection, IDENTIFY_PROTOCOL)
         try:
-            with trio.fail_after(DIAL_SECONDS_MAX):
-                secured = await swarm.upgrader.upgrade_security(raw, is_client, peer_id)
-                if secured.get_remote_peer() != peer_id:
-                    raise DialError("another peer answered at that address")
-                muxed: Any = await swarm.upgrader.upgrade_connection(secured, peer_id)
-                muxed.punched = "/ip4/{}/tcp/{}".format(*target)
-                # an inbound connection wakes the peer's link
-                await swarm.add_conn(muxed, "inbound")
-        except BaseException:  # also when cancelled
+            return (await receive_message(stream, Identify)).observed_addr
+        finally:
             with shield_for(RESET_SECONDS_MAX):
-                await raw.close()
-            raise
+                await stream.reset()
 
 
 def read_place(address: bytes) -> Place:
@@ -215,20 +226,24 @@ def _share_port(to_relay: Any) -> Place:
     return host, port
 
 
+async def connect_from(source: Place, target: Place) -> trio.SocketStream:
+    """Connect from a given local port. Raises OSError."""
+    socket = trio.socket.socket(trio.socket.AF_INET6 if ":" in target[0] else trio.socket.AF_INET)
+    try:
+        share_port(socket)
+        await socket.bind(source)
+        await socket.connect(target)
+        return trio.SocketStream(socket)
+    except BaseException:  # also when cancelled
+        socket.close()
+        raise
+
+
 async def _connect(source: Place, target: Place) -> trio.SocketStream:
     """Retry connecting until the other side connects, too. Raises OSError, DialError."""
     with trio.move_on_after(MEET_SECONDS_MAX):
         while True:
-            socket = trio.socket.socket()
-            try:
-                share_port(socket)
-                await socket.bind(source)
-                await socket.connect(target)
-                return trio.SocketStream(socket)
-            except ConnectionError:
-                socket.close()
-            except BaseException:  # also when cancelled
-                socket.close()
-                raise
+            with suppress(ConnectionError):
+                return await connect_from(source, target)
             await trio.sleep(random.uniform(0, 2 * AGAIN_SECONDS))
     raise DialError(f"no answer in {MEET_SECONDS_MAX:.0f} s")

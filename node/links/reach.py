@@ -28,6 +28,7 @@ from node.links.host import DialError, Host, read_public_key
 from node.links.names import resolve
 from node.links.rate import RateLimit
 from node.links.relayed import accept, reserve
+from node.links.standalone_relays import StandaloneRelays
 from node.links.yamux import shield_for
 from node.logger.lines import about
 from node.machine.beat import await_beat
@@ -111,6 +112,7 @@ class Reach:
         self._asking: set[bytes] = set()
         self._guests_rate = RateLimit(GUEST_ANSWERS_PER_SECOND_MAX, GUEST_ANSWERS_BURST_MAX)
         self._guest_rates: dict[bytes, RateLimit] = {}
+        self.standalone = StandaloneRelays(host)
         self.on_change: Callable[[], None] = lambda: None
         """Called when `is_dialable` or `addresses` changes; must not block."""
 
@@ -133,12 +135,13 @@ class Reach:
     @property
     def relays(self) -> tuple[bytes, ...]:
         """The peers through which this node is reached."""
-        return tuple(self._places)
+        return (*self.standalone.list_reserved(), *self._places)
 
     @property
     def addresses(self) -> tuple[str, ...]:
         """This node's addresses through relays."""
-        return tuple(place.address for place in self._places.values())
+        reserved = (place.address for place in self._places.values())
+        return (*self.standalone.addresses, *reserved)[:RELAYS_MAX]
 
     async def run(self) -> None:
         """Keep `is_dialable` and the reservations up to date, until cancelled."""
@@ -263,7 +266,8 @@ class Reach:
         """Whether the peer answers at one of `addresses`. Only those with the IP address `seen`,
         which the request came from, and the peer's usual address are tried.
         """
-        found, usual = False, self._list_members().get(peer) or self._host.find_dialled(peer)
+        found = False
+        usual = self._host.find_dialled(peer) or self._list_members().get(peer)
 
         async def look(address: str, scope: trio.CancelScope) -> None:
             nonlocal found
@@ -326,7 +330,8 @@ class Reach:
 
     async def accept(self, stream: Any) -> None:
         """Serve a connection that a relay forwards, if this node has a reservation there."""
-        if read_public_key(stream.muxed_conn.peer_id) in self._places:
+        relay = read_public_key(stream.muxed_conn.peer_id)
+        if relay in self._places or relay in self.standalone.wanted:
             await accept(self._host, stream)
         else:
             await stream.reset()

@@ -29,6 +29,8 @@ from libp2p.stream_muxer.exceptions import MuxedStreamError
 from multiaddr import Multiaddr  # type: ignore[import-untyped]
 
 from identity.keys import compute_peer_id
+from node.home.addresses import write_tcp
+from node.home.config import RelaySection
 from node.links.circuit import STOP_PROTOCOL, receive_message, send_message
 from node.links.host import Host, make_peer_id, read_public_key
 from node.links.rate import Pace
@@ -57,6 +59,15 @@ class RelayLimits:
     circuits: int
     bytes_per_s: int
     seconds: int
+
+
+def read_limits(settings: RelaySection) -> RelayLimits:
+    return RelayLimits(
+        places=settings.peers_max,
+        circuits=settings.peer_circuits_max,
+        bytes_per_s=settings.peer_bytes_per_s,
+        seconds=settings.circuit_hours * 3600,
+    )
 
 
 @dataclass(eq=False, slots=True)
@@ -189,12 +200,12 @@ class Relay:
         try:
             try:
                 with trio.fail_after(ANSWER_SECONDS_MAX):
-                    onward = await self._call(circuit, _describe(circuit, circuit.source, stream))
+                    onward = await self._call(circuit, _describe(circuit.source, stream))
             except Exception as error:  # the target can cause any type of error
                 logger.debug("no circuit: %r", error, extra=about("circuit_failed"))
                 await _answer(stream, Status.CONNECTION_FAILED)
                 return
-            target = _describe(circuit, circuit.target, onward)
+            target = _describe(circuit.target, onward)
             await _answer(stream, Status.OK, peer=target, limit=self._tell_limit())
             names = (compute_peer_id(circuit.source), compute_peer_id(circuit.target))
             logger.info(
@@ -238,12 +249,10 @@ class Relay:
         return stream
 
 
-def _describe(circuit: _Circuit, peer: bytes, stream: Any) -> PeerId:
-    """Describe one end of a circuit to the other end. Between two members the description includes
-    the IP address and port, which they need for hole punching (`punch.py`).
-    """
-    place = None if circuit.is_guest else stream.get_remote_address()
-    found = [Multiaddr("/ip4/{}/tcp/{}".format(*place)).to_bytes()] if place else []
+def _describe(peer: bytes, stream: Any) -> PeerId:
+    """Describe one end of a circuit to the other, with the address that hole punching needs."""
+    place = stream.get_remote_address()
+    found = [Multiaddr(write_tcp(*place)).to_bytes()] if place else []
     return PeerId(id=make_peer_id(peer).to_bytes(), addrs=found)
 
 

@@ -4,6 +4,7 @@ The relay itself is in `node/links/relay.py`.
 """
 
 import time
+from collections.abc import Callable
 from typing import Any
 
 import trio
@@ -21,21 +22,25 @@ from node.links.circuit import (
     write_circuit,
 )
 from node.links.host import DIAL_SECONDS_MAX, DialError, Host, make_peer_id, read_public_key
+from node.links.relay_pass import show_pass
 from node.text.causes import name_cause
 
 RENEW_SECONDS_MIN, RENEW_SECONDS_MAX = 30.0, 600.0
 
 
-async def dial(host: Host, peer: bytes, address: str) -> Any:
-    """Connect to `peer` at `address`, which may lead through a relay. Raises DialError."""
+async def dial(
+    host: Host, peer: bytes, address: str, on_handshake: Callable[[], None] = lambda: None
+) -> Any:
+    """Like `Host.dial`, but the address may lead through a relay. Raises DialError."""
     try:
         way = read_circuit(address)
     except ValueError as error:
         raise DialError(str(error)) from None
     if way is None:
-        return await host.dial(peer, address)
+        return await host.dial(peer, address, on_handshake)
     relay, place = way
     to_relay = host.get_direct(relay) or await host.dial(relay, place)
+    on_handshake()
     asked = HopMessage(type=HopMessage.CONNECT, peer=PeerId(id=make_peer_id(peer).to_bytes()))
     stream, answer = await _ask(host, to_relay, asked, address)
     try:
@@ -88,6 +93,11 @@ async def _ask(host: Host, to_relay: Any, message: HopMessage, what: str) -> tup
             stream = await host.open_stream(to_relay, HOP_PROTOCOL)
             await send_message(stream, message)
             answer = await receive_message(stream, HopMessage)
+            if answer.status == Status.PERMISSION_DENIED and await _try_pass(host, to_relay):
+                await stream.reset()
+                stream = await host.open_stream(to_relay, HOP_PROTOCOL)
+                await send_message(stream, message)
+                answer = await receive_message(stream, HopMessage)
         if answer.type != HopMessage.STATUS or answer.status != Status.OK:
             raise DialError(f"the relay refused the connection: {Status.Name(answer.status)}")
     except Exception as error:  # as in `Host.dial`
@@ -95,6 +105,16 @@ async def _ask(host: Host, to_relay: Any, message: HopMessage, what: str) -> tup
             await stream.reset()
         raise DialError(f"{what}: {name_cause(error)}") from error
     return stream, answer
+
+
+async def _try_pass(host: Host, to_relay: Any) -> bool:
+    try:
+        is_served = await show_pass(host, to_relay)
+    except DialError:  # an ordinary node, which relays only for accounts
+        return False
+    if not is_served:
+        raise DialError("the relay does not serve this network")
+    return True
 
 
 def _read_place(peer: PeerId) -> bytes:

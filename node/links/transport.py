@@ -7,7 +7,7 @@ connected; a peer that connects by itself and passes `allow` gets a link over th
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Container, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -32,11 +32,15 @@ from node.links.framing import (
     cut_frames,
 )
 from node.links.gossip import Gossip, GossipMessage
-from node.links.host import Host, ListenError, read_public_key
+from node.links.host import Host, ListenError, make_peer_id, read_public_key
+from node.links.ipv6 import serve_ipv6
 from node.links.link import RESET_SECONDS_MAX, Link, LinkInfo
+from node.links.observed import Observers
 from node.links.punch import PUNCH_PROTOCOL, Puncher
 from node.links.reach import ASK_PROTOCOL, Reach
 from node.links.relay import Relay, RelayLimits
+from node.links.relayed import dial
+from node.links.rendezvous import Rendezvous
 from node.links.side_streams import OnFrame, SideStreams
 from node.links.turns import Turns, fits
 from node.links.yamux import BYTE_SECONDS, shield_for
@@ -105,6 +109,10 @@ class Transport:
     """
 
     _admits_strangers = _has_taken = False
+    adds_ipv6 = False
+    """Whether listening on all IPv4 addresses includes IPv6. Set it before `run`."""
+    ipv6_addresses: Sequence[str] = ()
+    """The addresses listened on because of `adds_ipv6`."""
     awaited: frozenset[bytes] = frozenset()
     """Peers from `set_peers` that are redialled often, however long they are unreachable."""
     compressed: Container[str] = ()
@@ -142,16 +150,19 @@ class Transport:
             is_reserved=self.is_member,
             on_inbound=self._on_connected,
             is_kept_out=self._is_kept_out,
-            is_account=allow,
+            is_account=lambda peer: allow(peer) or peer in self.reach.standalone.wanted,
             on_violation=lambda peer, reason: self.faults.note(peer, reason, VIOLATION),
             is_bonded=is_bonded,
+            network_id=network_id,
         )
         self.sharing = self._host.swarm.sharing  # the time budget of non-members
         self.inbound: Turns[Inbound] = Turns(
             self.is_member, inbound_frames_max, INBOUND_BYTES_MAX, sharing=self.sharing
         )
         list_own = list_own or self._host.list_addresses
-        self.reach = Reach(self._host, self._list_members, list_own, self.list_connected, allow)
+        self.reach: Reach = Reach(
+            self._host, self._list_members, list_own, self.list_connected, allow
+        )
         self._relay = relay_limits and Relay(
             self._host,
             relay_limits,
@@ -159,7 +170,7 @@ class Transport:
             allow=allow,
             is_dialable=lambda: bool(self.reach.is_dialable),
         )
-        self._puncher = Puncher(self._host, self.public_key, self._list_members)
+        self._puncher = Puncher(self._host, self.public_key, self.list_connected)
         self.features = Features(self._host, self.protocol.removesuffix("/frames"))
         self._gossip = Gossip(self._host, self.public_key, self.faults)
         self.gossip = self._gossip.messages
@@ -181,6 +192,16 @@ class Transport:
         protocol = self.protocol.removesuffix("frames") + copies.FEATURE
         check = copies.CopyCheck(PrivateKey(self._seed), protocol.encode())
         return Copies(self._host, protocol, check, self._allow)
+
+    @cached_property
+    def rendezvous(self) -> Rendezvous:
+        return Rendezvous(self._host, self.public_key, self._list_dialled)
+
+    @cached_property
+    def observers(self) -> Observers:
+        return Observers(
+            self._host, lambda: [*self.reach.standalone.wanted, *self._links], self.is_member
+        )
 
     # -- what the node calls ---------------------------------------------------------------
 
@@ -213,7 +234,11 @@ class Transport:
                     self._host.serve(HOP_PROTOCOL, self._relay.serve)
                 await self._host.listen(self._listen)
                 async with trio.open_nursery() as links:
+                    if self.adds_ipv6:
+                        self.ipv6_addresses = await links.start(serve_ipv6, self._host)
                     links.start_soon(self._gossip.run)
+                    links.start_soon(self.reach.standalone.run)
+                    links.start_soon(self.rendezvous.run)
                     links.start_soon(self.reach.run)
                     links.start_soon(self._puncher.run)
                     links.start_soon(self.copies.run)
@@ -257,7 +282,7 @@ class Transport:
         """Dial an allowed peer once, unless it is connected directly. Its link lasts as long as a
         connection does. Raises DialError."""
         if self._host.get_direct(peer) is None:
-            await self._host.dial(peer, address)
+            await dial(self._host, peer, address)
         self._on_connected(peer)
 
     def needs_dialling(self, peer: bytes) -> bool:
@@ -272,6 +297,10 @@ class Transport:
     def list_connected(self) -> dict[bytes, Any]:
         """The peers whose link is up, each with the link's connection."""
         return {peer: x.connection for peer, x in self._links.items() if x.connection is not None}
+
+    def list_connections(self, peer: bytes) -> list[Any]:
+        """All connections to a peer. There are two if both sides dialled at once."""
+        return list(self._host.swarm.connections.get(make_peer_id(peer), ()))
 
     def estimate_speed(self, peer: bytes) -> int:
         """The bytes a second at which bulk data has lately gone to a peer; 0 if unknown."""
@@ -435,6 +464,12 @@ class Transport:
         return {
             peer: x.addresses[0] for peer, x in self._links.items() if self._is_configured(peer)
         }
+
+    def _list_dialled(self) -> dict[bytes, tuple[str, ...]]:
+        """The addresses given to `set_peers`, with the members' first."""
+        dialled = [link for link in self._links.values() if link.addresses]
+        dialled.sort(key=lambda link: link.peer in self.guests)
+        return {link.peer: link.addresses for link in dialled}
 
     def _on_connected(self, peer: bytes) -> None:
         """Start a link to a peer that connected to us, or make its existing link retry at once."""

@@ -30,6 +30,11 @@ from node.schemas.service import Status
 from node.text.causes import name_cause
 
 CONNECT_S_MAX = 2.0
+_NAT_WORDS = {
+    "none": "no router translates it",
+    "keeps-ports": "the router keeps ports, so it connects directly to routers of the same kind",
+    "changes-ports": "the router changes ports, so other homes may need a relay or IPv6",
+}
 _TCP = re.compile(r"/(ip4|ip6|dns|dns4|dns6)/([^/]+)/tcp/(\d+)(?:/.*)?")
 
 
@@ -103,9 +108,27 @@ def check_reachable(home: Home) -> Iterator[Finding]:
             status, peers = node.status(), node.peers().peers
         relayed = sum(peer.connected and peer.address.endswith("/p2p-circuit") for peer in peers)
         yield from _judge_reach(status, relayed)
+        yield _judge_nat(status)
         if (router := status.router) is not None:
             is_bad = router.state == "failed"
             yield Finding("router", "warn" if is_bad else "ok", router.detail, router.remedy)
+
+
+def _judge_nat(status: Status) -> Finding:
+    relay = f"`econode relay {status.network_id}`"
+    if status.outside is None:
+        message = (
+            "the kind of router is unknown: `econode up --stun` finds it out. A relay for this"
+            f" network would run {relay}"
+        )
+        return Finding("nat", "ok", message)
+    message = f"outside address {status.outside.host}: {_NAT_WORDS[status.outside.nat]}"
+    is_forwarded = status.router is not None and status.router.state == "open"
+    if status.outside.nat == "changes-ports" and not (
+        status.dialable or status.relays or is_forwarded
+    ):
+        return Finding("nat", "warn", message, f"use a VPN, or run {relay} on a small server")
+    return Finding("nat", "ok", f"{message}. A relay for this network would run {relay}")
 
 
 def _judge_reach(status: Status, relayed: int) -> Iterator[Finding]:

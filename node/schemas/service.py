@@ -154,6 +154,14 @@ class RouterPort(Answer, frozen=True):
     """The outside multiaddr, while the node announces it."""
 
 
+class OutsideAddress(Answer, frozen=True):
+    """This machine's IPv4 address on the internet, as last seen by peers or by a STUN server."""
+
+    host: str
+    nat: Literal["none", "keeps-ports", "changes-ports"]
+    """What the routers on the way do with the port of an outgoing connection."""
+
+
 class ModelNames(Answer, frozen=True):
     """The language models that this node sells now, and all that it can use."""
 
@@ -178,7 +186,7 @@ class SharingState(Answer, frozen=True):
 
 
 class Partner(Answer, frozen=True):
-    """Another node. `online`: it is connected to this one. `offers` are in words for people.
+    """Another node. `online`: it is connected to this one or to its peers. `offers` are in words.
     `name` is the owner's name for it, or `~` and what it calls itself, which proves nothing."""
 
     peer_id: str
@@ -186,6 +194,8 @@ class Partner(Answer, frozen=True):
     online: bool
     offers: tuple[str, ...]
     blocked: bool
+    link: Literal["direct", "relayed"] | None = None
+    """None if this node has no connection to it."""
 
 
 class PartnerList(Answer, frozen=True):
@@ -256,6 +266,7 @@ class Status(Answer, frozen=True):
     sharing: SharingState | None = None
     partners: PartnerList | None = None
     """None in committees other than `main`."""
+    outside: OutsideAddress | None = None
 
 
 class Peer(Answer, frozen=True):

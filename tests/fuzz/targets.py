@@ -53,6 +53,7 @@ from node.links.framing import FrameSplitter, FrameViolation
 from node.links.yamux import YamuxViolation
 from node.problem import Problem
 from protocols.actors.effects import NoRoom, _prepend
+from protocols.addresses import read_present
 from protocols.agents.price_list import decode_prices, encode_prices
 from protocols.agents.samples import Sample, decode_samples, encode_samples
 from protocols.agents.strategies import Cost
@@ -83,6 +84,7 @@ from protocols.light_state import decode_state, verify_state
 from protocols.messages import VIEW_CHANGE_BYTES_MAX
 from protocols.presence import read_presence
 from protocols.programs.manifest import decode_manifest
+from protocols.rendezvous import InvalidReply
 from protocols.requests import parse_request
 from protocols.successor.founding import InvalidSuccessor
 from protocols.task_logs import RunReport, decode_report
@@ -99,6 +101,7 @@ from tests.fuzz import (
     economy,
     links,
     programs,
+    rendezvous,
     results,
     seeds,
     spaces,
@@ -343,6 +346,9 @@ TARGETS: dict[str, Target] = {
     "relay": Target(links.read_relay_request, BAD_STREAM, lambda: seeds.make_libp2p()["relay"]),
     "relayed": Target(links.read_relayed_call, BAD_STREAM, lambda: seeds.make_libp2p()["relayed"]),
     "punch": Target(links.read_punch, BAD_STREAM, lambda: seeds.make_libp2p()["punch"]),
+    "join-reply": Target(rendezvous.read_reply, (InvalidReply,), rendezvous.make_replies),
+    "stun": Target(rendezvous.read_stun, (ValueError,), rendezvous.make_stun),
+    "present": Target(read_present, (InvalidBytes,), lambda: [bytes(64)]),
     "gossip": Target(links.read_gossip, (DecodeError,), seeds.make_gossip),
     "nearby": Target(links.read_packet, (), seeds.make_packets),
     "presence": Target(read_presence, (InvalidBytes,), lambda: [seeds.make_presence()]),

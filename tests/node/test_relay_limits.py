@@ -163,14 +163,14 @@ async def test_a_circuit_carries_bytes_both_ways_until_its_time_is_over(autojump
     assert not await is_open(near, far)
 
 
-async def test_members_are_told_where_the_other_one_is(peers):
+async def test_both_ends_are_told_where_the_other_one_is(peers):
     await peers.reserve(A)
-    for source, count in ((B, 1), (GUEST, 0)):
+    for source in (B, GUEST):
         _, *ends = await peers.connect(source, A)
         for end, other in zip(ends, (A, source), strict=True):
             assert end.told.id == make_peer_id(other).to_bytes()
             found = [str(Multiaddr(place)) for place in end.told.addrs]
-            assert found == [f"/ip4/198.51.100.1/tcp/{4000 + PEERS.index(other)}"][:count]
+            assert found == [f"/ip4/198.51.100.1/tcp/{4000 + PEERS.index(other)}"]
 
 
 async def test_a_circuit_ends_at_both_ends_at_once(peers):

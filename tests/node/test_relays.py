@@ -138,21 +138,18 @@ async def test_members_ask_for_a_direct_way_over_relays_only_and_not_too_often(m
             assert await ask_for_direct_way(relay, hidden) is None
 
 
-async def test_only_the_expected_peer_is_met(monkeypatch):
+async def test_only_the_expected_peer_is_met():
     """Whoever else is there proves to be another one."""
 
     async def meet(one, expected_by_one, other, expected_by_other):
         ends = [trio.SocketStream(end) for end in trio.socket.socketpair()]
 
-        async def connect(*_places):
-            return ends.pop()
-
-        monkeypatch.setattr(punch, "_connect", connect)
-
         async def shake(node, expected, is_client):
             with contextlib.suppress(Exception):  # of many types; what counts is the connection
                 place = ("198.51.100.2", 4001)
-                await node._puncher._meet(expected.public_key, place, place, is_client=is_client)
+                await punch.adopt(
+                    node._host, expected.public_key, ends.pop(), place, is_client=is_client
+                )
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(shake, one, expected_by_one, True)
@@ -207,7 +204,7 @@ async def test_accounts_get_few_dial_backs(autojump_clock):
 async def test_a_peer_that_moves_all_the_time_is_not_dialled_more_often(autojump_clock, nursery):
     dials = []
 
-    async def dial(_peer, address):
+    async def dial(_peer, address, _on_handshake):
         dials.append(address)
         raise DialError("nobody there")
 
@@ -220,16 +217,6 @@ async def test_a_peer_that_moves_all_the_time_is_not_dialled_more_often(autojump
         kept.move((f"/ip4/127.0.0.1/tcp/{port}",))
         await trio.sleep(1)
     assert 40 <= len(dials) <= 100
-
-
-async def test_an_address_that_never_answers_does_not_hide_the_next(monkeypatch):
-    monkeypatch.setattr(
-        "node.links.link.SETTLED_SECONDS", 0.0
-    )  # so each failed attempt counts as long
-    one, other = make(1), make(2)
-    async with running(one, other):
-        one.set_peers([PeerAddress(other.public_key, NOWHERE), address_of(other)])
-        await until(lambda: find_link(one, other.public_key).connected)
 
 
 @pytest.mark.parametrize("skew_s", [-1e9, -7200, -3599, 0, 7200, 1e9])

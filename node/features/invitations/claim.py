@@ -8,6 +8,7 @@ and makes the transfer.
 """
 
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 import trio
@@ -34,7 +35,9 @@ STUCK_SECONDS_MAX = 60.0
 LOOK_SECONDS = 0.05
 
 
-async def claim(invitation: Invitation, genesis: Genesis, to: bytes) -> int:
+async def claim(
+    invitation: Invitation, genesis: Genesis, to: bytes, listen: Sequence[str] = (LISTEN,)
+) -> int:
     """Transfer the invitation's credits, less the fee, to the account `to`.
 
     Returns the free credits of `to`; they are there already if an earlier attempt was interrupted
@@ -42,7 +45,7 @@ async def claim(invitation: Invitation, genesis: Genesis, to: bytes) -> int:
     credits.
     """
     with tempfile.TemporaryDirectory(prefix="econode-join-") as folder:
-        credits = await _claim(invitation, genesis, to, Home(Path(folder)))
+        credits = await _claim(invitation, genesis, to, Home(Path(folder)), listen)
     if not credits:
         raise Problem(
             "used-invitation",
@@ -53,9 +56,11 @@ async def claim(invitation: Invitation, genesis: Genesis, to: bytes) -> int:
     return credits
 
 
-async def _claim(invitation: Invitation, genesis: Genesis, to: bytes, home: Home) -> int:
+async def _claim(
+    invitation: Invitation, genesis: Genesis, to: bytes, home: Home, listen: Sequence[str]
+) -> int:
     key, network = PrivateKey(invitation.seed), invitation.network
-    config = Config(network=Network(listen=(LISTEN,), light=invitation.light))
+    config = Config(network=Network(listen=tuple(listen), ipv6=False, light=invitation.light))
     executor = Executor([], read_limits(config), 1, home.path)
     async with Ledger.open(home.ledger_path, network) as ledger:
         vote_log = VoteLog(home.votes_path, network, key.public)

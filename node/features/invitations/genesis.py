@@ -3,17 +3,17 @@ invitation to join that network."""
 
 import contextlib
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
-import msgspec
 import trio
 
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
-from node.home.addresses import is_public, is_websocket
+from node.features.router import WAYS_OUT
 from node.home.contacts import KeptContact
-from node.links.host import DIAL_SECONDS_MAX, NO_STREAM, Host
-from node.links.names import resolve
+from node.home.distance import find_distance
+from node.links.host import NO_STREAM
 from node.links.transport import LinkInfo, PeerAddress, Transport
 from node.machine.clock import read_clock_ms, read_timer_ms
 from node.problem import Problem
@@ -23,13 +23,14 @@ from node.replication.blobs import Blobs
 from protocols.blob_messages import BlobWant, Message
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 from protocols.genesis import GENESIS_BYTES_MAX, Genesis, InvalidGenesis, decode_genesis
-from protocols.invitation import Contact, Invitation
+from protocols.invitation import Invitation
 from protocols.router import decode_frame, encode_frame
 
 LISTEN = "/ip4/127.0.0.1/tcp/0"
 """The address at which the temporary node listens while it fetches the genesis. Loopback is enough:
 nobody dials that node, and peers answer on the connections that it opens.
 """
+CONNECT_SECONDS = 8.0
 FETCH_SECONDS_MAX = 30.0
 ASK_SECONDS = 1.0
 LOOK_SECONDS = 0.05
@@ -41,44 +42,15 @@ def list_contacts(invitation: Invitation) -> list[KeptContact]:
     return [KeptContact(each.peer, each.address, now_ms) for each in invitation.contacts]
 
 
-async def choose_contacts(invitation: Invitation) -> Invitation:
-    """Return the invitation with only one address for each node.
+async def fetch_genesis(
+    invitation: Invitation, listen: Sequence[str] = (LISTEN,), connect_s: float | None = None
+) -> Genesis:
+    """The genesis whose digest is the invitation's network id. Raises Problem.
 
-    A node may be listed with a public and a local TCP address. All are tried at once, and the first
-    at which it answers is kept. If none answers, its WebSocket address is kept, or else its first
-    address.
+    A newcomer whom the inviter is to dial gives its own `listen`, and waits up to `connect_s`.
     """
-    named: dict[bytes, list[Contact]] = {}
-    for each in invitation.contacts:
-        named.setdefault(each.peer, []).append(each)
-    chosen = {peer: max(own, key=lambda x: is_websocket(x.address)) for peer, own in named.items()}
-    host = Host(invitation.seed, is_reserved=lambda _: True, on_inbound=lambda _: None)
-
-    async def look(contact: Contact, scope: trio.CancelScope) -> None:
-        with contextlib.suppress(OSError):  # the host name does not resolve here
-            for place in await resolve(contact.address):
-                if await host.is_at(contact.peer, place):
-                    chosen[contact.peer] = contact
-                    scope.cancel()
-
-    async def choose(own: list[Contact]) -> None:
-        async with trio.open_nursery() as nursery:
-            for contact in own:
-                if not is_websocket(contact.address):
-                    nursery.start_soon(look, contact, nursery.cancel_scope)
-
-    with trio.move_on_after(DIAL_SECONDS_MAX):
-        async with trio.open_nursery() as nursery:
-            for own in named.values():
-                if len(own) > 1:
-                    nursery.start_soon(choose, own)
-    return msgspec.structs.replace(invitation, contacts=tuple(chosen.values()))
-
-
-async def fetch_genesis(invitation: Invitation) -> Genesis:
-    """The genesis whose digest is the invitation's network id. Raises Problem."""
     with tempfile.TemporaryDirectory(prefix="econode-join-") as folder:
-        data = await _fetch(invitation, Path(folder))
+        data = await _fetch(invitation, Path(folder), listen, connect_s or CONNECT_SECONDS)
     if isinstance(data, Problem):
         raise data
     try:
@@ -91,15 +63,18 @@ async def fetch_genesis(invitation: Invitation) -> Genesis:
         ) from None
 
 
-async def _fetch(invitation: Invitation, folder: Path) -> bytes | Problem:
+async def _fetch(
+    invitation: Invitation, folder: Path, listen: Sequence[str], connect_s: float
+) -> bytes | Problem:
     """Ask the invitation's nodes for the genesis, until it arrives or time is up. Returns its
     bytes, or the Problem that explains the failure.
     """
     contacts = [each.peer for each in invitation.contacts]
     transport = Transport(
-        invitation.seed, [LISTEN], network_id=invitation.network, allow=contacts.__contains__
+        invitation.seed, list(listen), network_id=invitation.network, allow=contacts.__contains__
     )
-    transport.set_peers(PeerAddress(each.peer, each.address) for each in invitation.contacts)
+    nearest_first = sorted(invitation.contacts, key=lambda each: find_distance(each.address))
+    transport.set_peers(PeerAddress(each.peer, each.address) for each in nearest_first)
 
     def send(peer: bytes, message: Message) -> None:
         transport.send(peer, encode_frame(message))
@@ -129,8 +104,12 @@ async def _fetch(invitation: Invitation, folder: Path) -> bytes | Problem:
         await nursery.start(transport.run)
         for task in (blobs.run, receive, ask):
             nursery.start_soon(task)
-        with trio.move_on_after(FETCH_SECONDS_MAX):
+        is_reached = False
+        with trio.move_on_after(connect_s) as scope:
             while not store.store.has(invitation.network):
+                if not is_reached and any(map(transport.list_connections, contacts)):
+                    is_reached = True
+                    scope.relative_deadline = FETCH_SECONDS_MAX
                 await trio.sleep(LOOK_SECONDS)
         links = transport.links()
         nursery.cancel_scope.cancel()
@@ -156,19 +135,16 @@ def explain_silence(links: list[LinkInfo]) -> Problem:
             remedy="ask for another invitation; or try again later, if its nodes have no room",
             status=403,
         )
-    tried = "; ".join(f"{compute_peer_id(link.peer)[-8:]}: {link.last_error}" for link in links)
-    cause = (
-        "its router or firewall may block the port"
-        if any(is_public(link.multiaddr) for link in links)
-        else "these private addresses work only in its local network or VPN"
+    tried = "; ".join(
+        f"{compute_peer_id(x.peer)[-8:]}: {x.last_error or 'no answer'}" for x in links
     )
     return Problem(
         "unreachable",
         f"no node responds at the invitation's addresses: {tried}",
         where=", ".join(link.multiaddr for link in links),
-        remedy="ask the inviter to start the node (`econode up`), and run this again. If it runs,"
-        f" {cause}: behind a router, the inviter runs `econode up --open-port`, or forwards a port"
-        " by hand or uses a VPN and runs `econode up --address HOST:PORT`, and sends a new"
-        " invitation",
+        remedy="ask the inviter to start the node (`econode up`), and run this again. If it runs, a"
+        " router or a firewall is in the way: the inviter tries `econode up --open-port --stun`, or"
+        " names a forwarded port by `econode up --address HOST:PORT`, and sends a new invitation."
+        f" If that fails, too, {WAYS_OUT}",
         status=504,
     )

@@ -10,6 +10,7 @@ from node.features.invitations.schemas import Invitation, InvitationLine, Invita
 from node.features.seats.book import SeatBook
 from node.features.seats.gate import Gate
 from node.home.addresses import is_public, is_websocket
+from node.home.distance import choose_varied
 from node.links.address_book import is_usable
 from node.links.circuit import is_circuit
 from node.place import NodeContext
@@ -20,8 +21,10 @@ from protocols.addresses import ADDRESS_CHARS_MAX
 from protocols.economy.operations.operation import Transfer
 from protocols.invitation import Contact
 
-CONTACTS_MAX = 4
-"""The most contacts in an invitation's line, which must stay short enough to copy."""
+_FIRST_NODES_ADDRESSES = 5
+_OTHER_NODES_ADDRESSES = 2
+NODES_MAX = 4
+"""The most nodes in an invitation's line, which must stay short enough to copy."""
 
 
 class InvitationService:
@@ -91,11 +94,14 @@ class InvitationService:
 def _list_contacts(node: NodeContext) -> tuple[Contact, ...]:
     """The nodes that a newcomer is most likely to reach, with their best addresses. Raises
     Problem."""
-    contacts = [
-        Contact(peer, address)
-        for peer in _rank_nodes(node)[: invitation.CONTACTS_MAX]
-        for address in _choose_addresses(_list_addresses(node, peer))
-    ]
+    me = node.key.public
+    first, *others = _rank_nodes(node)[:NODES_MAX]
+    relayed = [Contact(me, each) for each in node.transport.reach.standalone.addresses[:1]]
+    best = _choose_addresses(_list_addresses(node, first), _FIRST_NODES_ADDRESSES)
+    contacts = [*(Contact(first, each) for each in best), *relayed]
+    for peer in others:
+        chosen = _choose_addresses(_list_addresses(node, peer), _OTHER_NODES_ADDRESSES)
+        contacts += [Contact(peer, each) for each in chosen]
     if not contacts:
         raise Problem(
             "no-contact",
@@ -104,21 +110,15 @@ def _list_contacts(node: NodeContext) -> tuple[Contact, ...]:
             remedy="see `econode peers`, and [network] listen in config.toml",
             status=409,
         )
-    return tuple(contacts[:CONTACTS_MAX])
+    return tuple(contacts[: invitation.CONTACTS_MAX])
 
 
-def _choose_addresses(dialable: list[str]) -> list[str]:
-    """Choose the addresses that an invitation lists for one node.
-
-    A public address is listed together with a local one, because many routers do not forward
-    connections that come from their own network. A WebSocket address is added for newcomers that
-    can only use HTTP.
-    """
-    plain = [each for each in dialable if not is_websocket(each)]
-    public = [each for each in plain if is_public(each)]
-    local = [each for each in plain if not is_public(each)]
-    first = [public[0], *local[:1]] if public else dialable[:1]
-    return list(dict.fromkeys([*first, *[each for each in dialable if is_websocket(each)][:1]]))
+def _choose_addresses(addresses: list[str], count: int) -> list[str]:
+    """Choose one node's addresses, of as many kinds as fit, and put the public ones first."""
+    plain_first = sorted(
+        dict.fromkeys(addresses), key=lambda x: is_websocket(x) or not is_public(x)
+    )
+    return choose_varied(plain_first, count)
 
 
 def _rank_nodes(node: NodeContext) -> list[bytes]:

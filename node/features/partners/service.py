@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterable
+from typing import Literal
 
 from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY
 from identity.keys import compute_peer_id
@@ -9,6 +10,7 @@ from node.agents.offers import Offers
 from node.features.listings.service import Listings
 from node.features.models.shelf import Shelf
 from node.features.names.service import Naming
+from node.features.peers.presence import Presence
 from node.features.sharing.blocking import Blocking
 from node.place import NodeContext
 from node.schemas.service import Partner, PartnerList
@@ -35,7 +37,7 @@ class Partners:
         self._node = node
 
     def describe(self) -> PartnerList:
-        """List up to SHOWN_MAX partners: connected ones first, and sellers before buyers."""
+        """List up to SHOWN_MAX partners: running ones first, and sellers before buyers."""
         node, models = self._node, defaultdict[bytes, list[str]](list)
         shelf = node.services[Shelf]
         if is_committee_away(node.main):
@@ -46,7 +48,8 @@ class Partners:
         for name, listings in shelf.list_others(afresh=True).items():
             for listing in listings:
                 models[listing.seller].append(name)
-        online = {link.peer for link in node.transport.links() if link.connected}
+        connections = node.transport.list_connected()
+        online = node.services[Presence].list_online()
         known = {*node.logs.directory.get_authors(), *node.main.committee.members}
         known |= {key for key in offered if offered[key]}
         known.discard(node.key.public)
@@ -60,7 +63,10 @@ class Partners:
         def describe_one(key: bytes) -> Partner:
             peer, is_blocked = compute_peer_id(key), node.services[Blocking].is_blocked(key)
             offers = list_offers(key, models.get(key, ()))
-            return Partner(peer, names.get(peer), key in online, offers, is_blocked)
+            link: Literal["direct", "relayed"] | None = None
+            if key in connections:
+                link = "relayed" if connections[key].muxed_conn.relay else "direct"
+            return Partner(peer, names.get(peer), key in online, offers, is_blocked, link)
 
         names = node.services[Naming].list_shown()
         partners = map(describe_one, sorted(known, key=rank)[:SHOWN_MAX])

@@ -1,11 +1,12 @@
-"""Registers the background service that has the home router forward a port to this node."""
+"""Registers the services that open a port on the home router, and follow its outside address."""
 
 from node.feature import Feature
 from node.features.router import ASKED_FILE
 from node.features.router.keeper import PortKeeper
+from node.features.router.outside import OutsideWatch
 
 FEATURE = Feature(
-    per_node=(PortKeeper,),
+    per_node=(PortKeeper, OutsideWatch),
     files={ASKED_FILE: 1_024},
     on_cut={ASKED_FILE: "holds a choice of the owner"},
     works_light=True,

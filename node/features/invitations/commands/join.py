@@ -1,12 +1,10 @@
 """econode join: sets up and starts a node from an invitation. The node's data directory is called
 its home."""
 
-import logging
 import sys
 import threading
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
@@ -22,16 +20,19 @@ from node.commands.common import (
 from node.commands.home import (
     ListenOption,
     avoid_busy_port,
-    choose_listening,
     describe_home,
     load_for_start,
-    make_files,
-    put_genesis,
     run_home,
 )
-from node.features.invitations.commands.opening import OpenPortOption, settle_opening, tell_opening
+from node.features.invitations.commands.entering import enter
+from node.features.invitations.commands.opening import (
+    OpenPortOption,
+    StunOption,
+    settle_opening,
+    settle_stun,
+    tell_opening,
+)
 from node.features.invitations.commands.roles import (
-    name_after_machine,
     take_roles,
     tell_dashboard,
     wait_for_node,
@@ -49,7 +50,6 @@ if TYPE_CHECKING:
     from node.home.folder import Home
     from protocols.invitation import Invitation
 
-T = TypeVar("T")
 
 LineArgument = Annotated[
     str | None,
@@ -97,6 +97,7 @@ class _Roles(NamedTuple):
     share: bool | None = None
     volunteer: bool | None = None
     open_port: bool | None = None
+    stun: bool | None = None
 
 
 def join(
@@ -112,6 +113,7 @@ def join(
     share: ShareOption = None,
     volunteer: VolunteerOption = None,
     open_port: OpenPortOption = None,
+    stun: StunOption = None,
     service: ServiceOption = False,
 ) -> None:
     """Join a network with an invitation.
@@ -135,8 +137,8 @@ def join(
       econode join econode1-... --light
       econode join -
     """
-    roles = _Roles(offer or [], buyers, member, share, volunteer, open_port)
-    has_options = bool(listen or light or service) or roles != _Roles([])
+    roles = _Roles(offer or [], buyers, member, share, volunteer, open_port, stun)
+    has_options = bool(listen or light or service) or roles != _Roles([], stun=stun)
     if line is None:
         return _list_nearby(has_options or no_start, json)
     _check_roles(roles.offer, buyers, member, no_start, share)
@@ -148,7 +150,7 @@ def join(
     invitation = _choose_light(invitation, light, member or bool(volunteer))
     node_home = open_home(home)
     if _has_joined(node_home, invitation):
-        return _refresh(node_home, invitation, has_options, json)
+        return _refresh(node_home, invitation, has_options, stun, json)
     credits, offer = _set_up(node_home, invitation, listen or [], roles, no_start, json)
     if no_start:
         return _show_joined(node_home, credits, "up" if share else "start", json)
@@ -174,7 +176,7 @@ def _set_up(
     with home.lock():
         home.check_key_kept()
         listen = listen or ([] if no_start else avoid_busy_port(home))
-        credits = enter(home, invitation, listen, as_json)
+        credits = enter(home, invitation, listen, as_json, roles.stun)
         if new_offers:
             add_offers(home.config_path, price_offers(new_offers, home))
         may_ask = not (offer or roles.member or no_start or as_json)
@@ -196,10 +198,13 @@ def _list_nearby(has_options: bool, as_json: bool) -> None:
     list_networks(as_json)
 
 
-def _refresh(home: "Home", invitation: "Invitation", has_options: bool, as_json: bool) -> None:
+def _refresh(
+    home: "Home", invitation: "Invitation", has_options: bool, stun: bool | None, as_json: bool
+) -> None:
     from node.features.invitations.commands.refresh import refresh_addresses
 
-    refresh_addresses(home, _choose_contacts(invitation), has_options, as_json)
+    settle_stun(home, stun)
+    refresh_addresses(home, invitation, has_options, as_json)
 
 
 def _show_joined(home: "Home", credits: int, next_verb: str, as_json: bool) -> None:
@@ -278,7 +283,9 @@ def read_invitation(text: str) -> "Invitation":
     try:
         invitation = read_line(text)
         for contact in invitation.contacts:
-            if read_address(contact.address) != contact.address:
+            is_relayed = contact.address.endswith("/p2p-circuit")
+            place = contact.address.rpartition("/p2p/")[0] if is_relayed else contact.address
+            if read_address(place) != place:
                 raise Unclear(
                     f"the invitation's address {contact.address!r} is not a multiaddr, such as"
                     " /ip4/192.0.2.7/tcp/4710"
@@ -303,130 +310,10 @@ def _choose_light(invitation: "Invitation", light: bool, member: bool) -> "Invit
     return replace(invitation, light=light or (invitation.light and not member))
 
 
-def enter(home: "Home", invitation: "Invitation", listen: list[str], as_json: bool) -> int:
-    """Set the home up for the invitation's network, and claim the credits. Returns the account's
-    balance."""
-    from node.home.contacts import add_contacts
-    from node.home.folder import check_member_addresses
-
-    is_begun = _is_begun(home, invitation)
-    listen = choose_listening(home, listen)
-    invitation = _choose_contacts(invitation)
-    if is_begun:
-        genesis = home.load_genesis()
-    else:
-        _check_time(invitation)
-        hint(f"network {invitation.name}: asking its nodes for the genesis", as_json)
-        from node.features.invitations.genesis import (
-            fetch_genesis,  # takes seconds on a slow machine
-        )
-
-        genesis = _run(fetch_genesis, invitation)
-        check_member_addresses(genesis, home.genesis_path)
-        if not home.is_initialised():
-            make_files(home, listen, False, light=invitation.light, owner_first=True)
-            name_after_machine(home, as_json)
-        put_genesis(home, genesis)
-    _check_light(home, invitation)
-    hint(f"network {genesis.name}: genesis checked", as_json)
-    from node.features.invitations.claim import claim
-    from node.features.invitations.genesis import list_contacts
-
-    add_contacts(home.path, list_contacts(invitation))
-    credits = _run(claim, invitation, genesis, home.load_public_key())
-    hint(f"{credits} credits", as_json)
-    return credits
-
-
-def _choose_contacts(invitation: "Invitation") -> "Invitation":
-    """Return the invitation with only one address for each node. If it lists several for a node,
-    they are tried, and one that answers is kept.
-    """
-    if len({each.peer for each in invitation.contacts}) == len(invitation.contacts):
-        return invitation
-    from node.features.invitations.genesis import choose_contacts
-
-    return _run(choose_contacts, invitation)
-
-
 def _has_joined(home: "Home", invitation: "Invitation") -> bool:
     """Whether the home's node has run in the invitation's network."""
     has_run = home.genesis_path.exists() and home.has_history()
     return has_run and home.load_genesis().compute_network_id() == invitation.network
-
-
-def _run(function: Callable[..., Awaitable[T]], *arguments: Any) -> T:
-    """Run an async function in trio, and reduce an exception group to the error that matters to the
-    user. The libraries' log lines about single attempts are suppressed."""
-    import trio
-
-    logging.getLogger().addHandler(logging.NullHandler())
-    try:
-        return trio.run(function, *arguments)
-    except (BaseExceptionGroup, OSError, RuntimeError) as error:
-        from node.main import pick_error
-
-        raise pick_error(error) from None
-
-
-def _is_begun(home: "Home", invitation: "Invitation") -> bool:
-    """Whether an earlier attempt has set the home up with this genesis, without running the node.
-    Raises Problem if the home has joined already, or belongs to another network."""
-    from node.problem import Problem
-
-    if not home.genesis_path.exists():
-        home.check_no_history()
-        return False
-    genesis = home.load_genesis()
-    if genesis.compute_network_id() != invitation.network:
-        raise Problem(
-            "other-network",
-            f"this home belongs to another network, {genesis.name}",
-            where=str(home.path),
-            remedy="give another folder with --home",
-            status=409,
-        )
-    if home.has_history():
-        raise Problem(
-            "already-joined",
-            f"this home (the node's folder) belongs to network {genesis.name} already",
-            where=str(home.path),
-            remedy=render_command("start", home=home.path),
-            status=409,
-        )
-    return home.is_initialised()
-
-
-def _check_light(home: "Home", invitation: "Invitation") -> None:
-    """Raise Problem if a light node is wanted but config.toml says otherwise. An existing
-    config.toml is the owner's, and is not rewritten."""
-    from node.home.config_file import load_config
-    from node.problem import Problem
-
-    if invitation.light and not load_config(home.config_path).network.light:
-        raise Problem(
-            "already-configured",
-            "this home is to be a light node, but its config.toml does not say so",
-            where=str(home.config_path),
-            remedy="write `light = true` under [network], and run the same command again",
-            status=409,
-        )
-
-
-def _check_time(invitation: "Invitation") -> None:
-    from node.machine.clock import read_clock_ms
-    from node.machine.local_time import tell_clock
-    from node.problem import Problem
-
-    now_ms = read_clock_ms()
-    if now_ms >= invitation.expires_ms:
-        raise Problem(
-            "expired-invitation",
-            f"this invitation expired at {tell_clock(invitation.expires_ms, now_ms)}; this "
-            f"machine's clock says {tell_clock(now_ms, now_ms)}",
-            remedy="correct the clock if it is wrong, or ask for another invitation",
-            status=410,
-        )
 
 
 def register(app: typer.Typer) -> None:

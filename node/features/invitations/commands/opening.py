@@ -1,17 +1,18 @@
-"""Asks for and stores the owner's consent to open a port on the router. `econode up` and `econode
-join` ask once."""
+"""Asks for and stores the owner's consent to open a port on the router, and to ask STUN servers.
+`econode up` and `econode join` ask once."""
 
 import time
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from node.commands.asking import ask_before_start, is_attended
+from node.commands.asking import ask_before_start, ask_yes, is_attended
 from node.commands.common import hint
 from node.features.invitations.commands.roles import LOOK_SECONDS
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
+    from node.home.config import Network
     from node.home.folder import Home
     from node.schemas.service import RouterPort
 
@@ -25,6 +26,22 @@ OpenPortOption = Annotated[
         show_default=False,
     ),
 ]
+StunOption = Annotated[
+    bool | None,
+    typer.Option(
+        "--stun/--no-stun",
+        help="Whether to ask a public STUN server for your router's outside address, so that two"
+        " homes connect without an open port. The choice is kept. [ask on a terminal; otherwise"
+        " contact no server]",
+        show_default=False,
+    ),
+]
+_STUN_QUESTION = """
+Two homes can usually connect without an open port, if each knows its outside address.
+  How:   the node asks {servers} (STUN).
+  When:  at its start, and while no partner tells it. To end it: econode up --no-stun
+  Risk:  those servers see your public address. They carry none of your data.
+"""
 _QUESTION = """
 This machine has a private address, {host}, which partners on the internet cannot reach.
   How:   the node asks your router, {gateway}, to forward one TCP port to it (UPnP).
@@ -57,6 +74,25 @@ def settle_opening(home: "Home", open_port: bool | None, *, may_ask: bool) -> No
     if open_port is not None:
         set_key(home.config_path, "network", "open_port", open_port)
         write_atomic(asked, b"The owner has chosen whether to open a port: see config.toml.\n")
+
+
+def ask_stun(network: "Network") -> bool:
+    typer.echo(_STUN_QUESTION.format(servers=" or ".join(network.stun_servers)), err=True)
+    return bool(ask_yes("Ask for the outside address?"))
+
+
+def settle_stun(home: "Home", stun: bool | None, *, may_ask: bool = False) -> None:
+    """Put the owner's choice into config.toml. Only a new node behind a router is asked."""
+    from node.features.router.way import find_way
+    from node.home.config_edits import set_key
+    from node.home.config_file import load_config
+
+    if stun is None and may_ask and is_attended() and not home.has_history():
+        network = load_config(home.config_path).network
+        if not (network.stun or network.announce or network.relays) and find_way(network.listen):
+            stun = ask_stun(network)
+    if stun is not None:
+        set_key(home.config_path, "network", "stun", stun)
 
 
 def tell_opening(client: "NodeClient", as_json: bool) -> "RouterPort | None":

@@ -8,6 +8,7 @@ to tell a node that the others have moved. The home is the node's data directory
 from identity.keys import compute_peer_id
 from node.commands.common import hint, show
 from node.commands.home import describe_home
+from node.features.invitations.commands.replying import prepare_reply, tell_reply
 from node.home.contacts import KeptContact, add_contacts
 from node.home.folder import Home
 from node.machine.clock import read_clock_ms
@@ -38,7 +39,12 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
     named = [f"{compute_peer_id(each.peer)}@{each.address}" for each in contacts]
     document, is_running = describe_home(home), _is_running(home)
     head = f"this home belongs to network {document['network']} already; it now knows the addresses"
-    document |= {"contacts": named, "running": is_running}
+    try:
+        reply = prepare_reply(home, invitation, may_ask=False)  # this node may have moved
+    except Problem as obstacle:
+        reply = None
+        hint(f"note: {obstacle.detail}. If no connection follows, {obstacle.remedy}", as_json)
+    document |= {"contacts": named, "running": is_running, "reply": reply}
     show(document, as_json, lambda: [head, *(f"  {each}" for each in named)])
     hint(
         "no credits were claimed: any that the invitation holds stay there for a newcomer, and"
@@ -47,6 +53,8 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
     )
     if has_options:
         hint("note: the options for a new home were ignored; this one keeps its settings", False)
+    if reply and not as_json:
+        tell_reply(reply)
     if is_running:
         hint("the running node tries them within seconds; see `econode peers`", as_json)
     else:

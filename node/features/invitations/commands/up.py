@@ -19,7 +19,13 @@ from node.commands.home import (
     run_home,
 )
 from node.features.invitations.commands.invite import SEAT_NOTICE
-from node.features.invitations.commands.opening import OpenPortOption, settle_opening, tell_opening
+from node.features.invitations.commands.opening import (
+    OpenPortOption,
+    StunOption,
+    settle_opening,
+    settle_stun,
+    tell_opening,
+)
 from node.features.invitations.commands.roles import (
     awaits_partners,
     keep_bond,
@@ -49,7 +55,14 @@ _AddressOption = Annotated[
     typer.Option(
         metavar="HOST:PORT",
         help="Where partners reach this machine, such as its address in a VPN or a forwarded"
-        " port. It is kept. [this machine's address on its main route]",
+        " port. It is kept. [all addresses of this machine]",
+    ),
+]
+_RelayOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="PEERID@ADDRESS",
+        help="Be reached through this relay, as `econode relay` printed it. It is kept.",
     ),
 ]
 
@@ -64,6 +77,8 @@ def _up(
     volunteer: VolunteerOption = None,
     open_port: OpenPortOption = None,
     service: ServiceOption = False,
+    stun: StunOption = None,
+    relay: _RelayOption = None,
 ) -> None:
     """Start your node and invite a partner.
 
@@ -84,12 +99,8 @@ def _up(
       econode up --share --address 192.0.2.7:4710
     """
     from node.home.addresses import check_dialable
-    from node.home.buyers import split_buyers
 
-    if buyers is not None:
-        if not share:
-            raise typer.BadParameter("--buyers says whom this machine serves: add --share")
-        split_buyers([buyers])
+    _check_buyers(buyers, share)
     address = None if address is None else check_dialable(address, "--address")
     if service:
         require_systemd()
@@ -101,6 +112,8 @@ def _up(
         settle_sharing(node_home, share, buyers, may_ask=not json)
         settle_volunteering(node_home, volunteer, may_ask=not json)
         settle_opening(node_home, open_port, may_ask=not json)
+        _keep_relay(node_home, relay)
+        settle_stun(node_home, stun, may_ask=not json)
         node_home.remove_info()  # a killed node's file may name another port
     hint(describe_sharing(node_home), json)
     config = load_for_start(node_home, [])
@@ -111,6 +124,15 @@ def _up(
         return
     threading.Thread(target=_greet, args=(node_home, sells, json), daemon=True).start()
     raise typer.Exit(run_home(node_home, config))
+
+
+def _check_buyers(buyers: str | None, share: bool | None) -> None:
+    from node.home.buyers import split_buyers
+
+    if buyers is not None:
+        if not share:
+            raise typer.BadParameter("--buyers says whom this machine serves: add --share")
+        split_buyers([buyers])
 
 
 def _complete_home(home: "Home", listen: list[str], address: str | None, as_json: bool) -> None:
@@ -132,6 +154,21 @@ def _complete_home(home: "Home", listen: list[str], address: str | None, as_json
         set_key(home.config_path, "consensus", "allow_single", True)
         genesis = found_network(home, name_after_founder(home.load_public_key()), free=POOL_FREE)
         hint(f"created the network {genesis.name} in {home.path}", as_json)
+
+
+def _keep_relay(home: "Home", relay: str | None) -> None:
+    from identity.keys import compute_peer_id
+    from node.home.addresses import read_relay
+    from node.home.config_edits import set_key
+    from node.text.quantities import Unclear
+
+    if relay is None:
+        return
+    try:
+        key, address = read_relay(relay)
+    except Unclear as error:
+        raise typer.BadParameter(str(error), param_hint="--relay") from None
+    set_key(home.config_path, "network", "relays", [f"{compute_peer_id(key)}@{address}"])
 
 
 def _greet(home: "Home", sells: bool, as_json: bool) -> None:
@@ -193,6 +230,7 @@ def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
 
 def _tell_invitation(made: "InvitationLine", address: str, outside: str | None) -> None:
     from node.home.addresses import describe_reach
+    from protocols.invitation import read_line
 
     hint(
         f"send this command to one partner, as you would a password; it carries"
@@ -203,6 +241,11 @@ def _tell_invitation(made: "InvitationLine", address: str, outside: str | None) 
     named = f"{address}, {describe_reach(address)}"
     if outside:
         named = f"{outside} for the internet, and {address} for your local network"
+    others = [
+        x.address for x in read_line(made.line).contacts if x.address not in (address, outside)
+    ]
+    if others:
+        named += f", and also {', '.join(others)}"
     hint(f"it names {named}; to name another: econode up --address HOST:PORT", False)
 
 

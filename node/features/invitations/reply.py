@@ -1,0 +1,75 @@
+"""Makes a newcomer's reply to an invitation whose nodes it cannot dial, if that can help."""
+
+from ipaddress import ip_address
+
+from identity.keys import PrivateKey
+from node.features.router import WAYS_OUT
+from node.home.addresses import find_outward_port
+from node.home.config import Network
+from node.home.distance import Distance, find_host_distance, find_internet_hosts
+from node.home.interfaces import list_hosts
+from node.problem import Problem
+from protocols.invitation import Invitation
+from protocols.rendezvous import Reply, write_reply
+
+
+def needs_stun(invitation: Invitation) -> bool:
+    """Whether the inviter has an outside IPv4 address, and this machine does not know its own."""
+    return Distance.IPV4 in _find_inviters(invitation) and Distance.IPV4 not in _find_own()
+
+
+async def list_reply_hosts(invitation: Invitation, network: Network) -> list[str]:
+    """This machine's addresses at which the inviter could meet it.
+
+    Raises Problem if the obstacle is on this side. The list is empty if it is on the inviter's.
+    """
+    own = _find_own()
+    if not network.ipv6 or Distance.IPV6 not in _find_inviters(invitation):
+        own.pop(Distance.IPV6, None)
+    if needs_stun(invitation):
+        try:
+            own[Distance.IPV4] = await _find_outside_host(network)
+        except Problem:
+            if not own:
+                raise
+    return list(own.values())
+
+
+def make_reply(invitation: Invitation, key: bytes, hosts: list[str], network: Network) -> str:
+    packed = tuple(ip_address(host).packed for host in hosts)
+    # A rendezvous has ports of its own, so it also works for a node that listens on no fixed one.
+    port = find_outward_port(network.listen) or find_outward_port(Network().listen)
+    reply = Reply(PrivateKey(invitation.seed).public, key, packed, port)
+    return write_reply(reply, invitation.network)
+
+
+def _find_inviters(invitation: Invitation) -> dict[Distance, str]:
+    return find_internet_hosts(each.address for each in invitation.contacts)
+
+
+def _find_own() -> dict[Distance, str]:
+    found = {find_host_distance(host): host for host in reversed(list_hosts())}
+    return {each: found[each] for each in (Distance.IPV4, Distance.IPV6) if each in found}
+
+
+async def _find_outside_host(network: Network) -> str:
+    from node.features.router.stun import ask_servers  # loads a library
+
+    if not network.stun:
+        raise Problem(
+            "unreachable",
+            "this machine does not know its outside address",
+            remedy=f"run this again with --stun, so that both sides dial at once; or {WAYS_OUT}",
+        )
+    try:
+        outside = await ask_servers(network.stun_servers)
+    except Problem as problem:
+        problem.remedy += f"; or {WAYS_OUT}"
+        raise
+    if outside.nat == "changes-ports":
+        raise Problem(
+            "unreachable",
+            "your router changes ports, so the inviter cannot dial this machine either",
+            remedy=WAYS_OUT,
+        )
+    return outside.host

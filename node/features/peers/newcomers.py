@@ -1,0 +1,35 @@
+"""Dials the newcomers whose replies the owner has pasted, since they cannot dial this node."""
+
+from node.machine.beat import await_beat
+from node.machine.clock import read_clock_ms
+from node.place import NodeContext
+
+LOOK_SECONDS = 1.0
+JOIN_MS = 3_600_000
+"""For this long after a reply, the newcomer may still be connecting with the invitation's key."""
+START_MS = 7 * 86_400_000
+"""For this long, it may start its own node."""
+
+
+class Newcomers:
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._answered_ms: dict[bytes, int] = {}
+        """By node: the time of the last reply that has led to a connection."""
+
+    async def run(self) -> None:
+        while True:
+            self._node.dial("replies", filter(self._is_expected, self._node.replies))
+            await await_beat(LOOK_SECONDS)
+
+    def _is_expected(self, key: bytes) -> bool:
+        node = self._node
+        reply = node.replies[key][0]
+        if entry := node.addresses.get(reply.peer):
+            is_connected = reply.peer in node.transport.list_connected()
+            if is_connected or entry.record.time_ms > reply.given_ms:
+                self._answered_ms[reply.peer] = reply.given_ms
+        if self._answered_ms.get(reply.peer) == reply.given_ms:
+            return False
+        age_ms = read_clock_ms() - reply.given_ms
+        return node.is_account(key) and age_ms < (START_MS if key == reply.peer else JOIN_MS)

@@ -1,0 +1,64 @@
+"""Gossips who is running: each node tells its peers whom it is connected to, when that changes.
+
+A report holds as long as its connection, so an idle network sends none. It is hearsay, and decides
+only what the owner is shown and whom this node tries to connect to.
+"""
+
+from typing import Any
+from weakref import WeakKeyDictionary
+
+import trio
+
+from node.machine.beat import await_beat
+from node.place import NodeContext
+from protocols.addresses import PRESENCE_BYTES_MAX, PRESENCE_FEATURE, PRESENT_MAX, read_present
+
+LOOK_SECONDS = 2.0
+_PEERS_PER_LOOK = 8
+_REPEATS = 3
+
+
+class Presence:
+    def __init__(self, node: NodeContext) -> None:
+        self._transport = node.transport
+        self._heard: WeakKeyDictionary[Any, bytes] = WeakKeyDictionary()
+        self._sent: WeakKeyDictionary[Any, bytes] = WeakKeyDictionary()
+        self._failures: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
+        self._streams = node.transport.open_side(
+            PRESENCE_FEATURE, PRESENCE_BYTES_MAX, self._take, self._on_away
+        )
+
+    def list_online(self) -> set[bytes]:
+        connected = self._transport.list_connected()
+        reports = (self._heard.get(connection, b"") for connection in connected.values())
+        return set(connected).union(*map(read_present, reports))
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self._streams.run)
+            while True:
+                connected = self._transport.list_connected()
+                self._report(connected)
+                await await_beat(LOOK_SECONDS * (1 + len(connected) // _PEERS_PER_LOOK))
+
+    def _report(self, connected: dict[bytes, Any]) -> None:
+        peers = sorted(connected)[:PRESENT_MAX]
+        frame = b"".join(peers)
+        for peer in peers:
+            is_news = frame != self._sent.get(connected[peer], peer)
+            if is_news and self._streams.send(peer, frame):
+                self._sent[connected[peer]] = frame
+
+    async def _take(self, peer: bytes, frame: bytes) -> int:
+        read_present(frame)
+        for connection in self._transport.list_connections(peer):
+            self._heard[connection] = frame
+        await trio.lowlevel.checkpoint()
+        return 0  # the stream's usual window is enough
+
+    def _on_away(self, peer: bytes) -> None:
+        """Repeat a lost report, but only a few times: earlier releases decline them all."""
+        connection = self._transport.list_connected().get(peer)
+        if connection is not None and self._failures.setdefault(connection, 0) < _REPEATS:
+            self._failures[connection] += 1
+            self._sent[connection] = b""

@@ -1,0 +1,69 @@
+"""Follows the router's outside address, as peers or STUN servers see it."""
+
+from collections.abc import Iterator
+
+import trio
+
+from node.home.addresses import find_dialable, find_outward_port, write_tcp
+from node.links.observed import Outside
+from node.machine.beat import await_beat
+from node.place import NodeContext
+from node.problem import Problem
+from node.schemas.service import OutsideAddress
+
+LOOK_SECONDS = 2.0
+STUN_SECONDS = 300.0
+STUN_RETRY_SECONDS = 30.0
+
+
+class OutsideWatch:
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._network = node.config.network
+        self._outside: Outside | None = None
+        self._stun_due_s = 0.0
+        self._asked_from = ""
+        self._failure: Problem | None = None
+
+    async def load(self) -> None:
+        await self._ask_stun_if_due()  # the first invitation needs the answer
+
+    async def run(self) -> None:
+        while True:
+            self._publish()
+            await await_beat(LOOK_SECONDS)
+            if observed := await self._node.transport.observers.ask():
+                self._outside = observed
+                self._failure = None
+            else:
+                await self._ask_stun_if_due()
+
+    def describe(self) -> OutsideAddress | None:
+        return None if self._outside is None else OutsideAddress(*self._outside)
+
+    def list_warnings(self) -> Iterator[str]:
+        if self._failure is not None:
+            yield f"{self._failure.detail}; {self._failure.remedy}"
+
+    def _publish(self) -> None:
+        port = find_outward_port(self._node.transport.listen_addresses())
+        self._node.observed_address = None
+        if port and self._outside and self._outside.nat == "keeps-ports":
+            self._node.observed_address = write_tcp(self._outside.host, port)
+
+    async def _ask_stun_if_due(self) -> None:
+        if not self._network.stun:
+            return
+        local = find_dialable("/ip4/0.0.0.0/")
+        if local == self._asked_from and trio.current_time() < self._stun_due_s:
+            return
+        from node.features.router.stun import ask_servers  # loads a library
+
+        self._asked_from = local
+        try:
+            self._outside = await ask_servers(self._network.stun_servers)
+            self._failure = None
+        except Problem as problem:
+            self._failure = problem
+        pause_s = STUN_RETRY_SECONDS if self._failure else STUN_SECONDS
+        self._stun_due_s = trio.current_time() + pause_s

@@ -1,0 +1,73 @@
+"""Asks STUN servers (RFC 8489) for this machine's outside address; aioice codes the messages."""
+
+import struct
+from collections.abc import Sequence
+
+import trio
+from aioice import stun
+
+from node.home.addresses import read_address
+from node.links.observed import Outside, compare_places
+from node.problem import Problem
+from node.text.causes import name_cause
+
+_TIMEOUT_SECONDS = 2.5
+_REPEAT_SECONDS = 0.5
+_PACKET_BYTES = 1_500
+
+
+async def ask_servers(servers: Sequence[str]) -> Outside:
+    """Return the first answer. Raises Problem."""
+    answers: list[Outside] = []
+    causes = dict.fromkeys(servers, "no answer")
+
+    async def ask(server: str) -> None:
+        try:
+            answers.append(await _ask_server(server))
+            nursery.cancel_scope.cancel()
+        except (OSError, ValueError) as error:
+            causes[server] = name_cause(error)
+
+    with trio.move_on_after(_TIMEOUT_SECONDS):
+        async with trio.open_nursery() as nursery:
+            for server in servers:
+                nursery.start_soon(ask, server)
+                await trio.sleep(_REPEAT_SECONDS)
+    if answers:
+        return answers[0]
+    told = "; ".join(f"{server}: {cause}" for server, cause in causes.items())
+    raise Problem(
+        "unreachable",
+        f"no STUN server told this machine's outside address ({told})",
+        remedy="let UDP out, or name other servers in [network] stun_servers",
+        status=504,
+    )
+
+
+async def _ask_server(server: str) -> Outside:
+    _, _, host, _, port, *_ = read_address(server).split("/")
+    request = stun.Message(stun.Method.BINDING, stun.Class.REQUEST)
+    with trio.socket.socket(trio.socket.AF_INET, trio.socket.SOCK_DGRAM) as socket:
+        await socket.connect((host, int(port)))
+        seen = None
+        while seen is None:
+            await socket.send(bytes(request))
+            with trio.move_on_after(_REPEAT_SECONDS):
+                seen = read_response(await socket.recv(_PACKET_BYTES), request.transaction_id)
+        outside = compare_places(socket.getsockname(), seen)
+    if outside is None:
+        raise ValueError(f"it sees {seen[0]}, which is no IPv4 address on the internet")
+    return outside
+
+
+def read_response(data: bytes, transaction: bytes) -> tuple[str, int]:
+    """The host and the port that a server has seen. Raises ValueError."""
+    try:
+        message = stun.parse_message(data)
+    except (struct.error, IndexError) as error:
+        raise ValueError(f"its response is damaged: {error}") from None
+    seen: tuple[str, int] | None = message.attributes.get("XOR-MAPPED-ADDRESS")
+    is_answer = message.message_class == stun.Class.RESPONSE
+    if not is_answer or message.transaction_id != transaction or seen is None:
+        raise ValueError("its response does not answer the request")
+    return seen

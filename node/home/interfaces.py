@@ -1,0 +1,76 @@
+"""Lists this machine's addresses that are worth telling to peers. Nothing here sends a packet."""
+
+from collections.abc import Iterable
+from ipaddress import IPv6Address, ip_address
+from pathlib import Path
+
+import ifaddr
+
+from node.home.addresses import is_wildcard, list_dialable, write_tcp
+from node.home.distance import Distance, find_host_distance
+
+_IPV6_ADDRESSES = Path("/proc/thread-self/net/if_inet6")
+_DEVICES = Path("/sys/class/net")
+_TEMPORARY = 0x01
+_DEPRECATED = 0x20
+_TENTATIVE = 0x40
+_USEFUL_FIRST = (Distance.IPV4, Distance.IPV6, Distance.VPN, Distance.LAN)
+
+
+def list_hosts() -> list[str]:
+    """One IPv4 and one IPv6 address of each interface, those that reach farthest first."""
+    unstable = _list_unstable()
+    hosts = []
+    for adapter in ifaddr.get_adapters():
+        found = [each.ip if isinstance(each.ip, str) else each.ip[0] for each in adapter.ips]
+        useful = [host for host in found if host not in unstable and _is_useful(host, adapter.name)]
+        useful.sort(key=_rank)
+        hosts += [host for host in useful if ":" not in host][:1]
+        hosts += [host for host in useful if ":" in host][:1]
+    return sorted(hosts, key=_rank)
+
+
+def expand_wildcards(listening: Iterable[str]) -> tuple[str, ...]:
+    """All multiaddrs at which these listeners can be dialled; that on the main route first."""
+    listening = list(listening)
+    ports: dict[str, int] = {}
+    for address in filter(is_wildcard, listening):
+        match address.split("/"):
+            case ["", family, _, "tcp", port]:
+                ports.setdefault(family, int(port))
+    others = [
+        write_tcp(host, ports[family])
+        for host in (list_hosts() if ports else ())
+        if (family := "ip6" if ":" in host else "ip4") in ports
+    ]
+    if not others:
+        return list_dialable(listening)
+    # The main IPv6 route usually begins at a temporary address.
+    main = list_dialable(x for x in listening if x != write_tcp("::", ports.get("ip6", 0)))
+    outward = [x for x in main if x in listening or not x.startswith("/ip4/127.")]
+    return tuple(dict.fromkeys([*outward, *others]))
+
+
+def _rank(host: str) -> tuple[int, bool, str]:
+    return _USEFUL_FIRST.index(find_host_distance(host)), ":" in host, host
+
+
+def _is_useful(host: str, device: str) -> bool:
+    distance = find_host_distance(host)
+    if distance is Distance.UNUSABLE or ip_address(host).is_loopback:
+        return False
+    # Such a bridge leads to containers, which also reach the address on the main route.
+    return distance > Distance.VPN or not (_DEVICES / device / "bridge").exists()
+
+
+def _list_unstable() -> set[str]:
+    """The IPv6 addresses that will soon be gone, or do not work yet. Only Linux tells them."""
+    try:
+        rows = [line.split() for line in _IPV6_ADDRESSES.read_text().splitlines()]
+    except OSError:
+        return set()
+    return {
+        str(IPv6Address(bytes.fromhex(address)))
+        for address, _, _, _, flags, _ in rows
+        if int(flags, 16) & (_TEMPORARY | _DEPRECATED | _TENTATIVE)
+    }

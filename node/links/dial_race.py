@@ -1,0 +1,59 @@
+"""Dials a peer's addresses together, and gives each a head start on the next (RFC 8305)."""
+
+from collections import deque
+from collections.abc import Sequence
+from typing import Any
+
+import trio
+
+from node.links.host import DialError, Host, TurnedAway
+from node.links.relayed import dial
+
+HEAD_START_SECONDS = 0.25
+
+
+async def dial_any(host: Host, peer: bytes, addresses: Sequence[str]) -> Any:
+    """Return a connection to the peer, which may have called meanwhile. Raises DialError."""
+    return await _Race(host, peer, addresses).run()
+
+
+class _Race:
+    def __init__(self, host: Host, peer: bytes, addresses: Sequence[str]) -> None:
+        self._host = host
+        self._peer = peer
+        self._addresses = tuple(dict.fromkeys(addresses))
+        self._handshakes: set[str] = set()
+        self._errors: dict[str, DialError] = {}
+        self._attempt_ended = trio.Event()
+        self._connection: Any = None
+
+    async def run(self) -> Any:
+        waiting = deque(self._addresses)
+        async with trio.open_nursery() as nursery:
+            while self._connection is None and len(self._errors) < len(self._addresses):
+                # Two peers that each gave up a handshake for the other's would lose both.
+                if not self._handshakes:
+                    self._connection = self._host.get_connection(self._peer)
+                    if self._connection is not None:
+                        break
+                    if waiting:
+                        nursery.start_soon(self._attempt, waiting.popleft())
+                self._attempt_ended = trio.Event()
+                with trio.move_on_after(HEAD_START_SECONDS):
+                    await self._attempt_ended.wait()
+            nursery.cancel_scope.cancel()
+        if self._connection is not None:
+            return self._connection
+        errors = [self._errors[address] for address in self._addresses]
+        kind = TurnedAway if any(isinstance(each, TurnedAway) for each in errors) else DialError
+        raise kind("; ".join(dict.fromkeys(map(str, errors))))
+
+    async def _attempt(self, address: str) -> None:
+        try:
+            self._connection = await dial(
+                self._host, self._peer, address, lambda: self._handshakes.add(address)
+            )
+        except DialError as error:
+            self._errors[address] = error
+        self._handshakes.discard(address)
+        self._attempt_ended.set()

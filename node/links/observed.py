@@ -1,0 +1,73 @@
+"""Learns from peers where this node's connections come from, as seen from the internet."""
+
+import logging
+from collections import Counter
+from collections.abc import Callable, Iterable
+from typing import Any, Literal, NamedTuple
+from weakref import WeakKeyDictionary
+
+from node.home.distance import Distance, find_distance, find_host_distance
+from node.links.host import Host
+from node.links.punch import Place, ask_own_place, read_place
+from node.links.wire import find_tcp
+from node.logger.lines import about
+
+logger = logging.getLogger("econode.links")
+
+_PEERS_ASKED = 3
+
+
+class Outside(NamedTuple):
+    """This machine's IPv4 address on the internet, and what the routers on the way do."""
+
+    host: str
+    nat: Literal["none", "keeps-ports", "changes-ports"]
+
+
+def compare_places(local: Place, seen: Place) -> Outside | None:
+    """What a socket's own and observed addresses show; None if the observer is not outside."""
+    if find_host_distance(seen[0]) is not Distance.IPV4:
+        return None
+    if seen == local:
+        return Outside(seen[0], "none")
+    return Outside(seen[0], "keeps-ports" if seen[1] == local[1] else "changes-ports")
+
+
+class Observers:
+    """Asks a few peers, once for each connection that this node has opened over IPv4."""
+
+    def __init__(
+        self,
+        host: Host,
+        list_linked: Callable[[], Iterable[bytes]],
+        is_member: Callable[[bytes], bool],
+    ) -> None:
+        self._host = host
+        self._list_linked = list_linked
+        self._is_member = is_member
+        self._answers: WeakKeyDictionary[Any, Outside | None] = WeakKeyDictionary()
+
+    async def ask(self) -> Outside | None:
+        """The commonest answer of the connected peers; in a tie, a member's."""
+        peers = sorted(self._list_linked(), key=self._is_member, reverse=True)
+        connections = list(filter(_leads_outside, map(self._host.get_direct, peers)))
+        votes = Counter[Outside]()
+        for connection in connections[:_PEERS_ASKED]:
+            if connection not in self._answers:
+                self._answers[connection] = await self._ask_one(connection)
+            if (answer := self._answers[connection]) is not None:
+                votes[answer] += 1
+        return votes.most_common(1)[0][0] if votes else None
+
+    async def _ask_one(self, connection: Any) -> Outside | None:
+        try:
+            local = find_tcp(connection.muxed_conn.secured_conn).stream.socket.getsockname()
+            return compare_places(local, read_place(await ask_own_place(self._host, connection)))
+        except Exception as error:  # as in `Host.dial`
+            logger.debug("no answer about this node: %r", error, extra=about("reach_unknown"))
+            return None
+
+
+def _leads_outside(connection: Any) -> bool:
+    address = connection and (connection.muxed_conn.dialled or connection.muxed_conn.punched)
+    return bool(address) and find_distance(address) in (Distance.IPV4, Distance.NAME)

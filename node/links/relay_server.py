@@ -1,0 +1,42 @@
+"""A relay that is no node: it holds no ledger and no account, and serves whoever has a pass."""
+
+from collections.abc import Sequence
+
+import trio
+
+from identity.keys import PrivateKey
+from node.links.circuit import HOP_PROTOCOL
+from node.links.host import Host
+from node.links.ipv6 import serve_ipv6
+from node.links.relay import Relay, RelayLimits
+from node.links.relay_pass import PASS_PROTOCOL, PassCheck
+
+
+async def serve_relay(
+    key: PrivateKey,
+    networks: Sequence[bytes],
+    listen: Sequence[str],
+    limits: RelayLimits,
+    *,
+    task_status: trio.TaskStatus[list[str]] = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """Relay until cancelled. Reports the addresses listened on. Raises ListenError, in a group."""
+    passes = PassCheck(key.public, networks)
+    host = Host(
+        key.seed, is_reserved=lambda _: False, on_inbound=lambda _: None, is_account=passes.has_pass
+    )
+    relay = Relay(
+        host, limits, is_member=lambda _: False, allow=passes.has_pass, is_dialable=lambda: True
+    )
+    async with trio.open_nursery() as nursery:
+        try:
+            nursery.start_soon(host.run)
+            await host.has_started.wait()
+            host.serve(PASS_PROTOCOL, passes.answer)
+            host.serve(HOP_PROTOCOL, relay.serve)
+            await host.listen(list(listen))
+            await nursery.start(serve_ipv6, host)
+            task_status.started(host.list_addresses())
+            await trio.sleep_forever()
+        finally:
+            await host.close()

@@ -1,0 +1,65 @@
+"""Keeps a reservation at each relay that is no node of the network: see `econode relay`."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import trio
+
+from node.links.circuit import write_circuit
+from node.links.host import DialError, Host
+from node.links.link import compute_retry
+from node.links.relayed import reserve
+
+
+class StandaloneRelays:
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._changed = trio.Event()
+        self._connections: dict[bytes, Any] = {}
+        self.wanted: Mapping[bytes, str] = {}
+        """The address of each relay."""
+        self.errors: dict[bytes, str] = {}
+        """Why the last attempt at a relay failed."""
+
+    def set_wanted(self, relays: Mapping[bytes, str]) -> None:
+        if relays != self.wanted:
+            self.wanted = relays
+            self._changed.set()
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """This node's addresses through the relays. They outlast an outage, since a peer that
+        forgot them might have no other way to hear from this node."""
+        return tuple(write_circuit(relay, address) for relay, address in self.wanted.items())
+
+    def list_reserved(self) -> list[bytes]:
+        return [relay for relay, each in self._connections.items() if not each.is_closed]
+
+    async def run(self) -> None:
+        while True:
+            self._changed = trio.Event()
+            async with trio.open_nursery() as nursery:
+                for relay, address in self.wanted.items():
+                    nursery.start_soon(self._keep, relay, address)
+                await self._changed.wait()
+                nursery.cancel_scope.cancel()
+            self._connections.clear()
+            self.errors.clear()
+
+    async def _keep(self, relay: bytes, address: str) -> None:
+        failures = 0
+        while True:
+            try:
+                connection = self._host.get_direct(relay) or await self._host.dial(relay, address)
+                renewal_s = await reserve(self._host, connection)
+            except DialError as error:
+                self._connections.pop(relay, None)
+                self.errors[relay] = str(error)
+                failures += 1
+            else:
+                self._connections[relay] = connection
+                self.errors.pop(relay, None)
+                with trio.move_on_after(renewal_s):
+                    await connection.event_closed.wait()
+                failures = 3  # a relay that hangs up at once is not redialled at once
+            await trio.sleep(compute_retry(failures, 0.0, is_crowded=True))

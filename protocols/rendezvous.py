@@ -1,0 +1,82 @@
+"""The values by which nodes behind routers meet: ports, replies to invitations, relay passes."""
+
+import hashlib
+import hmac
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from ipaddress import ip_address
+from typing import Annotated
+
+import msgspec
+
+from identity import schema
+from identity.errors import EconodeError, InvalidBytes, InvalidKey
+from identity.keys import check_public_key
+from identity.schema import Key
+
+PORTS = range(20_000, 32_000)
+"""Below the ports that Linux, macOS and Windows give to outgoing connections."""
+PASS_BYTES = 32
+REPLY_PREFIX = "reply1-"
+REPLY_CHARS_MAX = 400
+REPLY_HOSTS_MAX = 4
+_CHECK_BYTES = 4
+
+
+class InvalidReply(EconodeError):
+    """The text is not a reply to an invitation of this network; the message says why."""
+
+
+class Reply(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Tells an inviter where the newcomer is.
+
+    The newcomer connects first with the key of the `invitation`, and then with its own, `node`.
+    `hosts` are packed IP addresses, and `port` is the one that it listens on.
+    """
+
+    invitation: Key
+    node: Key
+    hosts: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1, max_length=REPLY_HOSTS_MAX)]
+    port: Annotated[int, msgspec.Meta(ge=1, le=65_535)]
+
+    def list_hosts(self) -> list[str]:
+        return [str(ip_address(host)) for host in self.hosts]
+
+
+def derive_port(network: bytes, own: bytes, peer: bytes) -> int:
+    """The TCP port from which `own` connects to `peer`, and to which `peer` connects."""
+    digest = hmac.digest(network, b"rendezvous" + own + peer, "sha256")
+    return PORTS[int.from_bytes(digest[:4]) % len(PORTS)]
+
+
+def make_relay_pass(network: bytes, sender: bytes, relay: bytes) -> bytes:
+    return hmac.digest(network, b"relay-pass" + sender + relay, "sha256")
+
+
+def write_reply(reply: Reply, network: bytes) -> str:
+    return _write(schema.encode(reply), network)
+
+
+def read_reply(text: str, network: bytes) -> Reply:
+    """The reply in a line, which a mail program may have broken. Raises InvalidReply."""
+    line = "".join(text.split()).strip("\"'`<>")
+    if len(line) > REPLY_CHARS_MAX or not line.startswith(REPLY_PREFIX):
+        raise InvalidReply(f"a reply is a short line that begins with {REPLY_PREFIX}")
+    try:
+        body = urlsafe_b64decode(line.removeprefix(REPLY_PREFIX) + "==")[:-_CHECK_BYTES]
+    except ValueError:
+        body = b""
+    if _write(body, network) != line:
+        raise InvalidReply("the reply was changed or cut on its way, or is for another network")
+    try:
+        reply = schema.decode(body, Reply, size_max=REPLY_CHARS_MAX)
+        check_public_key(reply.invitation)
+        check_public_key(reply.node)
+        reply.list_hosts()
+    except (InvalidBytes, InvalidKey, ValueError) as error:
+        raise InvalidReply(f"this release cannot read the reply: {error}") from None
+    return reply
+
+
+def _write(body: bytes, network: bytes) -> str:
+    check = hashlib.sha256(network + body).digest()[:_CHECK_BYTES]
+    return REPLY_PREFIX + urlsafe_b64encode(body + check).decode().rstrip("=")

@@ -1,0 +1,31 @@
+"""Targets and seeds for replies to invitations, and for STUN's responses."""
+
+from aioice import stun
+
+from identity import schema
+from identity.keys import PrivateKey
+from node.features.router.stun import read_response
+from node.links.observed import compare_places
+from protocols import rendezvous
+
+NETWORK = bytes(32)
+TRANSACTION = bytes(12)
+
+
+def read_reply(data):
+    line = rendezvous._write(data, NETWORK)
+    assert rendezvous.write_reply(rendezvous.read_reply(line, NETWORK), NETWORK) == line
+
+
+def make_replies():
+    key = PrivateKey(bytes(32)).public
+    return [schema.encode(rendezvous.Reply(key, key, (bytes(4), bytes(16)), 4710))]
+
+
+def read_stun(data):
+    return compare_places(("10.0.0.2", 4710), read_response(data, TRANSACTION))
+
+
+def make_stun():
+    attributes = {"XOR-MAPPED-ADDRESS": ("203.0.113.1", 4710), "SOFTWARE": "x", "LIFETIME": 1}
+    return [bytes(stun.Message(stun.Method.BINDING, stun.Class.RESPONSE, TRANSACTION, attributes))]

@@ -1,0 +1,114 @@
+"""Any two homes connect, or are told their remedy. The manual's tables are the expected values."""
+
+import re
+from itertools import combinations_with_replacement, product
+from pathlib import Path
+
+import pytest
+
+from devnet.namespaces import Access
+from tests.system.homes import await_value, open_homes
+
+MANUAL = Path(__file__).parents[2] / "docs/reference/networking.md"
+
+
+def read_cell(corner, row, column):
+    table = re.search(rf"(?m)^\| {corner} .*\n(\|.*\n)+", MANUAL.read_text())[0]
+    rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in table.splitlines()]
+    return next(cells for cells in rows if cells[0] == row)[rows[0].index(column)]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("ann", "bob"), list(product(Access, Access)))
+def test_each_pairing_alone(tmp_path, ann, bob):
+    with open_homes(tmp_path, ann=ann, bob=bob) as homes:
+        outcome = homes.join("bob", "ann", homes.found_with("ann", "--stun"), "--stun")
+        assert outcome == read_cell("inviter", ann, bob)
+        if outcome != "VPN or relay":
+            homes.wait_link("bob", "ann", "direct")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("ann", "bob"), list(combinations_with_replacement(Access, 2)))
+def test_each_pairing_with_a_third_node(tmp_path, ann, bob):
+    expected = read_cell("with a third node", ann, bob)
+    assert expected == read_cell("with a third node", bob, ann)
+    with open_homes(tmp_path, ann=ann, bob=bob) as homes:
+        homes.join("ann", "server", homes.found_with("server"), "--offer", "file-stats")
+        homes.join("bob", "server", homes.type("server", "invite")["line"])
+        homes.wait_link("bob", "ann", expected)
+        homes.see("bob", "server")
+        homes.switch_off("server")
+        homes.wait_link("bob", "server", None)
+        homes.wait_link("bob", "ann", "direct" if expected == "direct" else None)
+
+
+@pytest.mark.full
+def test_two_homes_meet_by_a_reply_and_again_after_restarts_and_a_move(tmp_path):
+    with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.DOUBLE_NAT) as homes:
+        line = homes.found_with("ann", "--stun")
+        assert homes.join("bob", "ann", line) == "VPN or relay"
+        assert homes.join("bob", "ann", line, "--stun") == "reply"
+        homes.wait_link("ann", "bob", "direct")
+        for name in ("ann", "bob"):
+            homes.switch_off(name)
+        for name in ("bob", "ann"):
+            homes.run(name, "up", "--no-stun")
+        homes.wait_link("ann", "bob", "direct")
+
+        homes.internet.set_connected("bob", False)
+        homes.wait_link("ann", "bob", None)
+        homes.wait_link("bob", "ann", None)
+        homes.internet.set_connected("bob", True)
+        homes.wait_link("ann", "bob", "direct")
+
+        homes.internet.renumber("bob")
+        homes.wait_link("ann", "bob", None)
+        reply = homes.type("bob", "join", line, "--stun")["reply"]
+        homes.type("ann", "invite", "accept", reply)
+        homes.wait_link("bob", "ann", "direct")
+
+
+@pytest.mark.full
+def test_partners_find_each_other_after_a_restart_while_the_founder_is_off(tmp_path):
+    with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.KEEPS_PORTS) as homes:
+        homes.join("ann", "server", homes.found_with("server"), "--offer", "file-stats")
+        homes.join("bob", "server", homes.type("server", "invite")["line"])
+        homes.wait_link("bob", "ann", "direct")
+        homes.switch_off("server")
+        homes.switch_off("ann")
+        homes.run("bob", "up")
+        homes.run("ann", "up")
+        homes.wait_link("bob", "ann", "direct")
+
+
+@pytest.mark.full
+def test_a_relay_without_an_account_joins_homes_with_random_ports(tmp_path):
+    access = dict.fromkeys(("ann", "bob", "cy"), Access.RANDOM_PORTS)
+    with open_homes(tmp_path, **access) as homes:
+        homes.found_with("ann", "--stun")
+        findings = str(homes.type("ann", "doctor"))
+        assert "the router changes ports" in findings
+        network = re.search(r"econode relay (\w+)", findings)[1]
+        homes.run("server", "relay", network)
+        relay = homes.read("server", r"(?<=up --relay )\S+(?=\n)")
+        line = homes.found_with("ann", "--relay", relay)
+        assert homes.join("bob", "ann", line, "--offer", "file-stats") == "joins"
+        assert homes.join("cy", "ann", homes.type("ann", "invite")["line"]) == "joins"
+        homes.wait_link("bob", "ann", "relayed")
+        homes.wait_link("cy", "bob", "relayed")
+        homes.switch_off("server")
+        homes.wait_link("bob", "ann", None)
+        homes.run("server", "relay", network)
+        homes.wait_link("bob", "ann", "relayed")
+
+
+@pytest.mark.full
+def test_a_partner_without_a_link_is_online_until_it_stops(tmp_path):
+    with open_homes(tmp_path, ann=Access.RANDOM_PORTS, bob=Access.RANDOM_PORTS) as homes:
+        homes.join("ann", "server", homes.found_with("server"))
+        homes.join("bob", "server", homes.type("server", "invite")["line"])
+        await_value(lambda: homes.see("bob", "ann").get("online"))
+        assert homes.see("bob", "ann")["link"] is None
+        homes.switch_off("ann")
+        await_value(lambda: not homes.see("bob", "ann")["online"])
