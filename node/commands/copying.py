@@ -17,10 +17,10 @@ from node.text.shell import find_option, quote
 _COMMAND = re.compile(r"\beconode((?: [a-z][a-z-]*)+)")
 _PAGE = re.compile(r"(?<![\w/])docs(?=/[\w/-]+\.md)")
 _SHARED = ("--home", "--committee")
-_ELSEWHERE = " join"
-"""`econode join` is run on another machine, so this machine's options are not added to it."""
+_ELSEWHERE = (" join", " relay")
+"""These are run on another machine, so this machine's options are not added to them."""
 _FOR_OTHERS = re.compile(
-    r"((they then run|(ask|have) (the|its) keeper [a-z ]+): |owners? (must )?runs? `)$"
+    r"((they then run|(ask|have) (the|its) keeper [a-z ]+): |(owners?|inviter) (must )?runs? `)$"
 )
 """Matches the text before a command that another node's owner is to run."""
 _choose_branch: Callable[[Sequence[str]], typer.Typer] | None = None
@@ -53,7 +53,7 @@ def complete_commands(text: str) -> str:
     def complete(found: re.Match[str]) -> str:
         words = found[1].split()
         verb, command = _find_verb(typer.main.get_command(choose_branch(words)), words)
-        if command is None or verb == _ELSEWHERE or _FOR_OTHERS.search(text, 0, found.start()):
+        if command is None or verb in _ELSEWHERE or _FOR_OTHERS.search(text, 0, found.start()):
             return found[0]
         rest = re.split(r"`|\beconode ", text[found.end() :])[0]
         takes = {name for parameter in command.params for name in parameter.opts}

@@ -37,6 +37,11 @@ def write_circuit(relay: bytes, address: str) -> str:
     return f"{address}/p2p/{compute_peer_id(relay)}/p2p-circuit"
 
 
+def read_relay_key(circuit: str) -> bytes:
+    """The relay of a checked address, or of an accepted circuit, which lacks the relay's host."""
+    return parse_peer_id(circuit.split("/")[-2])
+
+
 def read_circuit(address: str) -> tuple[bytes, str] | None:
     """The relay's key and its own address; None for a direct address. Raises ValueError."""
     if not is_circuit(address):

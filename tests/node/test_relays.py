@@ -16,6 +16,7 @@ from node.links.circuit import (
     HOP_PROTOCOL,
     is_circuit,
     read_circuit,
+    read_relay_key,
     receive_message,
     send_message,
     write_circuit,
@@ -36,6 +37,7 @@ def test_addresses_of_circuits():
     circuit = write_circuit(key, NOWHERE)
     assert str(Multiaddr(circuit)) == circuit
     assert (read_circuit(circuit), read_circuit(NOWHERE)) == ((key, NOWHERE), None)
+    assert read_relay_key(circuit) == read_relay_key(write_circuit(key, "")) == key
     for bad in ("/p2p-circuit", f"{NOWHERE}/p2p-circuit", f"{NOWHERE}/p2p/x/p2p-circuit"):
         with pytest.raises(ValueError, match="not the address of a relay"):
             read_circuit(bad)

@@ -95,3 +95,5 @@ def open_homes(folder, **access):
         stack.enter_context(coturn)
         stack.callback(coturn.kill)
         yield stack.enter_context(contextlib.closing(Homes(folder, names, internet)))
+    for log in folder.rglob("*.log"):
+        assert "Traceback" not in log.read_text(), log

@@ -92,6 +92,7 @@ def test_the_genesis_is_kept_under_the_id_of_the_network(node):
 
 def test_a_newcomer_is_told_whom_to_call_and_takes_the_credits(network):
     inviting, other = network.nodes[:2]
+    wait_until(lambda: inviting.client.status().dialable, "a peer has dialled the inviter")
     made = inviting.client.invitations.make(300, HOUR_MS)
     invitation = read_line(made.line)
     contacts = {compute_peer_id(each.peer): each.address for each in invitation.contacts}

@@ -43,6 +43,12 @@ def test_each_pairing_with_a_third_node(tmp_path, ann, bob):
         homes.wait_link("bob", "ann", "direct" if expected == "direct" else None)
 
 
+def test_two_homes_without_an_open_port_connect(tmp_path):
+    with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.KEEPS_PORTS) as homes:
+        assert homes.join("bob", "ann", homes.found_with("ann", "--stun"), "--stun") == "reply"
+        homes.wait_link("ann", "bob", "direct")
+
+
 @pytest.mark.full
 def test_two_homes_meet_by_a_reply_and_again_after_restarts_and_a_move(tmp_path):
     with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.DOUBLE_NAT) as homes:

@@ -142,9 +142,9 @@ def explain_silence(links: list[LinkInfo]) -> Problem:
         "unreachable",
         f"no node responds at the invitation's addresses: {tried}",
         where=", ".join(link.multiaddr for link in links),
-        remedy="ask the inviter to start the node (`econode up`), and run this again. If it runs, a"
-        " router or a firewall is in the way: the inviter tries `econode up --open-port --stun`, or"
-        " names a forwarded port by `econode up --address HOST:PORT`, and sends a new invitation."
-        f" If that fails, too, {WAYS_OUT}",
+        remedy="ask the inviter to start the node, and run this again. If it runs behind a router,"
+        " the inviter runs `econode up --open-port --stun` (or --address HOST:PORT, for a port"
+        " forwarded by hand) and sends a new invitation, which you join with --stun. If that fails,"
+        f" too, {WAYS_OUT}",
         status=504,
     )

@@ -9,7 +9,7 @@ TIER = "core"
 
 WAYS_OUT = (
     "join both machines by a VPN, such as Tailscale or WireGuard; or run `econode relay` on a small"
-    " server, and start the inviter with the `econode up --relay` that it prints"
+    " server, which prints a command for the inviter"
 )
 """The remedy where two machines cannot connect by themselves."""
 

@@ -8,7 +8,7 @@ may be a point of failure.
 from collections.abc import Mapping, Set
 from dataclasses import dataclass
 
-from node.links.circuit import is_circuit, read_circuit
+from node.links.circuit import is_circuit, read_relay_key
 from node.place import NodeContext
 
 
@@ -62,8 +62,8 @@ def observe_paths(node: NodeContext) -> Paths:
         if claims_it or (dialled and not is_circuit(dialled)):
             dialable.add(peer)
         else:
-            ways = map(read_circuit, entry.addresses if entry else (address,))
-            relays[peer] = {way[0] for way in ways if way is not None}
+            circuits = filter(is_circuit, entry.addresses if entry else (address,))
+            relays[peer] = set(map(read_relay_key, circuits))
     # A record may still name a relay that has stopped. This node can detect that for the relays
     # that it dials.
     stopped = {link.peer for link in node.transport.links() if not link.connected}

@@ -153,10 +153,12 @@ def test_the_owner_is_asked_once_and_a_named_address_wins(router, owners):
     with on_terminal(neighbour, b"", "up", "--no-share", "--listen", "127.0.0.1:4711") as read:
         find_line(read)
         assert QUESTION not in read()
-    for typed, count in ((b"n\n", 1), (b"", 0)):
+    for typed, count in ((b"n\nn\n", 1), (b"", 0)):
         with on_terminal(founder, typed, "up", "--no-share") as read:
             find_line(read)
             assert read().count(QUESTION) == count
+            assert read().count("Ask for the outside address?") == count
+            assert not load_config(founder.home.config_path).network.stun
     line = up(founder, "--open-port", "--address", f"{INSIDE}:4710")
     assert list_named(line) == [LOCAL]
     assert "no router is asked" in founder.read_log()

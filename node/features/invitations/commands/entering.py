@@ -54,10 +54,7 @@ def enter(
         is_known = is_begun and not can_reply
         genesis = home.load_genesis() if is_known else _run(fetch_genesis, invitation)
     except Problem as silence:
-        if silence.type != "unreachable":
-            raise
-        if not can_reply:
-            silence.remedy += ". With an inviter that has --stun, run this with --stun, too"
+        if silence.type != "unreachable" or not can_reply:
             raise
         make_home()
         reached_at = _reply(home, invitation, silence, may_ask=stun is None)
