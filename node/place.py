@@ -76,6 +76,11 @@ PARTNERS_MAX = 64
 class NodeContext:
     """The home, key, links, ledger and workers that all services of a node share."""
 
+    outside_address: str | None = None
+    """The multiaddr that the router forwards to this node; `node/features/router/` sets it."""
+    observed_address: str | None = None
+    """The outside address of a router that forwards nothing; the same feature sets it."""
+
     def __init__(
         self,
         home: Home,
@@ -114,10 +119,6 @@ class NodeContext:
         """The addresses that peers have signed; `node/features/peers/` exchanges them."""
         self.contacts: dict[bytes, list[KeptContact]] = {}
         """The nodes that this node's invitations to the network named, with their addresses."""
-        self.outside_address: str | None = None
-        """The multiaddr that the router forwards to this node; `node/features/router/` sets it."""
-        self.observed_address: str | None = None
-        """The outside address of a router that forwards nothing; the same feature sets it."""
         self.replies: dict[bytes, list[KeptContact]] = {}
         """The addresses in newcomers' replies. Unlike contacts, they get no rights."""
         self.follow: Callable[[bytes], None] = lambda _: None

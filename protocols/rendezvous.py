@@ -26,7 +26,7 @@ class InvalidReply(EconodeError):
     """The text is not a reply to an invitation of this network; the message says why."""
 
 
-class Reply(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class JoinReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Tells an inviter where the newcomer is.
 
     The newcomer connects first with the key of the `invitation`, and then with its own, `node`.
@@ -52,11 +52,11 @@ def make_relay_pass(network: bytes, sender: bytes, relay: bytes) -> bytes:
     return hmac.digest(network, b"relay-pass" + sender + relay, "sha256")
 
 
-def write_reply(reply: Reply, network: bytes) -> str:
+def write_reply(reply: JoinReply, network: bytes) -> str:
     return _write(schema.encode(reply), network)
 
 
-def read_reply(text: str, network: bytes) -> Reply:
+def read_reply(text: str, network: bytes) -> JoinReply:
     """The reply in a line, which a mail program may have broken. Raises InvalidReply."""
     line = "".join(text.split()).strip("\"'`<>")
     if len(line) > REPLY_CHARS_MAX or not line.startswith(REPLY_PREFIX):
@@ -68,7 +68,7 @@ def read_reply(text: str, network: bytes) -> Reply:
     if _write(body, network) != line:
         raise InvalidReply("the reply was changed or cut on its way, or is for another network")
     try:
-        reply = schema.decode(body, Reply, size_max=REPLY_CHARS_MAX)
+        reply = schema.decode(body, JoinReply, size_max=REPLY_CHARS_MAX)
         check_public_key(reply.invitation)
         check_public_key(reply.node)
         reply.list_hosts()

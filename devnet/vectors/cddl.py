@@ -40,6 +40,7 @@ from protocols.memory.notes import Body
 from protocols.memory.roster import Roster
 from protocols.presence import KIND as PRESENCE_KIND
 from protocols.presence import Presence
+from protocols.rendezvous import JoinReply
 from protocols.router import AnyHop
 from protocols.successor.proof import SuccessorOffer
 from protocols.task_logs import RunReport
@@ -131,6 +132,7 @@ FILES = (
     Genesis,
     FormedGenesis,
     Invitation,
+    JoinReply,
     EvidenceFile,
     Bundle,
     StateBundle,

@@ -31,10 +31,12 @@ serve_former_names(
     "node.api.checks",
     "node.api.idempotency",
     "node.audit.pruner",
+    "node.links.link",
     "node.logger.lines",
 )
 
 rename_parameters("node.agents.offers:list_capabilities", config="settings")
+rename_parameters("node.links.punch:Puncher.__init__", list_members="list_linked")
 rename_parameters("node.client.http:decode", response="answer")
 rename_parameters(
     "node.links.libp2p_shims:consume_signed_record_once",

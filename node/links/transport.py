@@ -109,6 +109,7 @@ class Transport:
     """
 
     _admits_strangers = _has_taken = False
+    reach: Reach
     adds_ipv6 = False
     """Whether listening on all IPv4 addresses includes IPv6. Set it before `run`."""
     ipv6_addresses: Sequence[str] = ()
@@ -160,9 +161,7 @@ class Transport:
             self.is_member, inbound_frames_max, INBOUND_BYTES_MAX, sharing=self.sharing
         )
         list_own = list_own or self._host.list_addresses
-        self.reach: Reach = Reach(
-            self._host, self._list_members, list_own, self.list_connected, allow
-        )
+        self.reach = Reach(self._host, self._list_members, list_own, self.list_connected, allow)
         self._relay = relay_limits and Relay(
             self._host,
             relay_limits,
@@ -170,7 +169,6 @@ class Transport:
             allow=allow,
             is_dialable=lambda: bool(self.reach.is_dialable),
         )
-        self._puncher = Puncher(self._host, self.public_key, self.list_connected)
         self.features = Features(self._host, self.protocol.removesuffix("/frames"))
         self._gossip = Gossip(self._host, self.public_key, self.faults)
         self.gossip = self._gossip.messages
@@ -192,6 +190,10 @@ class Transport:
         protocol = self.protocol.removesuffix("frames") + copies.FEATURE
         check = copies.CopyCheck(PrivateKey(self._seed), protocol.encode())
         return Copies(self._host, protocol, check, self._allow)
+
+    @cached_property
+    def _puncher(self) -> Puncher:
+        return Puncher(self._host, self.public_key, self.list_connected)
 
     @cached_property
     def rendezvous(self) -> Rendezvous:

@@ -19,7 +19,7 @@ def read_reply(data):
 
 def make_replies():
     key = PrivateKey(bytes(32)).public
-    return [schema.encode(rendezvous.Reply(key, key, (bytes(4), bytes(16)), 4710))]
+    return [schema.encode(rendezvous.JoinReply(key, key, (bytes(4), bytes(16)), 4710))]
 
 
 def read_stun(data):

@@ -29,8 +29,9 @@ NOT_FUZZED = {
     "node/nearby/search.py": {"find_nodes", "listen"},
     "node/replication/peer_logs.py": {"_take_gossip"},
     # The address is checked, and whatever is wrong with it is one dial that fails.
-    "node/links/host.py": {"_dial", "_connect", "_wrap_websocket", "listen"},
+    "node/links/host.py": {"_connect", "_wrap_websocket", "listen"},
     # What this node wrote itself.
+    "node/links/ipv6.py": {"serve_ipv6", "accept"},
     "node/monitoring/evidence.py": {"load"},
     "protocols/pbft/restore.py": {"_restore_accepted", "_restore_prepared", "_restore_stable"},
     "protocols/pbft/view_change.py": {"_parse", "restore"},

@@ -13,10 +13,10 @@ def make_host(dialled, get_connection=lambda _peer: None):
     async def dial(_peer, address, on_handshake):
         dialled.append(address)
         if address.startswith("silent"):
-            await trio.sleep(DIAL_SECONDS_MAX)
+            await trio.sleep(DIAL_SECONDS_MAX)  # simulated work
         if address in ("slow", "fast", "impostor"):
             on_handshake()
-            await trio.sleep(0.01 if address == "fast" else 3)
+            await trio.sleep(0.01 if address == "fast" else 3)  # simulated work
         if address not in ("slow", "fast"):
             raise DialError(address)
         return address

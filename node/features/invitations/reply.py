@@ -10,7 +10,7 @@ from node.home.distance import Distance, find_host_distance, find_internet_hosts
 from node.home.interfaces import list_hosts
 from node.problem import Problem
 from protocols.invitation import Invitation
-from protocols.rendezvous import Reply, write_reply
+from protocols.rendezvous import JoinReply, write_reply
 
 
 def needs_stun(invitation: Invitation) -> bool:
@@ -39,7 +39,7 @@ def make_reply(invitation: Invitation, key: bytes, hosts: list[str], network: Ne
     packed = tuple(ip_address(host).packed for host in hosts)
     # A rendezvous has ports of its own, so it also works for a node that listens on no fixed one.
     port = find_outward_port(network.listen) or find_outward_port(Network().listen)
-    reply = Reply(PrivateKey(invitation.seed).public, key, packed, port)
+    reply = JoinReply(PrivateKey(invitation.seed).public, key, packed, port)
     return write_reply(reply, invitation.network)
 
 

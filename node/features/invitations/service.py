@@ -23,7 +23,7 @@ from protocols.invitation import Contact
 
 _FIRST_NODES_ADDRESSES = 5
 _OTHER_NODES_ADDRESSES = 2
-NODES_MAX = 4
+CONTACTS_MAX = 4
 """The most nodes in an invitation's line, which must stay short enough to copy."""
 
 
@@ -95,7 +95,7 @@ def _list_contacts(node: NodeContext) -> tuple[Contact, ...]:
     """The nodes that a newcomer is most likely to reach, with their best addresses. Raises
     Problem."""
     me = node.key.public
-    first, *others = _rank_nodes(node)[:NODES_MAX]
+    first, *others = _rank_nodes(node)[:CONTACTS_MAX]
     relayed = [Contact(me, each) for each in node.transport.reach.standalone.addresses[:1]]
     best = _choose_addresses(_list_addresses(node, first), _FIRST_NODES_ADDRESSES)
     contacts = [*(Contact(first, each) for each in best), *relayed]

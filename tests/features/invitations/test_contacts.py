@@ -13,6 +13,7 @@ def list_named(monkeypatch, *addresses):
     node = Mock()
     node.key.public, node.transport.reach.is_dialable = bytes(32), True
     node.transport.list_connected.return_value = list(known)[1:]
+    node.transport.reach.standalone.addresses = ()
     reachable = Mock(record=Mock(reachable=True))
     node.addresses.list_confirmed.return_value = [(0, peer, reachable) for peer in known]
     monkeypatch.setattr(service, "_list_addresses", lambda _, peer: known[peer])

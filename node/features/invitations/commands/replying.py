@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from node.client.client import NodeClient
     from node.home.folder import Home
     from protocols.invitation import Invitation
-    from protocols.rendezvous import Reply
+    from protocols.rendezvous import JoinReply
 
 _ACCEPT_SECONDS = 12.0
 
@@ -74,7 +74,7 @@ def accept(
     show(document, json, lambda: [f"connected to {document['peer_id']}"])
 
 
-def _read(line: str, home: "Home") -> "Reply":
+def _read(line: str, home: "Home") -> "JoinReply":
     from node.home.distance import Distance, find_host_distance
     from protocols.rendezvous import InvalidReply, read_reply
 
@@ -95,7 +95,7 @@ def _read(line: str, home: "Home") -> "Reply":
     return reply
 
 
-def _await_connection(client: "NodeClient", reply: "Reply") -> None:
+def _await_connection(client: "NodeClient", reply: "JoinReply") -> None:
     from identity.keys import compute_peer_id
 
     node, invitation = map(compute_peer_id, (reply.node, reply.invitation))
