@@ -49,6 +49,7 @@ nav:
       - checks.md
       - credits.md
       - owner.md
+      - machines.md
       - operations.md
       - faq.md
       - glossary.md

@@ -123,6 +123,8 @@ class NodeContext:
         """The addresses in newcomers' replies. Unlike contacts, they get no rights."""
         self.follow: Callable[[bytes], None] = lambda _: None
         """Makes the node follow a formed committee, by id. `node/opener.py` sets it."""
+        self.own_machines: frozenset[bytes] = frozenset()
+        """The owner's other machines; `node/features/machines/` sets them."""
         self.is_stop_attended = False
         """Whether Ctrl-C stopped the node. It may then take longer: no supervisor will kill it."""
         self.started_ms = read_timer_ms()

@@ -14,6 +14,7 @@ import msgspec
 from identity import schema
 from identity.errors import EconodeError, InvalidBytes
 from identity.schema import U63_MAX, Digest, Key
+from protocols.machines.messages import MachineTicket
 
 PREFIX = "econode1-"
 LINE_CHARS_MAX = 4_000
@@ -37,7 +38,8 @@ class Invitation(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_d
 
     `network` is the network id: the digest of its encoded genesis. `seed` is the key seed of an
     account with `credits`, which the holder of the line may take until `expires_ms`. With `light`
-    the newcomer becomes a light node, which does not hold the log.
+    the newcomer becomes a light node, which does not hold the log. With `mine` the line is for
+    several machines of the inviter's owner, and each takes only `credits` from the account.
     """
 
     network: Digest
@@ -47,6 +49,7 @@ class Invitation(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_d
     credits: Annotated[int, msgspec.Meta(ge=1, le=U63_MAX)]
     expires_ms: Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)]
     light: bool = False
+    mine: MachineTicket | None = None
 
 
 def write_line(invitation: Invitation) -> str:

@@ -35,6 +35,7 @@ from protocols.genesis import Genesis
 from protocols.invitation import Invitation
 from protocols.light import Bundle
 from protocols.light_state import StateBundle
+from protocols.machines.messages import MachineMessage
 from protocols.memory.messages import SpaceMessage
 from protocols.memory.notes import Body
 from protocols.memory.roster import Roster
@@ -122,6 +123,7 @@ CHOICES: tuple[tuple[str, Any, str], ...] = (
     ("file-message", FileMessage, "what a frame of the stream for files holds"),
     ("call-message", CallMessage, "what a frame of the stream for calls holds"),
     ("space-message", SpaceMessage, "what a frame of the stream for spaces holds"),
+    ("machine-message", MachineMessage, "what a frame of the stream for machines holds"),
     ("space-body", Body, "what an entry of a space lists by its digest"),
     ("operation-body", AnyBody, "what a client may ask for"),
     ("fact", AnyFact, "an item of a committee's log"),

@@ -24,6 +24,8 @@ from protocols.calls.messages import decode_call_message
 from protocols.calls.tabs import read_total
 from protocols.economy.operations.operation import RECEIPT_KIND, StorageReceipt
 from protocols.files.messages import decode_file_message
+from protocols.machines.messages import decode_machine_message
+from protocols.machines.records import read_change
 from protocols.memory.entries import open_entry
 from protocols.memory.messages import decode_space_message
 from protocols.memory.notes import decode_body
@@ -180,6 +182,8 @@ CHECKS: dict[str, Check] = {
     "hop": check_hop,
     "file_message": _check_file_message,
     "call_message": lambda _, data: decode_call_message(data),
+    "machine_record": lambda setting, data: read_change(data, bytes.fromhex(setting.network)),
+    "machine_message": lambda _, data: decode_machine_message(data),
     "space_message": lambda _, data: decode_space_message(data),
     "frames": check_frames,
     "fact": check_fact,

@@ -27,6 +27,7 @@ from protocols.economy.operations.operation import (
     StorageReceipt,
 )
 from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX as TOTAL_BYTES_MAX
+from protocols.machines import records as machines
 from protocols.memory import entries
 from protocols.memory.entries import SpaceEntry
 from protocols.messages import (
@@ -144,6 +145,13 @@ def list_kinds() -> Iterator[Kind]:
         committee=NO_COMMITTEE,
         check="address_record",
     )
+    for kind, change in machines.KINDS.items():
+        about = f"A record of one owner's machines: {describe(change)}"
+        yield Kind(
+            *(kind.replace("_", "-"), kind, change, about, machines.RECORD_BYTES_MAX, CLIENT),
+            committee=NO_COMMITTEE,
+            check="machine_record",
+        )
 
 
 def name_rule(struct: type) -> str:

@@ -25,6 +25,7 @@ from node.links.framing import FRAME_BYTES_MAX as LENGTH_MAX
 from protocols.calls import messages as calls
 from protocols.files.messages import MESSAGE_BYTES_MAX, FileMessage
 from protocols.files.tree import FILE_BYTES_MAX
+from protocols.machines import messages as machines
 from protocols.memory import messages as spaces
 from protocols.messages import FRAME_BYTES_MAX
 from protocols.router import AnyHop
@@ -55,6 +56,12 @@ def make_files() -> Iterator[VectorFile]:
     for check, family, size_max, list_drafts in (
         ("file_message", FileMessage, MESSAGE_BYTES_MAX, _list_file_message),
         ("call_message", calls.CallMessage, calls.MESSAGE_BYTES_MAX, _list_side_message),
+        (
+            "machine_message",
+            machines.MachineMessage,
+            machines.MESSAGE_BYTES_MAX,
+            _list_side_message,
+        ),
         ("space_message", spaces.SpaceMessage, spaces.MESSAGE_BYTES_MAX, _list_side_message),
     ):
         for struct in get_args(family):

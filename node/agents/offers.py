@@ -97,6 +97,8 @@ class Offers:
         """Why the owner has suspended all offers; empty if they are not suspended."""
         self.sharing = settings.sharing
         """The owner's present settings, which the feature `sharing` keeps up to date."""
+        self.own_machines: frozenset[bytes] = frozenset()
+        """The owner's other machines, which may run functions whatever `buyers` says."""
         self.is_blocked: Callable[[bytes], bool] = lambda _: False
         self._are_functions_off = False
         self.is_growing = False
@@ -202,6 +204,8 @@ class Offers:
             return True
         if self.is_blocked(buyer) or self._is_switched_off(capability):
             return False
+        if buyer in self.own_machines and self.is_function(capability):
+            return True
         return all(
             buyer in named
             for id_, named in self.buyers.items()

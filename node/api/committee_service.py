@@ -19,6 +19,7 @@ from node.feature import load_features
 from node.features.calls.outlook import Outlook
 from node.features.crossings.funding import Funder
 from node.features.crossings.service import CrossingService, list_borders
+from node.features.machines.handover import hand_over
 from node.features.models.service import ModelService
 from node.features.offers.offered import list_offered
 from node.features.partners.service import Partners
@@ -332,6 +333,10 @@ class CommitteeService(TaskService):
         if place.committee.is_member(me):
             await self._require_quorum_of_others()
         return await self._order_own(LeaveCommittee(), facts.MemberLeft)
+
+    async def hand_over(self, machine: str) -> service.Executed:
+        """Give the only seat to one of the owner's machines. Problem: `seat-not-handed-over`."""
+        return await hand_over(self._place, parse_peer_id(machine))
 
     async def _require_quorum_of_others(self) -> None:
         me = compute_peer_id(self._node.key.public)

@@ -12,13 +12,21 @@ class InvitationClient:
         self._client = client
 
     def make(
-        self, credits: int, duration_ms: int, member: bool = False, *, seat: bool = True
+        self,
+        credits: int,
+        duration_ms: int,
+        member: bool = False,
+        *,
+        seat: bool = True,
+        machines: int = 0,
     ) -> InvitationLine:
         order = {"credits": credits, "duration_ms": duration_ms}
         if member:  # omitted otherwise, because earlier releases reject the field
             order["member"] = True
         if not seat:
             order["seat"] = False
+        if machines:
+            order["machines"] = machines
         return self.show(self._client.call(routes.MAKE, order).id)
 
     def show(self, id_: str) -> InvitationLine:

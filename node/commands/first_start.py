@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from node.commands.common import hint
 from node.commands.home import make_files, put_genesis
 from node.features.invitations.commands.join import enter, read_invitation
+from node.features.invitations.commands.mine import check_mine
 from node.machine.interrupts import begin_service
 
 if TYPE_CHECKING:
@@ -102,7 +103,9 @@ def _enter_network(home: "Home") -> None:
 
     founders, file = read_given("FOUNDERS"), os.environ.get("ECONODE_INVITATION_FILE")
     if is_given("INVITATION") and not (founders and file and not Path(file).exists()):
-        enter(home, read_invitation(read_given("INVITATION") or ""), [], False)
+        invitation = read_invitation(read_given("INVITATION") or "")
+        check_mine(home, invitation, mine=False)
+        enter(home, invitation, [], False)
         return
     if not home.is_initialised():
         make_files(home, [], seal=False)

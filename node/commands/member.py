@@ -23,7 +23,7 @@ from node.commands.common import (
     render_table,
     show,
 )
-from node.commands.reading import read_peer
+from node.commands.reading import read_peer, read_peer_part
 from node.machine.local_time import tell_clock
 
 if TYPE_CHECKING:
@@ -231,6 +231,14 @@ def leave(
     home: HomeOption = None,
     json: JsonOption = False,
     yes: YesOption = False,
+    to: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PEERID",
+            help="As the only member, hand the ledger to this machine of `econode peers --mine`.",
+            parser=read_peer_part,
+        ),
+    ] = None,
 ) -> None:
     """End this node's membership of the committee.
 
@@ -243,9 +251,13 @@ def leave(
     Example:
       econode member leave
     """
+    from node.commands.machines import hand_over
     from node.problem import Problem
 
     with open_client(home, committee) as client:
+        if to is not None:
+            hand_over(client, to, yes, json)
+            return
         _confirm_shrinking(client.members(), client.info.peer_id, yes)
         try:
             done = client.leave_committee()

@@ -17,7 +17,7 @@ from node.commands.common import (
     shorten,
     show,
 )
-from node.commands.reading import read_peer
+from node.commands.reading import read_peer, read_peer_part
 from node.features.tasks.commands.wait_reasons import tell_halt
 
 if TYPE_CHECKING:
@@ -192,6 +192,12 @@ _UnblockOption = Annotated[
     str | None,
     typer.Option(metavar="PEERID", help="Sell to this account again.", parser=read_peer),
 ]
+_RemoveOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="PEERID", help="Remove a machine of yours from all others.", parser=read_peer_part
+    ),
+]
 
 
 def peers(
@@ -218,6 +224,8 @@ def peers(
     read: _ReadOption = None,
     revoke: _RevokeOption = None,
     rights: Annotated[bool, typer.Option("--rights", help="List trust and grants.")] = False,
+    mine: Annotated[bool, typer.Option("--mine", help="List your own machines.")] = False,
+    remove: _RemoveOption = None,
 ) -> None:
     """List, trust or block peers.
 
@@ -227,11 +235,14 @@ def peers(
       econode peers --block PEERID --with-invited
       econode peers --grant PEERID --free
     """
-    from node.commands import partners
+    from node.commands import machines, partners
 
     granted = [key for key, is_on in (("free", free), ("network", network), ("gpu", gpu)) if is_on]
     about_rights = (trust, untrust, grant, revoke, rights)
-    if sum(map(bool, (records or forgive, usage, block, unblock, *about_rights))) > 1:
+    if (
+        sum(map(bool, (records or forgive, mine or remove, usage, block, unblock, *about_rights)))
+        > 1
+    ):
         raise typer.BadParameter("give only one of --records, --usage, --block and the like")
     if invited and block is None:
         raise typer.BadParameter("--with-invited widens a block: add --block PEERID")
@@ -240,6 +251,10 @@ def peers(
     if any(about_rights):
         keys = ["trusted"] if trust or untrust else granted
         _change_rights(trust or grant, untrust or revoke, keys, read or [], home, json)
+    elif remove is not None:
+        machines.remove_machine(remove, home, json)
+    elif mine:
+        machines.show_machines(home, json)
     elif usage:
         partners.show_usage(home, json)
     elif (peer := block or unblock) is not None:

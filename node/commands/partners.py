@@ -48,11 +48,17 @@ def check_other(peer: str, home: Home) -> None:
 
 def store_sharing(home: Home, lists: dict[str, list[str]]) -> None:
     """Write lists of the section [sharing], and have a running node apply them."""
-    from node.commands.running import find_node
-    from node.features.sharing import routes
     from node.home.config_edits import set_keys
 
     set_keys(home.config_path, {("sharing", key): values for key, values in lists.items()})
+    reload_sharing(home)
+
+
+def reload_sharing(home: Home) -> None:
+    """Have a running node apply config.toml's settings for sharing."""
+    from node.commands.running import find_node
+    from node.features.sharing import routes
+
     if (client := find_node(home)) is not None:  # a stopped node reads it at its start
         with client:
             client.call(routes.RELOAD)

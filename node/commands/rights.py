@@ -6,8 +6,11 @@ from pathlib import Path
 
 import typer
 
+from identity.keys import parse_peer_id
 from node.commands.common import hint, open_home, render_table, show
 from node.commands.partners import check_other, store_sharing
+from node.features.machines.file import read_machines
+from node.features.machines.rights import apply_roster, list_others
 from node.home.config_file import load_config
 from node.home.config_sharing import FOLDER_NAME, GRANT_KEYS, Sharing
 from node.problem import Problem
@@ -38,7 +41,9 @@ def _list_rights(sharing: Sharing) -> Iterator[tuple[str, str, str]]:
 
 
 def show_rights(home: Path | None, as_json: bool, peer: str | None = None) -> None:
-    rows = [row for row in _list_rights(_read(home)) if peer in (None, row[0])]
+    node_home = open_home(home)
+    sharing = apply_roster(_read(home), read_machines(node_home)[1], node_home.load_public_key())
+    rows = [row for row in _list_rights(sharing) if peer in (None, row[0])]
     head = ("peer", "right", "effect")
     nothing = f"{peer} has no special rights" if peer else "nobody has special rights"
     document = {"rights": [dict(zip(head, row, strict=True)) for row in rows]}
@@ -51,6 +56,10 @@ def give(
     """Add an account to the lists `keys`, and let it read `folders`, each given as NAME=FOLDER."""
     sharing = _read(home)
     check_other(peer, open_home(home))
+    roster = read_machines(open_home(home))[1]
+    if roster is not None and parse_peer_id(peer) in roster.removed:
+        detail = f"{peer} was removed from your machines, and can get no rights"
+        raise Problem("invalid-request", detail, remedy="let it join with a new home")
     changed = {key: list(dict.fromkeys([*getattr(sharing, key), peer])) for key in keys}
     named = sharing.list_folders(peer) | dict(_read_folder(each, home) for each in folders)
     own = [f"{peer}:{name}={folder}" for name, folder in named.items()]
@@ -66,6 +75,9 @@ def take_back(peer: str, is_trust: bool, home: Path | None, as_json: bool) -> No
     keys = ("trusted",) if is_trust else (*GRANT_KEYS, "folders")
     store_sharing(open_home(home), {key: _without(getattr(sharing, key), peer) for key in keys})
     show_rights(home, as_json, peer)
+    node_home = open_home(home)
+    if parse_peer_id(peer) in list_others(read_machines(node_home)[1], node_home.load_public_key()):
+        hint(f"your machine keeps trust and free work until: econode peers --remove {peer}", False)
 
 
 def _without(entries: Sequence[str], peer: str) -> list[str]:

@@ -28,6 +28,7 @@ FEATURES = (
     "crossings",
     "hooks",
     "seats",
+    "machines",
     "invitations",
     "recovery",
     "history",

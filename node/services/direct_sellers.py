@@ -11,7 +11,7 @@ def is_committee_away(place: Place) -> bool:
 
 
 def may_sell_directly(place: Place, account: bytes) -> bool:
-    """Whether the account is bonded and not banned.
+    """Whether the account is not banned, and is bonded or one of the owner's machines.
 
     Nobody can bond while the committee is away. Holding the credits for a bond is enough then,
     since they cannot move to another key either.
@@ -20,6 +20,6 @@ def may_sell_directly(place: Place, account: bytes) -> bool:
     if state.is_banned(account):
         return False
     missing = state.parameters.bond_min - state.get_standing_bond(account)
-    if missing <= 0:
+    if missing <= 0 or account in place.node.own_machines:
         return True
     return state.stake.get(account, "free") >= missing and is_committee_away(place)

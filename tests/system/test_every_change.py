@@ -97,6 +97,9 @@ def pay(w: Walk) -> None:
     order = {"credits": 100, "duration_ms": HOUR_MS}
     made = w.ask("POST /v1/invitations", order, w.count("/v1/invitations", "invitations"))
     w.ask("DELETE /v1/invitations/{id}", b"", "paid", at=made["id"])
+    own = w.me.client.invitations.make(100, HOUR_MS, machines=1)
+    w.me.client.invitations.take_back(own.invitation.id)
+    w.ask("DELETE /v1/machines/{peer}", b"", w.count("/v1/machines", "removed"), at=w.me.peer_id)
 
 
 def decide(w: Walk) -> None:

@@ -20,7 +20,14 @@ from protocols.router import AnyHop
 from tests.docs.wire import DOCUMENTS, ROOT, list_structs
 
 FOLDER = Path(__file__).resolve().parent.parent / "vectors"
-ENVELOPES = ("statement", "operation", "peer_head", "space_entry", "address_record")
+ENVELOPES = (
+    "statement",
+    "operation",
+    "peer_head",
+    "space_entry",
+    "address_record",
+    "machine_record",
+)
 MEANING = {"NotAMember", "Replay"}
 """Flags of vectors that the program refuses in its schema layer for another reason than the form
 of the content: it looks at place and membership there."""
@@ -98,7 +105,15 @@ def test_every_label_of_hashed_bytes_is_in_the_pages():
     [
         pytest.param("operation", marks=pytest.mark.full),  # the checker takes minutes for these
         *(check for check in ENVELOPES if check != "operation"),
-        *("hop", "file_message", "call_message", "space_message", "fact", "item"),
+        *(
+            "hop",
+            "file_message",
+            "call_message",
+            "space_message",
+            "machine_message",
+            "fact",
+            "item",
+        ),
     ],
 )
 def test_it_judges_every_vector_like_the_program(schema, check):

@@ -83,6 +83,7 @@ class Market:
         """By architecture, the sellers that were asked to download the buyer's version of
         Python."""
         self._opened_s = time.monotonic()
+        self._has_own_machines = False
         self.is_trading = True
         """False once the node has said that it cannot trade, so that its offers may be stale."""
 
@@ -114,6 +115,9 @@ class Market:
         offers = []
         with suppress(Refused):  # a light node may lack its committee; `choose` reports that
             offers = await _list_offers(self._caller)
+        with suppress(Refused):  # the node is light, or of an earlier release
+            machines = (await self._caller.ask_json("GET", "/v1/machines"))["machines"]
+            self._has_own_machines = len(machines) > 1
         alike = [each for each in offers if each.number == environments.CAPABILITY_NUMBER]
         found = await self._choose_machine(alike)
         passed_over = _explain_releases(offers, self.capability)
@@ -144,10 +148,10 @@ class Market:
                 raise
             except Error as error:
                 errors[machine] = error
-        if errors[own].type == COMMITTEE_AWAY:
+        if errors[own].type == COMMITTEE_AWAY or self._has_own_machines:
             for machine in dict.fromkeys([own, *_MACHINES]):
                 self.machine = machine
-                if await self._has_direct_sellers():
+                if await self._list_direct_sellers():
                     return errors[own]
         # Prefer an error about sellers that exist but are unusable to one that says there are none.
         self.machine = min(
@@ -155,13 +159,13 @@ class Market:
         )
         return errors[self.machine]
 
-    async def _has_direct_sellers(self) -> bool:
-        """Whether the node knows sellers on `machine`, including those that the ledger lacks."""
+    async def _list_direct_sellers(self) -> list[Any]:
+        """The known sellers on `machine`, including those that the ledger lacks."""
         body = {"capability": self.capability, "needs": self._terms.get("needs")}
         with suppress(Refused):  # the node or the rules are too old for direct calls
             found = await self._caller.ask_json("POST", "/v1/functions/sellers", body=body)
-            return bool(found["sellers"])
-        return False
+            return list(found["sellers"])
+        return []
 
     async def _ask_for_python(self, offers: list[_Offer]) -> None:
         """Publish a wish (a signal of demand) for this version of Python, if some sellers have only
@@ -201,10 +205,13 @@ class Market:
 
     async def count_cores(self) -> int:
         """The cores of the sellers that are there now."""
-        try:
-            return (await self.choose()).cores
-        except Error:  # the calls that need a seller report why there is none
-            return 0
+        cores = 0
+        with suppress(Error):  # the calls that need a seller report why there is none
+            cores = (await self.choose()).cores
+        if self._has_own_machines:  # they need no offer in the ledger
+            with suppress(Error):
+                cores = max(cores, sum(x["slots"] for x in await self._list_direct_sellers()))
+        return cores
 
     async def choose(self, shunned: Sequence[str] = ()) -> Way:
         """Return the `Way` (capability and terms) in which to buy tasks now. Raises Error.
@@ -220,7 +227,16 @@ class Market:
         except Error as error:
             # A node that cannot reach its committee finds no seller either. Report that cause
             # first.
-            raise await self._find_stop() or error from None
+            raise await self._find_stop() or self._await_own_machines(error) from None
+
+    def _await_own_machines(self, error: Error) -> Error:
+        """Turn a lack of offers or credits into an absence of sellers, if the owner has other
+        machines: their direct calls need neither."""
+        is_lack = error.type.startswith((*_NO_OFFER, "too-few-")) or error.remedy == MORE_CREDITS
+        if not (is_lack and self._has_own_machines and self._may_sample):
+            return error
+        detail = f"none of your other machines takes the calls now, and {error.detail}"
+        return Error(NO_SELLER, detail, remedy=f"see `econode peers --mine`; or {error.remedy}")
 
     async def _find_stop(self) -> Error | None:
         """The error that keeps the node from trading at all, or None.

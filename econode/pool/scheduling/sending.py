@@ -124,11 +124,12 @@ def _plan_pack(state: State, workload: Workload, spare: int) -> tuple[Account, i
     if not (roomy := [each for each in able if each.seller.packs < depth * each.seller.slots]):
         return None
 
-    def rank(account: Account) -> tuple[int, int, bool, int, float, int]:
+    def rank(account: Account) -> tuple[float, ...]:
         seller = account.seller
         is_cold = not timing.has_run_at(seller.peer)
         whole_seconds = int(uplink.estimate_next_wait(account, state.now))
-        return seller.busy_turns, whole_seconds, is_cold, seller.rank, seller.rate, seller.packs
+        waits = seller.busy_turns, whole_seconds
+        return *waits, seller.rate > 0, is_cold, seller.rank, seller.rate, seller.packs
 
     is_little = spare * (timing.call_s or 0) < timings.PACK_SECONDS and not workload.runs_here
     share = ceil(spare / (max(1, free) if is_little else slots))

@@ -144,7 +144,8 @@ class Timing:
         """
         bills = self._bills.get(seller)
         known = (self._bills[each] for each in working if each != seller and each in self._bills)
-        others = [x.credits / max(1, x.results) for x in known if x.packs >= _PACKS_MIN]
+        paid = (each for each in known if each.credits)  # free work says nothing about prices
+        others = [x.credits / max(1, x.results) for x in paid if x.packs >= _PACKS_MIN]
         usual, most = (median(others), DEAR_FACTOR) if others else (own_credits, LONE_DEAR_FACTOR)
         if bills is None or bills.packs < _PACKS_MIN or not usual:
             return None

@@ -142,9 +142,18 @@ class StakeHandlers(Handlers):
         return answer(await self._node.at(committee).join_committee(join.bond))
 
     @handles(routes.LEAVE)
-    async def _leave(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+    async def _leave(
+        self, committee: CommitteeName = MAIN_COMMITTEE, to: str | None = None
+    ) -> Response:
         """End this node's membership of the committee; responds once the committee has executed the
-        request."""
+        request.
+
+        With `to`, the PeerId of another of the owner's machines, the only member hands its seat to
+        that machine. This needs the owner's token.
+        """
+        if to is not None:
+            check_peer("to", to)
+            return answer(await self._node.at(committee).hand_over(to))
         return answer(await self._node.at(committee).leave_committee())
 
     @handles(routes.VOTE)

@@ -529,7 +529,8 @@ class Buyer:
             prices[record.seller],
             None,
         )
-        if self.deals.nursery and not deal.tab.credit and self._wire.can_reach(record.seller):
+        needs_cover = not (deal.tab.credit or self._is_free(record))
+        if self.deals.nursery and needs_cover and self._wire.can_reach(record.seller):
             self._prepayments.cover(deal.tab, most, self.deals.nursery)
         return deal, record, most
 
@@ -563,6 +564,10 @@ class Buyer:
         if priced and not affordable:
             self._spending.refuse(search.asker, min(most for _, most in priced))
         return affordable
+
+    def _is_free(self, record: Record) -> bool:
+        """Whether the seller is one of the owner's machines, and needs no tab for these calls."""
+        return record.seller in self._node.own_machines and record.rates == Rates(0, 0, 0)
 
     def _is_ready(self, record: Record, most: int) -> bool:
         deal = self.deals.get(record.seller)
@@ -625,6 +630,8 @@ class Buyer:
             pass  # wait for its new quote before locking credits for a long time
         elif not self._wire.can_reach(record.seller):
             record.rates, record.note = None, UNREACHED
+        elif self._is_free(record):
+            self.deals.begin(deal, is_free=True)
         elif self._node.services[Debts].is_committee_away:
             if now - search.market.asked_at > 2 * _AGAIN_SECONDS:
                 self.start_asking(search.market)  # the seller may work on account by now

@@ -123,10 +123,12 @@ class Deals:
 
     # --- sessions -----------------------------------------------------------------------------
 
-    def begin(self, deal: Deal) -> None:
+    def begin(self, deal: Deal, *, is_free: bool = False) -> None:
         """Begin a session with the deal's seller, if none exists, and there is something to pay
-        with or to resume."""
-        if deal.session is None and (deal.tab.cover or deal.tab.credit or deal.exchanges):
+        with or to resume, or a call that `is_free`."""
+        if deal.session is None and (
+            is_free or deal.tab.cover or deal.tab.credit or deal.exchanges
+        ):
             deal.session = secrets.randbits(63)
             deal.heard = deal.used = trio.current_time()
             self._send_begin(deal, deal.session)

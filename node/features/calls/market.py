@@ -101,13 +101,15 @@ class Scout:
         self.on_outcome(seller, is_delivered, price)
 
     def invite(self, market: Market) -> None:
-        """Choose the sellers to ask: those in use, the cheapest, and some at random,
-        so that a few cheap offers that never answer cannot hide all others."""
+        """Choose the sellers to ask: the owner's machines, those in use, the cheapest, and some at
+        random, so that a few cheap offers that never answer cannot hide all others."""
         now_ms, records, most = read_trio_ms(), market.records, market.asked_max
         offering = [seller for seller in market.list_sellers() if self.allows(seller)]
         fit = [x for x in offering if x not in records or not records[x].is_barred(now_ms)]
         used = [x for x in fit if x in records and records[x].rates and records[x].first_byte_us]
-        chosen = list(dict.fromkeys([*used[: most // 2], *fit]))[: most - 2]
+        own = [x for x in fit if x in self._node.own_machines and self._wire.can_reach(x)]
+        most += len(own)
+        chosen = list(dict.fromkeys([*own, *used[: most // 2], *fit]))[: most - 2]
         others = [seller for seller in fit if seller not in chosen]
         chosen += random.sample(others, min(len(others), most - len(chosen)))
         barred = [seller for seller in offering if seller not in fit][:most]

@@ -81,7 +81,7 @@ class Outlook:
         if slots and record.rates and record.rates.per_output:
             seconds = (prepaid + tab.credit) // (1_000 * slots * record.rates.per_output)
         obstacle = self._find_obstacle(record)
-        if not (obstacle or prepaid + tab.credit):
+        if not (obstacle or prepaid + tab.credit or record.seller in self._node.own_machines):
             obstacle = "nothing is prepaid there, and it does not work on account for this node"
         peer = compute_peer_id(record.seller)
         return SellerOutlook(peer, prepaid // MICRO, tab.credit // MICRO, slots, seconds, obstacle)

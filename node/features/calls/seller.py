@@ -115,8 +115,14 @@ class Seller:
         elif customer.till is not None:
             if self._totals.is_over(buyer, self._me, GRACE_MS // 2):
                 self._end_session(buyer, _OVER)
-        elif self._totals.read_cover(buyer, self._me).credits and not self._debts.is_committee_away:
+        elif self._must_use_tab(buyer):
             self._end_session(buyer, "the buyer has a tab now")
+
+    def _must_use_tab(self, buyer: bytes) -> bool:
+        if buyer in self._node.own_machines and self._totals.is_expired(buyer, self._me):
+            return False
+        has_cover = bool(self._totals.read_cover(buyer, self._me).credits)
+        return has_cover and not self._debts.is_committee_away
 
     def list_runs(self) -> Iterator[SoldRun]:
         for customer in self.customers.values():
@@ -263,6 +269,7 @@ class Seller:
         has_account = bool(begin.account) and begin.runs is not UNSET and self._debts.is_usable
         # If the two ledgers differ and the committee works, they will agree in a moment.
         needs_no_tab = bool(begin.runs) and not self._totals.read_cover(buyer, self._me).credits
+        needs_no_tab = needs_no_tab or buyer in self._node.own_machines
         may_begin = terms or (has_account and (needs_no_tab or self._debts.is_committee_away))
         if not (may_begin and self._is_running):
             self._wire.send(buyer, messages.Gone(begin.session, "unknown"))

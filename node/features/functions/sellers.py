@@ -219,7 +219,8 @@ class Sellers:
             note = (record and record.note) or "it has not quoted a price"
         elif not (note := self.judge(native, seller, rates)) and not is_trading:
             tab = self._buyer.deals.get(seller).tab
-            if tab.left + tab.credit < max(1, rates.per_output * _COVER_MS_MIN):
+            is_free = seller in self._node.own_machines and not rates.per_output
+            if not is_free and tab.left + tab.credit < max(1, rates.per_output * _COVER_MS_MIN):
                 note = "its tab has no cover left, and it does not work on account now"
         slots = self.count_slots(record, needs) if record and not note else 0
         if rates and record and record.bills_cores:

@@ -20,6 +20,7 @@ from node.consensus.account import Account
 from node.feature import Cut
 from node.features.invitations.file import Kept, read_file, write_file
 from node.features.invitations.schemas import DURATION_MS_MAX, Invitation, State
+from node.features.machines.admission import Admission
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.place import NodeContext
@@ -53,6 +54,7 @@ class InvitationBook:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
+        self._admission = node.services[Admission]
         self._path = node.home.invitations_path
         self._read: dict[str, Kept] | None = None
         self._writing, self._returning = trio.Lock(), trio.Lock()
@@ -107,6 +109,7 @@ class InvitationBook:
         """End an invitation now, and return it once its remaining credits are back. Raises
         Problem."""
         kept, now_ms = self._find(id_), self._node.main.estimate_agreed_ms()
+        self._admission.close(id_)
         if now_ms < kept.expires_ms:
             await self._keep(replace(kept, expires_ms=now_ms))
         await self._return(id_)
@@ -129,7 +132,7 @@ class InvitationBook:
                 continue  # a lost return would count twice if it were repeated before `rewind`
             try:
                 for invitation in self.list():
-                    if invitation.state == "expired":
+                    if invitation.state == "expired" or self._is_spent(invitation):
                         await self._return(invitation.id)
             except Problem as problem:
                 logger.error(
@@ -138,6 +141,12 @@ class InvitationBook:
                     extra=about("invitation_not_returned"),
                 )
                 await trio.sleep(FAILED_PAUSE_SECONDS)
+
+    def _is_spent(self, invitation: Invitation) -> bool:
+        """Whether an invitation for the owner's machines admits none, but still holds credits."""
+        if invitation.state != "open" or not invitation.machines:
+            return False
+        return self._admission.find_obstacle(invitation.id) is not None
 
     async def _return(self, id_: str) -> None:
         """Transfer an invitation's remaining credits to this node, until none are left. Raises
@@ -196,6 +205,7 @@ class InvitationBook:
             returned=kept.returned,
             created_ms=kept.created_ms,
             expires_ms=kept.expires_ms,
+            machines=self._admission.count_allowed(kept.id),
         )
 
     def _tell_state(self, kept: Kept, account: bytes) -> State:

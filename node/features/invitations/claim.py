@@ -84,23 +84,26 @@ async def _claim(
                 if place.light is not None:
                     nursery.start_soon(place.light.run)
                     nursery.start_soon(place.light.logs.keep_cards)
-                credits = await _move_all(place, key.public, to)
+                share = invitation.credits if invitation.mine else None
+                credits = await _move(place, key.public, to, share)
                 nursery.cancel_scope.cancel()
             return credits
         finally:
             vote_log.close()
 
 
-async def _move_all(place: Place, source: bytes, to: bytes) -> int:
-    """Transfer all credits of `source` to `to`, and return the latter's balance. Raises Problem."""
+async def _move(place: Place, source: bytes, to: bytes, share: int | None) -> int:
+    """Transfer all credits of `source` to `to`, or one `share` of them, and return the latter's
+    balance. Raises Problem."""
     position, deadline = -1, 0.0
     while True:
         state = place.chain.state
         if place.chain.get_position() != position:
             position, deadline = place.chain.get_position(), trio.current_time() + STUCK_SECONDS_MAX
         if state.stake.has(source) and not place.seat.catch_up.is_behind():
-            amount = state.stake.get(source, "free") - state.parameters.operation_fee
-            if amount <= 0:
+            free = state.stake.get(source, "free")
+            amount = min(free, share or free) - state.parameters.operation_fee
+            if amount <= 0 or (share and state.stake.has(to)):
                 return await _read_free(place, to)
             with trio.move_on_at(deadline):
                 await _transfer(place, to, amount)

@@ -8,6 +8,7 @@ from identity.schema import Positive
 from node.schemas.answer import Answer
 
 DURATION_MS_MAX = 30 * 86_400_000
+USES_MAX = 32
 State = Literal["unpaid", "open", "used", "expired", "returned"]
 
 
@@ -21,6 +22,9 @@ class InvitationOrder(Answer, frozen=True, forbid_unknown_fields=True):
     """Whether the newcomer is admitted to a seat in the committee."""
     seat: bool = True
     """Where seats need consent: whether a member's invitation carries its consent to one."""
+    machines: Annotated[int, msgspec.Meta(ge=0, le=USES_MAX)] = 0
+    """If not 0, the invitation is for so many of the owner's own machines. They divide `credits`,
+    get no consent to a seat, and are trusted."""
 
 
 class Invitation(Answer, frozen=True):
@@ -40,6 +44,8 @@ class Invitation(Answer, frozen=True):
     returned: int
     created_ms: int
     expires_ms: int
+    machines: int = 0
+    """The number of the owner's machines that it is for; 0 for an ordinary invitation."""
 
 
 class InvitationLine(Answer, frozen=True):

@@ -7,6 +7,8 @@ import secrets
 
 from node.features.invitations.book import ID_DIGITS, InvitationBook, derive_key
 from node.features.invitations.schemas import Invitation, InvitationLine, InvitationOrder
+from node.features.machines.admission import Admission
+from node.features.machines.file import Terms
 from node.features.seats.book import SeatBook
 from node.features.seats.gate import Gate
 from node.home.addresses import is_public, is_websocket
@@ -45,10 +47,13 @@ class InvitationService:
         """
         node = self._node
         fee = node.main.chain.state.parameters.operation_fee
-        if wanted.credits <= fee:
+        if wanted.machines and wanted.member:
+            detail = "an invitation for your own machines admits to no seat"
+            raise Problem("invalid-request", detail, where="member", remedy="omit it")
+        if (share := wanted.credits // (wanted.machines or 1)) <= fee:
             raise Problem(
                 "invalid-request",
-                f"the invitation gives the new node too few credits: claiming {wanted.credits}"
+                f"the invitation gives the new node too few credits: claiming {share}"
                 f" credits costs a fee of {fee}, so nothing would be left",
                 where="credits",
                 remedy="give more credits",
@@ -61,7 +66,10 @@ class InvitationService:
         kept = await self._book.add(id_, wanted.credits, wanted.duration_ms)
         account = derive_key(node.key, id_).public
         try:
-            if wanted.member or (wanted.seat and node.services[SeatBook].may_consent()):
+            if wanted.machines:
+                terms = Terms(wanted.machines, kept.expires_ms)
+                node.services[Admission].open(id_, terms, [each.id for each in self.list()])
+            elif wanted.member or (wanted.seat and node.services[SeatBook].may_consent()):
                 node.services[Gate].admit_user_of(account)
             if not node.main.chain.state.stake.has(account):
                 await order(node.main, Transfer(to=account, amount=kept.credits))
@@ -80,8 +88,9 @@ class InvitationService:
                 name=node.genesis.name,
                 contacts=_list_contacts(node),
                 seed=derive_key(node.key, id_).seed,
-                credits=found.credits,
+                credits=found.credits // (found.machines or 1),
                 expires_ms=found.expires_ms,
+                mine=node.services[Admission].make_ticket(id_),
             )
         )
         return InvitationLine(line=line, invitation=found)

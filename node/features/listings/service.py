@@ -87,14 +87,17 @@ class Listings:
         if is_committee_away(node.main):
             return [key for key in node.logs.directory.get_authors() if key != node.key.public]
         state = node.main.chain.state
-        return [key for key in node.transport.list_connected() if not state.get_offer(key)]
+        connected = node.transport.list_connected()
+        return [key for key in connected if key in node.own_machines or not state.get_offer(key)]
 
     def _read(self, seller: bytes) -> SellerListing | None:
-        """A seller's listing. It expires with the seller's card."""
+        """A seller's listing. It expires with the seller's card, except for the owner's machines:
+        those may be unable to renew their cards while the committee is away."""
         directory = self._node.logs.directory
         published = directory.get_data(seller, *LISTING)
         card = directory.get_offer(seller)
-        if published is None or card is None or not directory.is_good(card, read_clock_ms()):
+        is_current = card is not None and directory.is_good(card, read_clock_ms())
+        if published is None or not (is_current or seller in self._node.own_machines):
             return None
         return _decode(published.value)
 

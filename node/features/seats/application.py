@@ -7,6 +7,7 @@ gatekeeper). A volunteer is an applicant whose owner has offered to help keep th
 """
 
 import logging
+from itertools import takewhile
 
 import trio
 
@@ -55,7 +56,7 @@ class Application:
     async def run(self) -> None:
         while True:
             await trio.sleep(AGAIN_SECONDS)
-            if self._book.seats.withdraws_offer:
+            if self._book.seats.withdraws_offer or self._is_second_of_owner():
                 await self._withdraw_offer()
             request = self._book.seats.request
             if request is not None and not self._node.main.seat.catch_up.is_behind():
@@ -115,6 +116,14 @@ class Application:
             place.committee.is_member(me) or me in place.chain.state.books.seating.applicants
         )
 
+    def _is_second_of_owner(self) -> bool:
+        """Whether another of the owner's machines has a seat, or has applied before this one. They
+        fail and are stolen together, so only one of them volunteers."""
+        books = self._node.main.chain.state.books
+        queue = (*books.committee.members, *books.seating.applicants)
+        ahead = takewhile(lambda key: key != self._node.key.public, queue)
+        return not self._node.own_machines.isdisjoint(ahead)
+
     async def _withdraw_offer(self) -> None:
         """End an application that this node made as a volunteer.
 
@@ -137,7 +146,7 @@ class Application:
         """Apply as a volunteer, once seats need consent and the account can pay the bond."""
         place, me = self._node.main, self._node.key.public
         books = place.chain.state.books
-        if not books.has_seats_by_consent or not books.stake.has(me):
+        if not books.has_seats_by_consent or not books.stake.has(me) or self._is_second_of_owner():
             return
         try:
             if not (books.committee.is_member(me) or me in books.seating.applicants):

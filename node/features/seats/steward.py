@@ -7,6 +7,8 @@ candidate, and then vote to seat candidates. Applicants send reports of their re
 """
 
 import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 import trio
 
@@ -43,6 +45,7 @@ class Steward:
         """The last report of each applicant, with the time of its arrival."""
         self._ordered: Ordered | None = None
         self._pacer = VotePacer()
+        self._holds = 0
 
     async def load(self) -> None:
         kept = self._book.seats.silent_since
@@ -100,14 +103,28 @@ class Steward:
             has_standing_consent=node.config.rules.fill_seats,
         )
 
-    async def hand_over(self) -> Executed:
-        """Give this node's seat to the first candidate that is ready. This is how a committee's
-        only member can leave. Raises Problem `members-needed` if that fails.
+    def list_ready(self) -> list[bytes]:
+        """The candidates that could act as members at once."""
+        return [x.account for x in list_ready(self._node.main.chain.state.books, self.observe())]
+
+    @contextmanager
+    def hold_seats(self) -> Iterator[None]:
+        """Vote for no further seats in the block, so that a successor is not seated beside this
+        node."""
+        self._holds += 1
+        try:
+            yield
+        finally:
+            self._holds -= 1
+
+    async def hand_over(self, successor: bytes | None = None) -> Executed:
+        """Give this node's seat to `successor`, or else to the first candidate that is ready. This
+        is how a committee's only member can leave. Raises Problem `members-needed` if that fails.
         """
         place, me = self._node.main, self._node.key.public
-        ready = list_ready(place.chain.state.books, self.observe())
+        ready = [key for key in self.list_ready() if successor in (None, key)]
         if ready:
-            vote = VoteSeats(place.committee.epoch, (ready[0].account,), (me,))
+            vote = VoteSeats(place.committee.epoch, (ready[0],), (me,))
             ordered = await order(place, vote)
             if MemberLeft(account=me) in ordered.facts:
                 return tell_fact(ordered, lambda fact: fact == MemberLeft(account=me))
@@ -124,7 +141,9 @@ class Steward:
         if self._is_busy() or place.seat.catch_up.is_behind() or find_refusal(place) is not None:
             return
         step = choose_step(books, observer)
-        if isinstance(step, VoteSeats) and not self._pacer.take_turn(books, step, observer.now_ms):
+        if isinstance(step, VoteSeats) and (
+            self._holds or not self._pacer.take_turn(books, step, observer.now_ms)
+        ):
             return
         if step is not None:
             self._ordered = place.account.try_submit(step)

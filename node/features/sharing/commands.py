@@ -206,6 +206,7 @@ def _change(
     from node.commands.running import find_node
     from node.commands.sharing_words import describe_state, tell_limits
     from node.features.invitations.commands.roles import keep_bond
+    from node.features.invitations.commands.sharing import serves_only_own
     from node.features.sharing import routes
 
     # If the node is just starting, wait for it before changing config.toml, so that it can be told
@@ -223,7 +224,7 @@ def _change(
         show(state, as_json, lambda: render_pairs([describe_state(state), *tell_limits(state)]))
         if action is Action.PAUSE and state.functions:
             hint(_FROZEN, as_json)
-        if action is Action.ON:
+        if action is Action.ON and not serves_only_own(home):
             keep_bond(home, client, as_json)
 
 

@@ -9,6 +9,8 @@ from msgspec.structs import replace
 
 from node.agents.lone_seller import add_accepted_native
 from node.agents.offers import Offers
+from node.features.machines.book import MachineBook
+from node.features.machines.rights import apply_roster
 from node.features.pythons.service import OtherPythons
 from node.features.sharing.blocking import Blocking
 from node.features.sharing.schedule import find_absence, read_on_battery
@@ -59,6 +61,8 @@ class Sharing:
         self._offers.is_blocked = self._blocking.is_blocked
         self._guests.owner = node.key.public
         self._guests.configure(node.config)
+        self._machines = node.services[MachineBook]
+        self._machines.on_change = self._apply_rights
 
     async def load(self) -> None:
         if self._node.home.config_path.exists():
@@ -139,9 +143,19 @@ class Sharing:
             await self._node.executor.end_idle_processes()
         self._node.services[OtherPythons].configure(stored)
 
+    def _apply_rights(self) -> None:
+        node = self._node
+        offers = self._offers
+        offers.sharing = apply_roster(
+            self._settings.sharing, self._machines.roster, node.key.public
+        )
+        if gone := offers.own_machines - node.own_machines:
+            self._guests.hand_back(_ENDED, lambda visit: visit.context.buyer in gone)
+        offers.own_machines = node.own_machines
+
     async def _follow_schedule(self) -> None:
-        settings = self._offers.sharing = self._settings.sharing
-        if not settings.on_battery:
+        self._apply_rights()
+        if not self._settings.sharing.on_battery:
             self._is_on_battery = bool(await trio.to_thread.run_sync(read_on_battery))
         absence = find_absence(self._settings.sharing, datetime.now(), self._is_on_battery)
         if absence == self._offers.absence:

@@ -32,6 +32,7 @@ KEPT = (
     *("router.asked", "share.asked", "names.json", "memory.sqlite3", "invitations.json"),
     *("outvoted.json", "seller-records.json", "inviters.json", "usage.json", "returns.json"),
     *("sales.json", "recent-sellers.json", "model-keys.json", "hooks.sqlite3"),
+    *("machines.json", "machines.ticket"),
 )
 """The features' files that stay valid. All their others belong to the former network."""
 _REPLACED = (debts.FILE, seats.FILE, contacts.FILE, "genesis.json")

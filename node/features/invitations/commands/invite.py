@@ -1,5 +1,6 @@
 """econode invite, invite list, invite remove: create and manage invitations."""
 
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -18,6 +19,12 @@ from node.commands.common import (
     show,
 )
 from node.commands.member import confirm_growth
+from node.features.invitations.commands.mine import (
+    USES,
+    InviteMineOption,
+    UsesOption,
+    finish_inviting,
+)
 from node.home.credits import (
     INVITED_MAX,
     INVITED_PART,
@@ -58,6 +65,7 @@ Where seats need consent, a member's invitation also carries that member's conse
 \b
 Example:
   econode invite --expires 7d
+  econode invite --mine
 """)
 
 
@@ -70,18 +78,19 @@ def invite(
             "--credits",
             min=1,
             max=CREDITS_MAX,
-            help="Credits for the newcomer. [5000000 in a new network of `econode up`, else"
+            help="Credits for each newcomer. [5000000 in a new network of `econode up`, else"
             " usually 26000; at most a third of yours]",
         ),
     ] = None,
     expires: Annotated[
-        str,
+        str | None,
         typer.Option(
             "--expires",
             metavar="TIME",
-            help="When the invitation expires and unclaimed credits return: 12h, at most 30d.",
+            help="When the invitation expires and unclaimed credits return: 12h, at most 30d."
+            " [7d; with --mine 1h]",
         ),
-    ] = "7d",
+    ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
     light: LightOption = False,
@@ -92,6 +101,8 @@ def invite(
     no_seat: Annotated[
         bool, typer.Option("--no-seat", help="Do not consent to a seat for the newcomer.")
     ] = False,
+    mine: InviteMineOption = False,
+    uses: UsesOption = None,
 ) -> None:
     """Create an invitation and print its line, unless a subcommand was given."""
     if context.invoked_subcommand is not None:
@@ -100,7 +111,14 @@ def invite(
         raise typer.BadParameter("a member needs the whole log: omit --light or --member")
     if no_seat and member:
         raise typer.BadParameter("--member admits the newcomer to a seat: omit it or --no-seat")
-    duration_ms = parse_duration(expires)
+    if mine and (light or member):
+        raise typer.BadParameter("--mine goes with neither --light nor --member")
+    if uses and not mine:
+        raise typer.BadParameter("an ordinary invitation is for one machine: omit --uses")
+    duration_ms = parse_duration(("1h" if mine else "7d") if expires is None else expires)
+    if mine:
+        _invite_own(credits, uses or USES, duration_ms, home, json)
+        return
     with open_client(home) as client:
         if credits is None:
             credits = _fit_credits(choose_credits(open_home(home).load_genesis()), client, json)
@@ -119,6 +137,19 @@ def invite(
     )
     if may_consent and not withholds:
         hint(SEAT_NOTICE, json)
+
+
+def _invite_own(
+    credits: int | None, uses: int, duration_ms: int, home: Path | None, as_json: bool
+) -> None:
+    node_home = open_home(home)
+    with open_client(home) as client:
+        if credits is None:
+            usual = choose_credits(node_home.load_genesis())
+            credits = max(1, _fit_credits(uses * usual, client, as_json) // uses)
+        made = client.invitations.make(uses * credits, duration_ms, machines=uses)
+        show(made, as_json, lambda: [made.line])
+        finish_inviting(node_home, client, made, as_json)
 
 
 def _fit_credits(usual: int, client: "NodeClient", as_json: bool) -> int:

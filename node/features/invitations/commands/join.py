@@ -24,6 +24,7 @@ from node.commands.home import (
     load_for_start,
     run_home,
 )
+from node.features.invitations.commands.mine import JoinMineOption, check_mine, settle_mine
 from node.features.invitations.commands.entering import enter
 from node.features.invitations.commands.opening import (
     OpenPortOption,
@@ -38,7 +39,12 @@ from node.features.invitations.commands.roles import (
     wait_for_node,
 )
 from node.features.invitations.commands.service import ServiceOption, require_systemd, start_service
-from node.features.invitations.commands.sharing import ShareOption, describe_sharing, settle_sharing
+from node.features.invitations.commands.sharing import (
+    ShareOption,
+    describe_sharing,
+    serves_only_own,
+    settle_sharing,
+)
 from node.features.invitations.commands.volunteering import (
     VolunteerOption,
     has_volunteered,
@@ -115,6 +121,7 @@ def join(
     open_port: OpenPortOption = None,
     stun: StunOption = None,
     service: ServiceOption = False,
+    mine: JoinMineOption = False,
 ) -> None:
     """Join a network with an invitation.
 
@@ -124,7 +131,8 @@ def join(
     if so, also whether to open a port on the router. Later, `econode up` starts the same node.
 
     A home that has joined already takes only the invitation's addresses, whether its node runs or
-    not. The invitation may be used or expired, and keeps its credits.
+    not. The invitation may be used or expired, and keeps its credits. With --mine and a valid
+    line, it also becomes one of your machines.
 
     Without an invitation, lists the networks found on the local network.
 
@@ -135,12 +143,13 @@ def join(
       econode join econode1-... --share
       econode join econode1-... --offer file-stats
       econode join econode1-... --light
+      econode join econode1-... --mine
       econode join -
     """
     roles = _Roles(offer or [], buyers, member, share, volunteer, open_port, stun)
     has_options = bool(listen or light or service) or roles != _Roles([], stun=stun)
     if line is None:
-        return _list_nearby(has_options or no_start, json)
+        return _list_nearby(has_options or no_start or mine, json)
     _check_roles(roles.offer, buyers, member, no_start, share)
     if service and no_start:
         raise typer.BadParameter("--service starts the node: omit it or --no-start")
@@ -149,7 +158,9 @@ def join(
     invitation = read_invitation(sys.stdin.read() if line == "-" else line)
     invitation = _choose_light(invitation, light, member or bool(volunteer))
     node_home = open_home(home)
+    check_mine(node_home, invitation, mine)
     if _has_joined(node_home, invitation):
+        settle_mine(node_home, invitation, share, json)
         return _refresh(node_home, invitation, has_options, stun, json)
     credits, offer = _set_up(node_home, invitation, listen or [], roles, no_start, json)
     if no_start:
@@ -179,11 +190,12 @@ def _set_up(
         credits = enter(home, invitation, listen, as_json, roles.stun)
         if new_offers:
             add_offers(home.config_path, price_offers(new_offers, home))
-        may_ask = not (offer or roles.member or no_start or as_json)
+        may_ask = not (offer or roles.member or no_start or as_json or invitation.mine)
         if settle_sharing(home, roles.share, roles.buyers, may_ask=may_ask):
             offer = list(dict.fromkeys([*offer, "native"]))
         settle_volunteering(home, roles.volunteer, may_ask=may_ask)
         settle_opening(home, roles.open_port, may_ask=may_ask and has_volunteered(home))
+    settle_mine(home, invitation, roles.share, as_json)
     hint(describe_sharing(home), as_json)
     return credits, offer
 
@@ -262,6 +274,8 @@ def _hint_next(home: "Home", is_selling: bool, as_json: bool) -> None:
         "next, in another terminal, run your functions with econode.Executor (docs/pool.md)",
         as_json,
     )
+    if serves_only_own(home):
+        return
     if len(home.load_genesis().members) == 1:
         hint(
             "one founder began this network: while it is the only member, you trust it with"

@@ -92,6 +92,28 @@ def record_sharing(home: "Home", share: bool, buyers: str | None) -> None:
     write_atomic(home.asked_path, b"The owner has chosen whether to share: see config.toml.\n")
 
 
+def share_with_own(home: "Home") -> None:
+    """Offer functions and commands to the owner's machines, unless config.toml has an offer: each
+    offer serves them. The caller must not hold the home's lock. Raises Problem."""
+    from node.commands.partners import reload_sharing
+
+    if _list_shared(home):
+        return
+    if obstacle := _find_obstacle(home):
+        hint(f"this machine can use your others, but cannot work for them: {obstacle}", False)
+        return
+    record_sharing(home, True, home.load_peer_id())
+    reload_sharing(home)
+
+
+def serves_only_own(home: "Home") -> bool:
+    """Whether config.toml has offers, and all name only this node as their buyer."""
+    from node.home.config_file import load_config
+
+    offers = load_config(home.config_path).capability
+    return {each.buyers for each in offers} == {(home.load_peer_id(),)}
+
+
 def require_fitness(home: "Home") -> None:
     """Raise Problem if this machine cannot be shared."""
     from node.problem import Problem
@@ -111,6 +133,10 @@ def describe_sharing(home: "Home") -> str:
     config = load_config(home.config_path)
     if not (named and config.agent.enabled and config.sharing.functions):
         return "this machine is not shared; to run others' functions: econode share on"
+    if named == [home.load_peer_id()]:
+        return (
+            "this machine works only for your own; for others, too: econode share on --buyers all"
+        )
     whom = _EVERYBODY if "all" in named else ", ".join(named)
     programs = f"; {PROGRAMS_ALLOWED}" if any(each.programs for each in shared) else ""
     return f"sharing is on, for {whom}{programs}; to end it: econode share off"

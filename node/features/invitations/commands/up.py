@@ -34,7 +34,12 @@ from node.features.invitations.commands.roles import (
     wait_for_node,
 )
 from node.features.invitations.commands.service import ServiceOption, require_systemd, start_service
-from node.features.invitations.commands.sharing import ShareOption, describe_sharing, settle_sharing
+from node.features.invitations.commands.sharing import (
+    ShareOption,
+    describe_sharing,
+    serves_only_own,
+    settle_sharing,
+)
 from node.features.invitations.commands.upgrading import offer_upgrade
 from node.features.invitations.commands.volunteering import VolunteerOption, settle_volunteering
 from node.home.credits import POOL_FREE, POOL_INVITED
@@ -117,7 +122,7 @@ def _up(
         node_home.remove_info()  # a killed node's file may name another port
     hint(describe_sharing(node_home), json)
     config = load_for_start(node_home, [])
-    sells = config.agent.enabled and bool(config.capability)
+    sells = config.agent.enabled and bool(config.capability) and not serves_only_own(node_home)
     if service:
         start_service(node_home)
         _greet(node_home, sells, json)

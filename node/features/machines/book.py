@@ -1,0 +1,133 @@
+"""Keeps the roster of the owner's machines for a running node."""
+
+import logging
+import secrets
+from collections.abc import Callable, Iterable
+
+from msgspec.structs import replace
+
+from identity.keys import compute_peer_id
+from node.features.machines.file import FILE, Stored, read_machines
+from node.features.machines.rights import list_others
+from node.features.machines.schemas import OwnMachine, OwnMachines
+from node.logger.lines import about
+from node.machine.json_files import write_json
+from node.place import NodeContext
+from node.problem import Problem, not_found
+from protocols.machines.records import Change, MachineRemoved, sign_change
+from protocols.machines.roster import MachineGroup, Roster
+
+logger = logging.getLogger("econode.machines")
+
+
+class MachineBook:
+    """Holds machines.json. Methods that change it raise Problem if it cannot be written; the change
+    then holds until the node stops, so that a full disk cannot delay a removal."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._me = node.key.public
+        self.stored = Stored()
+        self.roster: Roster | None = None
+        self.on_change: Callable[[], None] = lambda: None
+        self._damage: Problem | None = None
+        self._written = self.stored
+
+    async def load(self) -> None:
+        try:
+            self.stored, self.roster = read_machines(self._node.home)
+        except Problem as problem:
+            self._damage = problem
+        self._written = self.stored
+        self._node.own_machines = list_others(self.roster, self._me)
+
+    def list_alarms(self) -> list[str]:
+        return [f"{self._damage.detail}; {self._damage.remedy}"] if self._damage else []
+
+    def list_warnings(self) -> list[str]:
+        return [
+            f"your machine {each.peer_id} has not confirmed a removal: see `econode peers --mine`"
+            for each in self.describe().machines
+            if not each.knows_removals
+        ]
+
+    def get_current(self) -> Roster | None:
+        """The roster, if this machine is on it."""
+        return self.roster if self.roster and self._me in self.roster.machines else None
+
+    def describe(self) -> OwnMachines:
+        removed = tuple(sorted(map(compute_peer_id, self.roster.removed if self.roster else ())))
+        if (roster := self.get_current()) is None:
+            return OwnMachines((), removed)
+        connected = self._node.transport.list_connected()
+        machines = tuple(
+            OwnMachine(
+                peer_id=compute_peer_id(key),
+                invited_by=compute_peer_id(additions[0].inviter) if additions else None,
+                connected=key == self._me or key in connected,
+                member=self._node.main.committee.is_member(key),
+                knows_removals=not removed or key == self._me or key in self.stored.informed,
+            )
+            for key, additions in roster.machines.items()
+        )
+        return OwnMachines(machines, removed)
+
+    def found(self) -> Roster:
+        """Return this machine's group, and begin a new one if it has none."""
+        roster = self.get_current() or Roster(MachineGroup(secrets.token_bytes(32), self._me))
+        self.adopt(roster)
+        return roster
+
+    def remove(self, machine: bytes) -> None:
+        if self.roster is not None and machine in self.roster.removed:
+            self.save()
+            return
+        roster = self.get_current()
+        if roster is None or machine not in roster.machines:
+            raise not_found("machine", compute_peer_id(machine), "see `econode peers --mine`")
+        self.sign(MachineRemoved(machine, tuple(key for key in roster.machines if key != machine)))
+
+    def sign(self, change: Change) -> None:
+        assert self.roster is not None
+        self.merge([sign_change(self._node.key, self.roster.group.id, change)])
+
+    def merge(self, records: Iterable[bytes]) -> None:
+        """Apply further records of this machine's group. Also raises InvalidBytes."""
+        assert self.roster is not None
+        if new := [data for data in records if data not in self.roster.records]:
+            self.adopt(Roster(self.roster.group, [*self.roster.records, *new]))
+
+    def adopt(self, roster: Roster) -> None:
+        if self._damage is not None and (self._node.home.path / FILE).exists():
+            raise self._damage
+        self._damage = None
+        stored = replace(self.stored, group=roster.group, records=tuple(roster.records))
+        if self.roster and (self.roster.group, self.roster.former) != (roster.group, roster.former):
+            # A lost machine may have seen any line.
+            ended = {id_: replace(x, expires_ms=0) for id_, x in stored.invitations.items()}
+            stored = replace(stored, invitations=ended, informed=frozenset())
+        self.roster = roster
+        self.stored = stored
+        self._set_others(list_others(roster, self._me))
+        self.save()
+
+    def change(self, **fields: object) -> None:
+        self.stored = replace(self.stored, **fields)
+        self.save()
+
+    def save(self) -> None:
+        if self.stored != self._written:
+            write_json(self._node.home.path / FILE, self.stored)
+            self._written = self.stored
+
+    def _set_others(self, others: frozenset[bytes]) -> None:
+        for key in others ^ self._node.own_machines:
+            peer = compute_peer_id(key)
+            logger.warning(
+                "%s is %s one of your machines",
+                peer,
+                "now" if key in others else "no longer",
+                extra=about("machines_changed", peer=peer),
+            )
+        self._node.own_machines = others
+        self.on_change()

@@ -1,0 +1,135 @@
+"""Connects the owner's machines, and passes their messages.
+
+Each side sends all its records when a connection begins and when they change, and nothing while
+idle. Peers of earlier releases decline the stream.
+"""
+
+from typing import Any
+from weakref import WeakKeyDictionary
+
+import trio
+
+from identity import schema
+from node.features.machines.admission import Admission
+from node.features.machines.book import MachineBook
+from node.features.machines.joining import Joining
+from node.features.seats.book import SeatBook
+from node.features.seats.file import Request
+from node.links.rate import Pace
+from node.machine.beat import await_beat
+from node.place import NodeContext
+from node.problem import Problem
+from protocols.machines import messages
+from protocols.machines.roster import Roster
+
+CHECKED_PER_SECOND_MAX = 512
+"""The most records that are verified per second for all peers that are not the owner's machines."""
+_TICK_SECONDS = 1.0
+
+
+class MachineExchange:
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._book = node.services[MachineBook]
+        self._joining = node.services[Joining]
+        self._sent: WeakKeyDictionary[Any, messages.MachinesRecords] = WeakKeyDictionary()
+        """By connection: the records that were last sent over it."""
+        self._pace = Pace(CHECKED_PER_SECOND_MAX)
+        self._trouble = ""
+        self._is_loaded = trio.Event()
+        self._streams = node.transport.open_side(
+            messages.FEATURE, messages.MESSAGE_BYTES_MAX, self._take, self._forget_sent
+        )
+
+    def list_alarms(self) -> list[str]:
+        return [self._trouble] if self._trouble else []
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self._streams.run)
+            self._is_loaded.set()
+            while True:
+                try:
+                    self._book.save()
+                    self._joining.poll()
+                    self._trouble = ""
+                except Problem as problem:
+                    self._note(problem)
+                self._dial_and_ask()
+                self.send_records()
+                await await_beat(_TICK_SECONDS)
+
+    def send(self, peer: bytes, message: messages.MachineMessage) -> bool:
+        return self._streams.send(peer, schema.encode(message))
+
+    def send_records(self) -> None:
+        if (roster := self._book.roster) is None:
+            return
+        for peer, connection in self._node.transport.list_connected().items():
+            if peer in roster.machines or peer in roster.former:
+                # A former machine learns that it is out, and nothing later.
+                records = tuple(roster.records[: roster.former.get(peer)])
+                message = messages.MachinesRecords(roster.group.id, records)
+                if self._sent.get(connection) != message and self.send(peer, message):
+                    self._sent[connection] = message
+
+    def _dial_and_ask(self) -> None:
+        wanted = set(self._node.own_machines)
+        if (ticket := self._joining.ticket) is not None:
+            wanted.add(ticket.inviter)
+            proof = messages.compute_proof(ticket.secret, self._node.key.public)
+            self.send(
+                ticket.inviter, messages.MachinesJoin(ticket.group.id, ticket.invitation, proof)
+            )
+        self._node.dial("machines", sorted(wanted))
+
+    def _note(self, problem: Problem) -> None:
+        self._trouble = f"{problem.detail}; {problem.remedy}"
+
+    def _forget_sent(self, peer: bytes) -> None:
+        if (connection := self._node.transport.list_connected().get(peer)) is not None:
+            self._sent.pop(connection, None)
+
+    async def _take(self, peer: bytes, frame: bytes) -> int:
+        await self._is_loaded.wait()
+        try:
+            match message := messages.decode_machine_message(frame):
+                case messages.MachinesJoin():
+                    self._answer_join(peer, message)
+                case messages.MachinesRefuse():
+                    self._joining.take_refusal(peer, message)
+                case messages.MachinesRecords():
+                    await self._take_records(peer, message)
+                case messages.MachinesTakeSeat():
+                    self._apply_for_seat(peer)
+        except Problem as problem:
+            self._note(problem)
+        return 0  # the stream's usual window is enough
+
+    def _answer_join(self, peer: bytes, request: messages.MachinesJoin) -> None:
+        if reason := self._node.services[Admission].admit(peer, request):
+            self.send(peer, messages.MachinesRefuse(request.group, request.invitation, reason))
+        else:
+            self._forget_sent(peer)
+            self.send_records()
+
+    async def _take_records(self, peer: bytes, message: messages.MachinesRecords) -> None:
+        book = self._book
+        self._joining.take_records(peer, message)
+        if book.roster is None or book.roster.group.id != message.group:
+            return
+        if peer in book.roster.removed:
+            return
+        group = book.roster.group
+        if peer not in self._node.own_machines:  # it may have joined while this machine was off
+            await self._pace.wait(len(message.records) + len(book.roster.records))
+        book.merge(message.records)
+        is_awaited = peer in self._node.own_machines and peer not in book.stored.informed
+        if is_awaited and book.roster.removed <= Roster(group, message.records).removed:
+            book.change(informed=book.stored.informed | {peer})
+            self._forget_sent(peer)  # a new machine has ignored records that came before its own
+        self.send_records()
+
+    def _apply_for_seat(self, peer: bytes) -> None:
+        if peer in self._node.own_machines and self._node.main.committee.members == (peer,):
+            self._node.services[SeatBook].change(request=Request(None))

@@ -1,0 +1,63 @@
+"""The files about the owner's machines.
+
+Only the node writes `machines.json`. `econode join --mine` writes its ticket to a second file,
+which the node reads, so that the command works whether or not the node runs.
+"""
+
+from typing import Annotated
+
+import msgspec
+
+from identity.errors import InvalidBytes
+from identity.schema import U63, Key
+from node.home.folder import Home
+from node.machine.json_files import read_json, write_json
+from node.problem import Problem
+from protocols.machines.messages import MachineTicket
+from protocols.machines.roster import MachineGroup, Roster
+
+FILE = "machines.json"
+FILE_BYTES_MAX = 1 << 20
+TICKET_FILE = "machines.ticket"
+TICKET_BYTES_MAX = 1 << 10
+_LOSS = "this machine must then run `econode join --mine` again"
+
+
+class Terms(msgspec.Struct, frozen=True):
+    """The number of machines that may join by an invitation, and its end in agreed time."""
+
+    uses: U63
+    expires_ms: U63
+
+
+class Stored(msgspec.Struct, frozen=True, kw_only=True):
+    """The content of machines.json."""
+
+    format: Annotated[int, msgspec.Meta(le=1)] = 1
+    group: MachineGroup | None = None
+    records: tuple[bytes, ...] = ()
+    invitations: dict[str, Terms] = {}
+    informed: frozenset[Key] = frozenset()
+    """The machines that have confirmed every removal in `records`."""
+
+
+def read_machines(home: Home) -> tuple[Stored, Roster | None]:
+    """Raises Problem."""
+    path = home.path / FILE
+    stored = read_json(path, Stored, FILE_BYTES_MAX, _LOSS) or Stored()
+    try:
+        return stored, Roster(stored.group, stored.records) if stored.group else None
+    except InvalidBytes as error:
+        detail = f"{FILE} cannot be read: {error}"
+        remedy = f"move it away: {_LOSS}"
+        raise Problem("damaged-file", detail, where=str(path), remedy=remedy, status=409) from None
+
+
+def read_ticket(home: Home) -> MachineTicket | None:
+    """Raises Problem."""
+    return read_json(home.path / TICKET_FILE, MachineTicket, TICKET_BYTES_MAX, _LOSS)
+
+
+def write_ticket(home: Home, ticket: MachineTicket) -> None:
+    """Raises Problem."""
+    write_json(home.path / TICKET_FILE, ticket)

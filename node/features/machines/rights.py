@@ -1,0 +1,30 @@
+"""Turns the roster of the owner's machines into trust and grants."""
+
+from msgspec.structs import replace
+
+from identity.keys import compute_peer_id
+from node.home.config_sharing import GRANT_KEYS, Sharing
+from protocols.machines.roster import Roster
+
+
+def list_others(roster: Roster | None, me: bytes) -> frozenset[bytes]:
+    """The owner's other machines; none if this machine does not belong."""
+    if roster is None or me not in roster.machines:
+        return frozenset()
+    return frozenset(roster.machines) - {me}
+
+
+def apply_roster(sharing: Sharing, roster: Roster | None, me: bytes) -> Sharing:
+    """Add trust and free work for the owner's machines. Removed machines lose all rights, also
+    those that config.toml gives them."""
+    if roster is None:
+        return sharing
+    removed = set(map(compute_peer_id, roster.removed))
+    lists = {
+        key: tuple(each for each in getattr(sharing, key) if each.partition(":")[0] not in removed)
+        for key in ("trusted", "folders", *GRANT_KEYS)
+    }
+    own = sorted(map(compute_peer_id, list_others(roster, me)))
+    for key in ("trusted", "free"):
+        lists[key] = tuple(dict.fromkeys([*lists[key], *own]))
+    return replace(sharing, **lists)

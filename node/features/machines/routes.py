@@ -1,0 +1,7 @@
+"""The routes of the local API that list and remove the owner's machines."""
+
+from node.features.machines.schemas import OwnMachines
+from node.routes.route import Route
+
+LIST = Route("GET", "/v1/machines", OwnMachines, right="read")
+REMOVE = Route("DELETE", "/v1/machines/{peer}", OwnMachines, right="owner", repeat="harmless")

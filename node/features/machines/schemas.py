@@ -1,0 +1,21 @@
+"""The API's responses about the owner's machines."""
+
+from node.schemas.answer import Answer
+
+
+class OwnMachine(Answer, frozen=True):
+    """One of the owner's machines. `member` says whether it has a seat in the committee. Until it
+    `knows_removals`, it may still trust a removed machine."""
+
+    peer_id: str
+    invited_by: str | None
+    connected: bool
+    member: bool
+    knows_removals: bool
+
+
+class OwnMachines(Answer, frozen=True):
+    """The owner's machines, this one included, and the PeerIds of those that were `removed`."""
+
+    machines: tuple[OwnMachine, ...]
+    removed: tuple[str, ...]

@@ -1,0 +1,1 @@
+"""One owner's machines: the signed records that say which they are, and their messages."""
