@@ -20,6 +20,12 @@ from protocols.machines.roster import MachineGroup, Roster
 logger = logging.getLogger("econode.machines")
 
 
+def _has_lost_machines(before: Roster, after: Roster) -> bool:
+    if before.group != after.group or before.removed != after.removed:
+        return True
+    return bool(before.machines.keys() - after.machines.keys())
+
+
 class MachineBook:
     """Holds machines.json. Methods that change it raise Problem if it cannot be written; the change
     then holds until the node stops, so that a full disk cannot delay a removal."""
@@ -102,7 +108,7 @@ class MachineBook:
             raise self._damage
         self._damage = None
         stored = replace(self.stored, group=roster.group, records=tuple(roster.records))
-        if self.roster and (self.roster.group, self.roster.former) != (roster.group, roster.former):
+        if self.roster and _has_lost_machines(self.roster, roster):
             # A lost machine may have seen any line.
             ended = {id_: replace(x, expires_ms=0) for id_, x in stored.invitations.items()}
             stored = replace(stored, invitations=ended, informed=frozenset())

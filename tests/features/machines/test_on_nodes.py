@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import time
 import venv
 from contextlib import closing
 
@@ -194,6 +195,20 @@ def test_a_partner_gains_nothing_by_lines_that_are_not_valid_for_it(house):
 
 
 @pytest.mark.full
+def test_a_long_free_run_goes_on_beside_a_paid_call(house):
+    house.launch("a", "join", house.invite_own("laptop"), "--mine")
+    house.wait_free("a", ["laptop"])
+    house.serve("laptop", "--command", "wc -w", "--name", "count")
+    house.wait_offer("a", "count", house.peer_ids["laptop"])
+    with econode.Executor(node=house.connect("a"), local=0) as pool, house.connect("a") as node:
+        assert pool.submit(time.sleep, 12).result(120) is None  # longer than one step of billing
+        running = pool.submit(time.sleep, 5)
+        assert node.call("count", "one two").strip() == b"2"
+        assert running.result(120) is None
+    assert pool.spent == 0
+
+
+@pytest.mark.full
 def test_the_machines_hold_one_seat_which_the_laptop_hands_over(house):
     def list_applicants(node):
         return node.ask("GET", "/v1/members")["applicants"]
@@ -206,8 +221,8 @@ def test_the_machines_hold_one_seat_which_the_laptop_hands_over(house):
     house.wait("b", lambda node: not list_applicants(node), "withdraw")
 
     house.wait_trust("a", ["laptop", "b"])
-    with pytest.raises(Problem, match="sole member"):
-        house.type("a", "member", "leave", "--to", house.peer_ids["b"])
+    with house.connect("a") as node, pytest.raises(econode.Error, match="sole member"):
+        node.ask("POST", "/v1/members/leave", to=house.peer_ids["b"])
     house.type("laptop", "member", "leave", "--to", house.peer_ids["a"])
     house.switch_off("laptop")
     house.wait_trading("a")
