@@ -192,6 +192,12 @@ _UnblockOption = Annotated[
     str | None,
     typer.Option(metavar="PEERID", help="Sell to this account again.", parser=read_peer),
 ]
+_RecordsOption = Annotated[
+    bool, typer.Option("--records", help="List the sellers that this node checks or avoids.")
+]
+_UsageOption = Annotated[
+    bool, typer.Option("--usage", help="Show who ran how much here, and for you, by day.")
+]
 _RemoveOption = Annotated[
     str | None,
     typer.Option(
@@ -203,13 +209,9 @@ _RemoveOption = Annotated[
 def peers(
     home: HomeOption = None,
     json: JsonOption = False,
-    records: Annotated[
-        bool, typer.Option("--records", help="List the sellers that this node checks or avoids.")
-    ] = False,
+    records: _RecordsOption = False,
     forgive: _ForgiveOption = None,
-    usage: Annotated[
-        bool, typer.Option("--usage", help="Show who ran how much here, and for you, by day.")
-    ] = False,
+    usage: _UsageOption = False,
     block: _BlockOption = None,
     invited: Annotated[
         bool, typer.Option("--with-invited", help="Also block those whom it has brought in.")

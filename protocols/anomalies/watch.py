@@ -136,7 +136,8 @@ class Watch:
         """
         self._passing: dict[bytes, bool] = {}
         """Accounts that only pass a sum on, as the temporary account of an invitation does: they
-        first appeared as a payee, and have paid at most once. The value is whether they have paid.
+        first appeared as a payee, and have paid only new accounts, but for one last payment. The
+        value is whether they have made that payment.
         """
         self._place: tuple[int, int] | None = None
 
@@ -258,7 +259,7 @@ class Watch:
         if isinstance(fact, Paid):
             pays = account == fact.account
             if (pays and not has_paid) or (not pays and account not in self._net):
-                put_newest(self._passing, account, pays, ACCOUNTS_MAX)
+                put_newest(self._passing, account, pays and fact.to in self._net, ACCOUNTS_MAX)
 
     # --- reporting ---------------------------------------------------------------------------
 
@@ -322,7 +323,7 @@ class Watch:
     def _list_drains(self, balances: Mapping[bytes, int]) -> Iterator[Anomaly]:
         for account, (most, at_ms) in self._most.items():
             owned = balances.get(account, 0)
-            if self._passing.get(account) and owned == self._net[account]:
+            if account in self._passing and owned == self._net[account]:
                 continue  # the account only passed on a sum that it was given
             peak = owned + most - self._net[account]
             low = peak * DRAINED_PPM // PPM

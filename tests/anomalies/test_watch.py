@@ -277,3 +277,13 @@ def test_only_an_account_like_an_invitations_may_be_emptied(before, payments, dr
         moves = (Move(source, "free", target, "free", abs(amount)),)
         market.tell(facts.Paid(source, target, abs(amount), moves=moves))
     assert bool(market.find({account: before + sum(payments), other: 100_000})) == drains
+
+
+def test_an_invitation_for_several_machines_may_be_emptied():
+    market = Market()
+    inviter, account, first, second = (bytes([number]) * 32 for number in range(1, 5))
+    shares = [(account, target, 5_000) for target in (first, second, inviter)]
+    for source, target, amount in [(inviter, account, 15_000), *shares]:
+        moves = (Move(source, "free", target, "free", amount),)
+        market.tell(facts.Paid(source, target, amount, moves=moves))
+    assert not market.find({inviter: 100_000, first: 5_000, second: 5_000})

@@ -106,7 +106,8 @@ def test_three_machines_work_for_each_other_until_one_is_removed(house):
         house.type("a", "join", write_line(replace(read_line(line), mine=None)), "--mine")
     assert not (house.folder / "a").exists()
 
-    house.launch("ab", "join", line, "--mine")
+    for name in "ab":
+        house.launch(name, "join", line, "--mine")
     house.wait_free("a", ["laptop", "b"])
     before = house.ask("a", "/v1/status")["own"]
     house.run_function("a")
@@ -222,7 +223,7 @@ def test_the_machines_hold_one_seat_which_the_laptop_hands_over(house):
 
     house.wait_trust("a", ["laptop", "b"])
     with house.connect("a") as node, pytest.raises(econode.Error, match="sole member"):
-        node.ask("POST", "/v1/members/leave", to=house.peer_ids["b"])
+        node.ask("POST", "/v1/members/leave", params={"to": house.peer_ids["b"]})
     house.type("laptop", "member", "leave", "--to", house.peer_ids["a"])
     house.switch_off("laptop")
     house.wait_trading("a")

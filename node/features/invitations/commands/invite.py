@@ -52,6 +52,25 @@ LightOption = Annotated[
     bool,
     typer.Option("--light", help="The newcomer becomes a light node: it holds no log."),
 ]
+_CreditsOption = Annotated[
+    int | None,
+    typer.Option(
+        "--credits",
+        min=1,
+        max=CREDITS_MAX,
+        help="Credits for each newcomer. [5000000 in a new network of `econode up`, else"
+        " usually 26000; at most a third of yours]",
+    ),
+]
+_ExpiresOption = Annotated[
+    str | None,
+    typer.Option(
+        "--expires",
+        metavar="TIME",
+        help="When the invitation expires and unclaimed credits return: 12h, at most 30d."
+        " [7d; with --mine 1h]",
+    ),
+]
 
 app = make_app("""Invite somebody to the network.
 
@@ -72,25 +91,8 @@ Example:
 @app.callback(invoke_without_command=True, no_args_is_help=False)
 def invite(
     context: typer.Context,
-    credits: Annotated[
-        int | None,
-        typer.Option(
-            "--credits",
-            min=1,
-            max=CREDITS_MAX,
-            help="Credits for each newcomer. [5000000 in a new network of `econode up`, else"
-            " usually 26000; at most a third of yours]",
-        ),
-    ] = None,
-    expires: Annotated[
-        str | None,
-        typer.Option(
-            "--expires",
-            metavar="TIME",
-            help="When the invitation expires and unclaimed credits return: 12h, at most 30d."
-            " [7d; with --mine 1h]",
-        ),
-    ] = None,
+    credits: _CreditsOption = None,
+    expires: _ExpiresOption = None,
     home: HomeOption = None,
     json: JsonOption = False,
     light: LightOption = False,

@@ -151,10 +151,8 @@ def join(
     if line is None:
         return _list_nearby(has_options or no_start or mine, json)
     _check_roles(roles.offer, buyers, member, no_start, share)
-    if service and no_start:
-        raise typer.BadParameter("--service starts the node: omit it or --no-start")
     if service:
-        require_systemd()
+        _check_service(no_start)
     invitation = read_invitation(sys.stdin.read() if line == "-" else line)
     invitation = _choose_light(invitation, light, member or bool(volunteer))
     node_home = open_home(home)
@@ -244,6 +242,12 @@ def _start_service(
         roles.join()
     _hint_next(home, bool(offer), as_json)
     show({**describe_home(home), "credits": credits}, as_json, list)
+
+
+def _check_service(no_start: bool) -> None:
+    if no_start:
+        raise typer.BadParameter("--service starts the node: omit it or --no-start")
+    require_systemd()
 
 
 def _check_roles(
