@@ -80,6 +80,8 @@ class NodeContext:
     """The multiaddr that the router forwards to this node; `node/features/router/` sets it."""
     observed_address: str | None = None
     """The outside address of a router that forwards nothing; the same feature sets it."""
+    own_machines: frozenset[bytes] = frozenset()
+    """The owner's other machines; `node/features/machines/` sets them."""
 
     def __init__(
         self,
@@ -123,8 +125,6 @@ class NodeContext:
         """The addresses in newcomers' replies. Unlike contacts, they get no rights."""
         self.follow: Callable[[bytes], None] = lambda _: None
         """Makes the node follow a formed committee, by id. `node/opener.py` sets it."""
-        self.own_machines: frozenset[bytes] = frozenset()
-        """The owner's other machines; `node/features/machines/` sets them."""
         self.is_stop_attended = False
         """Whether Ctrl-C stopped the node. It may then take longer: no supervisor will kill it."""
         self.started_ms = read_timer_ms()

@@ -209,6 +209,7 @@ class Simulation:
             home=SimpleNamespace(path=self._folder / name),
             transport=SimpleNamespace(open_side=open_side),
             services=services,
+            own_machines=frozenset(),
             ledger=SimpleNamespace(flush=trio.lowlevel.checkpoint),
             dial=lambda *_: None,
         )

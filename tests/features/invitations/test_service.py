@@ -19,6 +19,6 @@ async def test_an_invitation_is_forgotten_only_if_it_holds_no_credits(monkeypatc
     monkeypatch.setattr(service, "order", AsyncMock(side_effect=Problem("outcome-unknown", "lost")))
     with pytest.raises(Problem, match="lost"):
         await service.InvitationService(node).make(
-            Mock(credits=100, member=False, seat=False), None
+            Mock(credits=100, member=False, seat=False, machines=0), None
         )
     assert book.forget.await_count == (0 if is_paid else 1)
