@@ -24,8 +24,8 @@ from node.commands.home import (
     load_for_start,
     run_home,
 )
-from node.features.invitations.commands.mine import JoinMineOption, check_mine, settle_mine
 from node.features.invitations.commands.entering import enter
+from node.features.invitations.commands.mine import JoinMineOption, check_mine, settle_mine
 from node.features.invitations.commands.opening import (
     OpenPortOption,
     StunOption,
