@@ -96,6 +96,9 @@ would then never catch up.
 """
 EQUAL_TICKS = 5
 """Peers that have exchanged equal roots send them again only after this long."""
+IDLE_AFTER_TICKS = 60
+IDLE_TICKS = 30
+"""This replaces EQUAL_TICKS once the roots have been equal for IDLE_AFTER_TICKS."""
 PAUSE_TICKS_MAX = 16
 """The pause between descents that find nothing doubles up to this limit."""
 
@@ -112,7 +115,8 @@ class _Peer:
     author to the position to pull from and the number of entries that the peer has. `again` is the
     tick from which another descent may begin, and `given_tick` the last tick that brought entries.
     `heard` and `told` are the last roots received and sent. `since` is the tick when the exchange
-    began, and `heard_tick` that of the peer's last message.
+    began, and `heard_tick` that of the peer's last message. `equal_ticks` counts the ticks for
+    which the roots have been equal.
     """
 
     again: int
@@ -132,6 +136,7 @@ class _Peer:
     told_tick: int = 0
     since: int = 0
     heard_tick: int = 0
+    equal_ticks: int = 0
 
     def is_busy(self) -> bool:
         return bool(self.stack or self.asked or self.pulls or self.open)
@@ -230,11 +235,22 @@ class AntiEntropy:
                 peer.stack += peer.asked
                 peer.asked = []
             is_equal = peer.heard == peer.told == heads.root
-            if not is_equal or self._ticks >= peer.told_tick + EQUAL_TICKS:
+            peer.equal_ticks = peer.equal_ticks + 1 if is_equal else 0
+            if not is_equal or self._ticks >= peer.told_tick + self._choose_interval(peer):
                 peer.told, peer.told_tick = heads.root, self._ticks
                 sends.append((key, heads))
             sends += self._advance(key, peer)
         return sends
+
+    def _choose_interval(self, peer: _Peer) -> int:
+        # A silent peer may have given our slot away, and drops waiting peers after TURN_TICKS.
+        is_heard = self._ticks <= peer.heard_tick + IDLE_TICKS + EQUAL_TICKS
+        return IDLE_TICKS if is_heard and peer.equal_ticks > IDLE_AFTER_TICKS else EQUAL_TICKS
+
+    def wake(self, peer: bytes) -> None:
+        """End the long pauses between the roots that are sent to `peer`."""
+        if peer in self._peers:
+            self._peers[peer].equal_ticks = 0
 
     def ask_for(self, author: bytes) -> LogAsk:
         """Make a request for the length of `author`'s log at a peer.

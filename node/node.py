@@ -157,6 +157,7 @@ class Node(NodeContext):
             self.services.start(parts)
             parts.start_soon(self._keep_peers)
             parts.start_soon(keep_releasing)
+            parts.start_soon(self.driver.idle_polls.run)
             if self.config.network.multicast:
                 parts.start_soon(self.neighbours.run)
 
@@ -189,6 +190,7 @@ class Node(NodeContext):
     def note_link(self, peer: bytes, is_up: bool) -> None:
         """Tell the services that the connection to `peer` came up or went down."""
         self.blobs.note_link(peer, is_up)
+        self.logs.note_link(peer)
         if self.main.light is not None:
             self.main.light.note_link(peer, is_up)
         self.services[Absences].note_link(peer, is_up)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 
 from devnet.bench.exec_command import commands
+from devnet.bench.idle_command import idle
 from devnet.bench.jobs.command import jobs
 from devnet.bench.owner_command import owner
 from devnet.bench.transfers_command import transfers
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
 
 app = make_app("Benchmark this machine and the node. docs/performance.md explains each figure.")
 app.command("jobs")(jobs)
+app.command("idle")(idle)
 app.command("owner")(owner)
 app.command("exec")(commands)
 app.command("scale")(scale)

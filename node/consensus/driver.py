@@ -25,6 +25,7 @@ import trio
 from identity.errors import BrokenCbor, InvalidBytes
 from identity.keys import compute_peer_id
 from node.consensus.confirmer import Confirmer, choose_quiet_s, is_due
+from node.consensus.idle_polls import IdlePolls
 from node.consensus.serving import Serving
 from node.consensus.vote_log import VoteLog
 from node.ledger.ledger import ExecutedBatch, Ledger
@@ -129,7 +130,8 @@ class Driver:
         self._accusers: dict[bytes, list[Callable[[Equivocation], None]]] = {}
         self._view_watchers: dict[bytes, list[ViewWatcher]] = {}
         self._other: OtherMessages | None = None
-        self._taps: dict[type, list[Tap]] = {}
+        self.idle_polls = IdlePolls(transport)
+        self._taps: dict[type, list[Tap]] = {Status: [self.idle_polls.on_status]}
         transport.on_link = self._on_link
         transport.on_refused = lambda peer: self.insist(partial(self.router.on_refused, peer))
         self._local: deque[Input] = deque()
@@ -466,6 +468,12 @@ class Driver:
             hand_over(send.to, frame)
         elif committee in self.router.seats:
             core = self.router.seats[committee].core
+            if (
+                isinstance(send.message, Status)
+                and not core.is_member
+                and self.idle_polls.is_needless(core.committee, send.message)
+            ):
+                return
             for member in core.committee.members:
                 if member != core.me:
                     hand_over(member, frame)
@@ -479,6 +487,7 @@ class Driver:
         The delay between reconnections (`compute_retry`) bounds how often this happens.
         """
         self.insist(lambda now_ms: self.router.on_link(peer, is_up, now_ms))
+        self.idle_polls.note_link(peer)
         if self._other is not None:
             self._other.note_link(peer, is_up)
 

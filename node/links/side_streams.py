@@ -123,7 +123,7 @@ class SideStreams:
         connection = self._host.get_connection(peer)
         if connection is None:
             return False
-        return bool(trio.current_time() - connection.muxed_conn.last_heard <= SILENCE_SECONDS_MAX)
+        return bool(connection.muxed_conn.measure_silence() <= SILENCE_SECONDS_MAX)
 
     def note_wanted(self, peer: bytes, size: int, reads: int = 0) -> None:
         """Exempt data that this node requested (`size` bytes in `reads` reads) from part of the

@@ -122,6 +122,7 @@ class BoundedStream(YamuxStream):
                 continue
             size = min(self.send_window, DATA_FRAME_BYTES_MAX, total - sent)
             self.send_window -= size
+            self.conn.activity.note_written()
             header = HEADER.pack(0, TYPE_DATA, 0, self.stream_id, size)
             await self.conn._write_frame(header + view[sent : sent + size])
             sent += size
@@ -136,6 +137,7 @@ class BoundedStream(YamuxStream):
     def write_now(self, data: bytes) -> None:
         """`write` without waiting, after `can_write_now`. A failure ends the connection."""
         self.send_window -= len(data)
+        self.conn.activity.note_written()
         self.conn.write_now(HEADER.pack(0, TYPE_DATA, 0, self.stream_id, len(data)) + data)
 
     async def _wait_for_window(self) -> None:

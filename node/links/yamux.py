@@ -14,6 +14,7 @@ py-libp2p 0.8.1's `Yamux`, and why:
   locked steps; credit goes back once per half window; no debug string is built per frame.
 - A quiet connection is pinged, and closed if it stays silent (SIGSTOP, cable pulled). The pings of
   an idle peer that is no member wake no task and wait for no turn: a node may have a thousand.
+  A connection that nobody uses rests (`activity.py`): it is pinged seldom, and after each write.
 """
 
 import logging
@@ -46,6 +47,7 @@ from libp2p.stream_muxer.yamux.yamux import (
     YamuxStream,
 )
 
+from node.links.activity import Activity
 from node.links.poller import Polled
 from node.links.rate import Pace, RateLimit
 from node.links.speed import Speed
@@ -70,7 +72,15 @@ WRITE_SECONDS_MAX = 5.0
 PING_INTERVAL_SECONDS = 1.0
 """A peer is pinged after this much silence."""
 RTT_INTERVAL_SECONDS = 5.0
-"""Every peer is pinged this often, to measure the round-trip time."""
+"""A connection in use is pinged this often, to measure the round-trip time."""
+_RESTING_PING_SECONDS = 15.0
+"""The dialling side pings a resting connection after this much silence. That keeps routers'
+mappings, and finds a restored founder while it still listens for partners, which it does for 20 s.
+"""
+_RESTING_SPARE_SECONDS = 4.0
+"""The dialled side waits this much longer, so that one ping serves both."""
+_DOUBT_SECONDS = 2.0
+"""The time in which a resting connection must answer once its peer has connected again."""
 _CALLER_PING_SECONDS, _CALLER_RTT_SECONDS = 2.0, 60.0
 """The ping interval and the round-trip interval for a "caller": a non-member that dialled this
 node, and sends pings itself.
@@ -115,6 +125,10 @@ class BoundedYamux(Yamux):
         self.punched = ""
         """The peer's address, if the connection was made by hole punching (`punch.py`)."""
         self.last_heard = trio.current_time()
+        self.activity = Activity()
+        self._excused_at = -math.inf
+        """The last time at which the connection rested, and the peer owed no sign of life."""
+        self._doubted_at = -math.inf
         self.ended_because = ""
         self.find_pace: Callable[[], Pace | None] = lambda: None
         """Returns the rate limiter for reading from this peer; None for a member."""
@@ -271,6 +285,7 @@ class BoundedYamux(Yamux):
                     stream.recv_window -= length
                     self._received_bytes += length
                     self._received_on = stream_id
+                    self.activity.note_read()
                     stream.accept(bytes(buffer[start:at]))
                 if flags:
                     self._accept_flags(stream, flags)
@@ -410,7 +425,16 @@ class BoundedYamux(Yamux):
             await trio.sleep_until(due)
             if (now := trio.current_time()) - due > STALL_SECONDS:
                 self.last_heard = now
-            if now - self.last_heard > end_s:
+                self.activity.wake(now)
+            self.activity.update(now)
+            if self.activity.is_resting(now) and not self._awaits_answer():
+                self._excused_at = now
+                spare_s = 0 if self.is_initiator_value else _RESTING_SPARE_SECONDS
+                ping_s = _RESTING_PING_SECONDS + spare_s
+                rtt_s = _CALLER_RTT_SECONDS
+            if self._doubted_at > self.last_heard:
+                end_s = _DOUBT_SECONDS
+            if self.measure_silence() > end_s:
                 self.ended_because = f"silent for {end_s:.0f} s"
                 logger.info(
                     "closing the connection of %s: %s",
@@ -425,6 +449,13 @@ class BoundedYamux(Yamux):
             if now - self.last_heard >= ping_s or now - self._ping_sent_at >= rtt_s:
                 self.ping(now)
             self._confirm_bulk()
+
+    def _awaits_answer(self) -> bool:
+        return max(self._ping_sent_at, self.activity.written_at) > self.last_heard
+
+    def measure_silence(self) -> float:
+        """The seconds for which the peer has been silent, apart from those of a rest."""
+        return trio.current_time() - max(self.last_heard, self._excused_at)
 
     def _confirm_bulk(self) -> None:
         """Send an empty window update to a peer that is sending much data.
@@ -442,9 +473,15 @@ class BoundedYamux(Yamux):
 
     def end_if_silent(self) -> None:
         """Cut this connection if it has been silent too long. Called when its peer dials again."""
-        if trio.current_time() - self.last_heard > SILENCE_SECONDS_MAX:
+        now = trio.current_time()
+        if self.measure_silence() > SILENCE_SECONDS_MAX:
             self.ended_because = "silent, and the peer has connected again"
             self.abort()
+        elif now - self.last_heard > SILENCE_SECONDS_MAX and self._doubted_at < self.last_heard:
+            # The connection rests, so its silence proves nothing yet.
+            self._doubted_at = now
+            self._excused_at = now
+            self.ping(now)
 
     def ping(self, now: float) -> None:
         """Send a ping, queued behind all data written so far, to measure the round trip."""

@@ -184,6 +184,10 @@ class Logs:
                     return
         self._send(self._exchange.handle(peer, message))
 
+    def note_link(self, peer: bytes) -> None:
+        """Compare logs soon with a peer whose link changed: a restart makes it forget this node."""
+        self._exchange.wake(peer)
+
     def _choose(self, lines: tuple[HeadLine, ...]) -> tuple[HeadLine, ...]:
         return tuple(line for line in lines if self._is_account(line.author))
 

@@ -127,14 +127,15 @@ class CatchUp:
         step.wake(now_ms)
 
     def tell_paused(self, now_ms: int, peer: bytes | None = None) -> Step:
-        """While paused, keep sending this node's `Status`, to `peer` or to all members, so that
-        they can compare their history with this node's."""
+        """While paused, keep sending this node's `Status`, to `peer` or to all members and
+        followers, so that they can compare their history with this node's."""
         step = Step()
         if peer is None:
             step.wake(now_ms + STATUS_IDLE_MS)
             if now_ms >= self._next_status_ms:
                 self._next_status_ms = now_ms + STATUS_IDLE_MS
                 step.sends.append(Send(None, self._get_status(False, now_ms)))
+                self.tell_followers(now_ms, step)
         elif not self._core.committee.is_member(peer):
             step.sends.append(Send(peer, self._get_status(False, now_ms)))
         return step
@@ -262,7 +263,7 @@ class CatchUp:
         self._guide_claims = {key: claim for key, claim in claims.items() if key in self.guides}
 
     def tell_followers(self, now_ms: int, step: Step) -> None:
-        """Send this member's `Status` to its followers, after it executed a batch or resumed."""
+        """Send this member's `Status` to its followers, after a batch, a pause or its end."""
         if followers := self._followers.list_present(now_ms):
             status = self._get_status(False, now_ms)
             step.sends += [Send(peer, status) for peer in followers]

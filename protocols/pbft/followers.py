@@ -10,8 +10,16 @@ from protocols.committee import Committee
 
 FOLLOWERS_MAX = 4_096
 HEARD_MS = 3_000
-"""A follower sends its `Status` each second. One that is silent for this long is no longer
-notified."""
+"""A `Status` that its sender repeats each second is believed for this long."""
+FOLLOWED_MS = 75_000
+"""A follower that is silent for this long is no longer notified. An idle one sends its `Status`
+seldom."""
+
+
+def list_notifiers(committee: Committee, follower: bytes) -> list[bytes]:
+    """The f+1 members that notify a follower."""
+    first = int.from_bytes(follower[:4])
+    return [committee.members[(first + step) % committee.n] for step in range(committee.f + 1)]
 
 
 class Followers:
@@ -24,11 +32,7 @@ class Followers:
     def note(self, peer: bytes, now_ms: int) -> None:
         """Record a non-member's `Status`, if this member is one of the f+1 that notify that
         peer."""
-        committee = self._committee
-        if not committee.is_member(self._me):
-            return
-        distance = committee.members.index(self._me) - int.from_bytes(peer[:4])
-        if distance % committee.n > committee.f:
+        if self._me not in list_notifiers(self._committee, peer):
             return
         self._heard_ms.pop(peer, None)
         self._heard_ms[peer] = now_ms
@@ -36,5 +40,7 @@ class Followers:
             del self._heard_ms[next(iter(self._heard_ms))]
 
     def list_present(self, now_ms: int) -> list[bytes]:
-        self._heard_ms = {key: at for key, at in self._heard_ms.items() if now_ms < at + HEARD_MS}
+        self._heard_ms = {
+            key: at for key, at in self._heard_ms.items() if now_ms < at + FOLLOWED_MS
+        }
         return list(self._heard_ms)

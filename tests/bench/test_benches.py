@@ -20,6 +20,7 @@ from devnet.bench.floods import Measured
 from devnet.bench.floods import evaluate as evaluate_flood
 from devnet.bench.graphs import count_turns, measure_graphs
 from devnet.bench.honest import JOIN_SECONDS_MAX
+from devnet.bench.idle import measure_idle
 from devnet.bench.light import measure_light
 from devnet.bench.limits import measure_limits
 from devnet.bench.market import measure_market
@@ -36,6 +37,7 @@ from devnet.bench.workers import measure_workers
 from devnet.bench.year import compare_thirds, measure_year
 from node.problem import Problem
 from protocols.genesis import Parameters
+from tests.system import namespaces
 
 CHECKPOINT_BATCHES_DEFAULT = Parameters().checkpoint_batches
 
@@ -51,6 +53,15 @@ def check_figures(report: Report) -> None:
         figure.name in line
         for figure, line in zip(report.figures, render(report)[1:], strict=False)
     )
+
+
+@pytest.mark.full
+@pytest.mark.timeout(600)
+def test_an_idle_pair_is_quiet():
+    namespaces.require()
+    report = measure_idle(2, seconds=60, settle_s=90)
+    check_figures(report)
+    assert 0 < report.get("the founder") < 12
 
 
 @pytest.mark.full

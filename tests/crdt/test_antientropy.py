@@ -7,7 +7,7 @@ import pytest
 
 from crdt import antientropy
 from crdt import replica as replicas
-from crdt.antientropy import EQUAL_TICKS, AntiEntropy, read_count
+from crdt.antientropy import EQUAL_TICKS, IDLE_AFTER_TICKS, IDLE_TICKS, AntiEntropy, read_count
 from crdt.exchange import (
     LINES_MAX,
     MARKS_MAX,
@@ -145,6 +145,39 @@ def test_equal_replicas_tell_only_their_roots_and_seldom() -> None:
     world.replicas[0].merge(make_chain(KEYS[1], 1)[0])
     assert world.run(2)  # what is new is told at once
     assert world.replicas[1].get_count(KEYS[1].public) == 1
+
+
+def make_idle_pair() -> World:
+    world = World(2, 0, loss=0)
+    count_messages(world, 2 * IDLE_AFTER_TICKS)
+    return world
+
+
+def count_messages(world: World, ticks: int) -> int:
+    world.messages = 0
+    for _ in range(ticks):
+        assert world.run(1)
+    return world.messages
+
+
+def test_idle_replicas_pause_longer_and_still_tell_news_at_once() -> None:
+    world = make_idle_pair()
+    assert count_messages(world, 10 * IDLE_TICKS) == 2 * 10
+    world.replicas[0].merge(make_chain(KEYS[1], 1)[0])
+    assert world.run(2)
+
+
+def test_a_peer_that_has_reconnected_is_told_the_root_often() -> None:
+    world = make_idle_pair()
+    world.nodes[0].wake(world.names[1])
+    assert count_messages(world, IDLE_TICKS) == 1 + IDLE_TICKS // EQUAL_TICKS
+
+
+def test_an_idle_peer_that_has_lost_its_slot_asks_often() -> None:
+    world = make_idle_pair()
+    world.nodes[1].remove_peer(world.names[0])
+    count_messages(world, IDLE_TICKS + EQUAL_TICKS)
+    assert count_messages(world, 4 * EQUAL_TICKS) == 4
 
 
 def make_crowd(count: int) -> list[ProvenEntry]:

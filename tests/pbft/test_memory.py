@@ -165,6 +165,16 @@ def test_the_only_member_fetches_from_a_follower_and_orders_nothing_until_told()
     assert len(member.application.order) == len(follower.application.order) == 46
 
 
+def test_a_follower_that_has_not_polled_for_a_minute_hears_of_a_pause() -> None:
+    world = World(1, spare=1)
+    member, follower = world.nodes
+    run(world, 5)
+    world.tick(2_000)
+    member.seat.pause()
+    sends = member.seat.on_timer(world.now_ms + 60_000).sends
+    assert [send.message.paused for send in sends if send.to == follower.core.me] == [True]
+
+
 @pytest.mark.parametrize("cause", ["restore", "split"])
 def test_a_follower_hears_at_once_that_the_member_goes_on(cause) -> None:
     world = World(1, spare=1)

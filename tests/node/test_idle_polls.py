@@ -1,0 +1,76 @@
+"""An idle follower polls seldom, but only while it can count on being notified."""
+
+from types import SimpleNamespace
+
+import pytest
+import trio
+from msgspec.structs import replace
+
+from node.consensus.idle_polls import POLL_SECONDS, IdlePolls
+from protocols.messages import Status
+from protocols.pbft.followers import FOLLOWED_MS, list_notifiers
+
+ME = bytes(32)
+MEMBERS = [bytes([number]) * 32 for number in range(1, 5)]
+COMMITTEE = SimpleNamespace(id=ME, members=MEMBERS, n=4, f=1, is_member=MEMBERS.__contains__)
+NOTIFIER = list_notifiers(COMMITTEE, ME)[-1]
+STATUS = Status(
+    committee=ME, epoch=0, view=0, active=True, stable=0, executed=1, certified=1, waiting=False
+)
+
+
+@pytest.fixture
+def answers():
+    """Whether each member has the feature."""
+    return dict.fromkeys(MEMBERS, True)
+
+
+@pytest.fixture
+async def polls(autojump_clock, nursery, answers):
+    async def ask(peer, _feature):
+        return answers[peer]
+
+    features = SimpleNamespace(announce=lambda _: None, ask=ask)
+    polls = IdlePolls(SimpleNamespace(public_key=ME, features=features))
+    nursery.start_soon(polls.run)
+    assert await count_sent(polls, 30) == 30
+    await count_sent(polls, 5)
+    return polls
+
+
+async def count_sent(polls, seconds, **changes):
+    sent = 0
+    for second in range(seconds):
+        sent += not polls.is_needless(COMMITTEE, replace(STATUS, clock_ms=second, **changes))
+        await trio.sleep(1)
+    return sent
+
+
+async def test_an_idle_follower_polls_seldom_and_may_lose_two_polls(polls):
+    assert await count_sent(polls, 200) == 200 / POLL_SECONDS
+    assert 3 * POLL_SECONDS < FOLLOWED_MS / 1000
+
+
+async def test_progress_resumes_the_polls(polls):
+    assert await count_sent(polls, 30, executed=2) == 30
+
+
+@pytest.mark.parametrize("field", ["waiting", "paused"])
+async def test_a_follower_in_trouble_is_never_idle(polls, field):
+    assert await count_sent(polls, 100, **{field: True}) == 100
+
+
+@pytest.mark.parametrize(("peer", "count"), [(MEMBERS[3], 20), (b"a partner", 1)])
+async def test_only_news_of_members_resume_the_polls(polls, peer, count):
+    assert not polls.on_status(peer, STATUS)
+    assert await count_sent(polls, 20) == count
+    await count_sent(polls, 20)
+    polls.note_link(peer)
+    assert await count_sent(polls, 20) == count
+
+
+@pytest.mark.parametrize("answer", [False, None], ids=["earlier release", "unreachable"])
+async def test_polls_go_on_while_a_notifier_may_not_notify(polls, answers, answer):
+    answers[NOTIFIER] = answer
+    polls.note_link(NOTIFIER)
+    assert await count_sent(polls, 100) == 100
