@@ -175,11 +175,19 @@ def _show(command: Sequence[str]) -> None:
     ctypes.memmove(start, text.ljust(end - start, b"\0"), end - start)
 
 
+def _keep_modules() -> None:
+    """Spare each fork's exit from freeing the imported program, which would copy all its pages."""
+    contents = [dict(getattr(module, "__dict__", {})) for module in list(sys.modules.values())]
+    ctypes.pythonapi.Py_IncRef(ctypes.py_object(contents))
+
+
 def _main() -> None:
     for name in _PRELOADED:
         importlib.import_module(name)
+    importlib.import_module("node.feature").load_features()
     with redirect_stdout(io.StringIO()):  # run a command, to load its lazy imports
         sys.modules["node.cli"].run(["status", "--home", os.devnull, "--json"])
+    _keep_modules()
     gc.freeze()  # a collection would copy the pages that the forks share
     arguments = _serve(socket.socket(fileno=int(sys.argv[1])))
     cli = sys.modules["__main__"] = sys.modules["node.cli"]  # process pools import __main__

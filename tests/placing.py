@@ -37,8 +37,10 @@ SHARED_NETWORKS = ("village", "network")
 """Fixtures of running networks that outlive a file."""
 
 _GROUPS = pytest.StashKey[Path]()
+_GROUP_OF_FILE = pytest.StashKey[dict[str, str]]()
 _REMEDY = pytest.StashKey[str]()
 _running: list[pytest.Item] = []
+_shared: list[tuple[pytest.FixtureDef, pytest.FixtureRequest]] = []
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -98,7 +100,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     """Group the files that share a network, so that each of their tests always runs after the same
     tests. Note each file's longest declared timeout."""
     worker = getattr(session.config, "workerinput", {})
-    if worker.get("workerid") != "gw0":
+    if not worker:
         return
     groups, timeouts = {}, {}
     for item in session.items:
@@ -107,7 +109,9 @@ def pytest_collection_finish(session: pytest.Session) -> None:
             groups.setdefault(file, group)
         if timeout := item.get_closest_marker("timeout"):
             timeouts[file] = max(timeouts.get(file, 0), timeout.args[0])
-    Path(worker["groups"]).write_text(json.dumps({"groups": groups, "timeouts": timeouts}))
+    session.config.stash[_GROUP_OF_FILE] = groups
+    if worker["workerid"] == "gw0":
+        Path(worker["groups"]).write_text(json.dumps({"groups": groups, "timeouts": timeouts}))
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -157,6 +161,23 @@ def _find_shared(item: pytest.Item) -> str | None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     _running[:] = [item]
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_fixture_setup(fixturedef: pytest.FixtureDef, request: pytest.FixtureRequest) -> None:
+    if fixturedef.argname in SHARED_NETWORKS and fixturedef.scope == "session":
+        _shared.append((fixturedef, request))
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
+    """Stop a shared network after its group. Idle nodes would use CPU until the session ends."""
+    groups = item.config.stash.get(_GROUP_OF_FILE, {})
+    files = (each.nodeid.partition("::")[0] for each in (item, nextitem or item))
+    if len(set(map(groups.get, files))) > 1:
+        while _shared:
+            fixturedef, request = _shared.pop()
+            fixturedef.finish(request)
 
 
 def require_networks_marker() -> None:
