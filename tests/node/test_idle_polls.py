@@ -26,7 +26,7 @@ def answers():
 
 
 @pytest.fixture
-async def polls(autojump_clock, nursery, answers):
+async def polls(nursery, answers):
     async def ask(peer, _feature):
         return answers[peer]
 
@@ -46,22 +46,22 @@ async def count_sent(polls, seconds, **changes):
     return sent
 
 
-async def test_an_idle_follower_polls_seldom_and_may_lose_two_polls(polls):
+async def test_an_idle_follower_polls_seldom_and_may_lose_two_polls(autojump_clock, polls):
     assert await count_sent(polls, 200) == 200 / POLL_SECONDS
     assert 3 * POLL_SECONDS < FOLLOWED_MS / 1000
 
 
-async def test_progress_resumes_the_polls(polls):
+async def test_progress_resumes_the_polls(autojump_clock, polls):
     assert await count_sent(polls, 30, executed=2) == 30
 
 
 @pytest.mark.parametrize("field", ["waiting", "paused"])
-async def test_a_follower_in_trouble_is_never_idle(polls, field):
+async def test_a_follower_in_trouble_is_never_idle(autojump_clock, polls, field):
     assert await count_sent(polls, 100, **{field: True}) == 100
 
 
 @pytest.mark.parametrize(("peer", "count"), [(MEMBERS[3], 20), (b"a partner", 1)])
-async def test_only_news_of_members_resume_the_polls(polls, peer, count):
+async def test_only_news_of_members_resume_the_polls(autojump_clock, polls, peer, count):
     assert not polls.on_status(peer, STATUS)
     assert await count_sent(polls, 20) == count
     await count_sent(polls, 20)
@@ -70,7 +70,7 @@ async def test_only_news_of_members_resume_the_polls(polls, peer, count):
 
 
 @pytest.mark.parametrize("answer", [False, None], ids=["earlier release", "unreachable"])
-async def test_polls_go_on_while_a_notifier_may_not_notify(polls, answers, answer):
+async def test_polls_go_on_while_a_notifier_may_not_notify(autojump_clock, polls, answers, answer):
     answers[NOTIFIER] = answer
     polls.note_link(NOTIFIER)
     assert await count_sent(polls, 100) == 100

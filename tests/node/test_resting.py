@@ -40,7 +40,7 @@ class Line:
 
 
 @pytest.fixture(params=["members", "accounts"])
-async def pair(request, autojump_clock, nursery, monkeypatch):
+async def pair(request, nursery, monkeypatch):
     """A connection that has come to rest, with a stream from the side that dialled."""
     monkeypatch.setattr(yamux, "open_wire", lambda line: line)
     monkeypatch.setattr(yamux, "find_relay", lambda _: "")
@@ -67,7 +67,9 @@ async def time_end(pair, muxer):
     return trio.current_time() - began
 
 
-async def test_pings_are_few_but_keep_routers_open_and_find_a_restored_founder(pair):
+async def test_pings_are_few_but_keep_routers_open_and_find_a_restored_founder(
+    autojump_clock, pair
+):
     for line in pair.lines:
         line.writes.clear()
     for _ in range(600):
@@ -79,7 +81,7 @@ async def test_pings_are_few_but_keep_routers_open_and_find_a_restored_founder(p
         assert gap_s + RETRY_SECONDS_MAX < LISTEN_MS / 1000
 
 
-async def test_routine_messages_do_not_end_the_rest(pair):
+async def test_routine_messages_do_not_end_the_rest(autojump_clock, pair):
     for _ in range(30):
         await pair.stream.write(b"status")
         await trio.sleep(10)
@@ -87,16 +89,16 @@ async def test_routine_messages_do_not_end_the_rest(pair):
 
 
 @pytest.mark.parametrize(("side", "seconds"), [("ours", 21), ("theirs", 35)])
-async def test_a_peer_that_dies_at_rest_is_found(pair, side, seconds):
+async def test_a_peer_that_dies_at_rest_is_found(autojump_clock, pair, side, seconds):
     assert await time_end(pair, getattr(pair, side)) <= seconds
 
 
-async def test_one_write_finds_a_dead_peer_as_fast_as_ever(pair):
+async def test_one_write_finds_a_dead_peer_as_fast_as_ever(autojump_clock, pair):
     await pair.stream.write(b"work")
     assert 3 < await time_end(pair, pair.ours) <= yamux.SILENCE_SECONDS_MAX + 1
 
 
-async def test_a_peer_that_dies_while_it_sends_is_found_as_fast_as_ever(pair):
+async def test_a_peer_that_dies_while_it_sends_is_found_as_fast_as_ever(autojump_clock, pair):
     stream = await pair.theirs.open_stream()
     for _ in range(10):
         await stream.write(b"result")
@@ -104,7 +106,7 @@ async def test_a_peer_that_dies_while_it_sends_is_found_as_fast_as_ever(pair):
     assert await time_end(pair, pair.ours) <= yamux.SILENCE_SECONDS_MAX + 1
 
 
-async def test_a_second_connection_ends_a_resting_one_only_if_that_is_dead(pair):
+async def test_a_second_connection_ends_a_resting_one_only_if_that_is_dead(autojump_clock, pair):
     pair.theirs.end_if_silent()
     await trio.sleep(10)
     assert not pair.theirs.is_closed
@@ -113,8 +115,9 @@ async def test_a_second_connection_ends_a_resting_one_only_if_that_is_dead(pair)
 
 
 @pytest.mark.parametrize("side", ["ours", "theirs"])
-async def test_a_peer_that_never_rests_keeps_its_connection(pair, side):
+async def test_a_peer_that_never_rests_keeps_its_connection(autojump_clock, pair, side):
     """Earlier releases are such peers."""
     getattr(pair, side).activity.is_resting = lambda _: False
     await trio.sleep(300)
-    assert not (pair.ours.is_closed or pair.theirs.is_closed)
+    assert not pair.ours.is_closed
+    assert not pair.theirs.is_closed
