@@ -20,6 +20,7 @@ def network(tmp_path_factory):
         yield SimpleNamespace(lab=lab, nodes=[SimpleNamespace(home=Home(lab.folder / "buyer"))])
 
 
+@pytest.mark.full
 def test_the_log_is_shown_as_text(network, open_page, tmp_path):
     job = User(network.lab, tmp_path).sh("printf '<b>epoch %s' 1; sleep 999", "--detach")[0]
     page = open_page()

@@ -176,7 +176,9 @@ def test_the_longest_name_fits_a_phone(network, open_page):
     assert me.econode("name", "remove", name).code == 0
 
 
-@pytest.mark.parametrize(("size", "scheme"), [(DESK, "light"), (PHONE, "dark")])
+@pytest.mark.parametrize(
+    ("size", "scheme"), [(DESK, "light"), pytest.param(PHONE, "dark", marks=pytest.mark.full)]
+)
 def test_is_anything_waiting_for_me(network, own, open_page, size, scheme):
     page = open_page(size, color_scheme=scheme)
     own.submit("review", scheme)
@@ -222,6 +224,7 @@ def test_the_form_shows_a_specification_with_its_example(open_page):
     page.get_by_role("region", name="Result").get_by_text("abab").wait_for()
 
 
+@pytest.mark.full
 def test_a_script_is_typed_as_a_script(open_page, tmp_path):
     page = open_page()
     show(page, "Tasks")

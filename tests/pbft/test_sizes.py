@@ -11,6 +11,7 @@ import pytest
 
 from protocols.committee import compute_faults
 from tests.pbft.world import World
+from tests.variations import keep_in_ci
 
 SIZES = (4, 5, 6, 7, 10, 31)
 TINY = (1, 2, 3)
@@ -81,7 +82,7 @@ def test_f_silent_members_stop_nothing(n: int) -> None:
     assert {node.seat.core.view for node in world.nodes if node.is_up} == {0}
 
 
-@pytest.mark.parametrize("n", [2, 3, *SIZES])
+@pytest.mark.parametrize("n", keep_in_ci([2, 3, *SIZES], [2, 3, 4, 7]))
 def test_f_plus_1_silent_members_halt_everything_until_they_are_back(n: int) -> None:
     world = World(n)
     submit(world, 1)
@@ -114,7 +115,10 @@ def pass_over(n: int, leaders: int) -> None:
     assert not world.faults
 
 
-@pytest.mark.parametrize(("n", "leaders"), [(4, 1), (5, 1), (6, 1), (7, 2), (10, 3), (31, 2)])
+@pytest.mark.parametrize(
+    ("n", "leaders"),
+    [(4, 1), (5, 1), (6, 1), (7, 2), (10, 3), pytest.param(31, 2, marks=pytest.mark.full)],
+)
 def test_dead_leaders_in_a_row_are_passed_over(n: int, leaders: int) -> None:
     pass_over(n, leaders)
 

@@ -11,6 +11,7 @@ from protocols.pbft.pace import DEBT_MS_MAX, GAP_MS_ALLOWED, Pace
 from protocols.pbft.suspicion import EARLY_PAUSE_MS, LINK_GRACE_MS
 from protocols.pbft.view_change import TIMEOUT_MS
 from tests.pbft.world import COMMITTEE, Node, World
+from tests.variations import keep_in_ci
 
 STEP_MS = 10
 SLOW_MS = TIMEOUT_MS - 100
@@ -281,7 +282,7 @@ def test_a_primary_just_under_the_timer_is_replaced():
     assert not world.evidence
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", keep_in_ci(range(4), [0]))
 def test_an_honest_primary_under_bursts_and_pauses_stays(seed):
     world, source = ready(4), random.Random(seed)
     for _ in range(60):

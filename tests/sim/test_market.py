@@ -55,6 +55,7 @@ from devnet.sim.market.trial import (
 from devnet.sim.market.world import MarketWorld
 from protocols.economy.state import EconomyState
 from protocols.genesis import Parameters
+from tests.variations import keep_in_ci
 
 SCENARIO_SEED = 5
 OTHER_SEEDS = {"idle_holder": 1, "withheld_delivery": 6, "repeating_liar": 1}
@@ -292,7 +293,12 @@ def test_what_is_earned_by_verifying_is_fees_less_runs():
     assert compute_verifying(world, world.parties) == expected
 
 
-@pytest.mark.parametrize("name", sorted(n for n, a in ATTACKS.items() if a.sets_draws_aside))
+@pytest.mark.parametrize(
+    "name",
+    keep_in_ci(
+        sorted(n for n, a in ATTACKS.items() if a.sets_draws_aside), ["late_reveal", "slow_leader"]
+    ),
+)
 @pytest.mark.networks
 def test_draws_are_set_aside_only_where_nothing_is_done_to_them(name):
     """Its parties run, say and judge what honest ones do, and its leader grinds no digest."""

@@ -179,6 +179,7 @@ def flip(path: Path, table: str, source: random.Random, row: int | None = None) 
 
 
 @pytest.mark.parametrize("table", ROW)
+@pytest.mark.full
 def test_a_flipped_byte_in_a_real_ledger_is_found(finished, tmp_path, table):
     """In records and certificates drawn at random; the first by the command, as a person would."""
     source = random.Random(table)

@@ -59,6 +59,7 @@ def count(node: RealNode) -> bytes:
     return node.client.result(task).strip()
 
 
+@pytest.mark.full
 def test_a_network_that_a_halt_had_ended_goes_on(nodes):
     first, *_, last = nodes
     for node in nodes:

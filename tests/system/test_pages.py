@@ -49,6 +49,7 @@ NOT_RUN = {
 }
 """By the beginning of a command."""
 SLOW_EXTRAS = ("graphs.md", "dask.md", "scripts.md", "integrations.md")
+SLOW_PAGES = (*SLOW_EXTRAS, "packs.md", "jobs.md", "dashboard.md", "owner.md")
 SHARING = (
     *("programs.md", "packs.md", "scripts.md", "graphs.md", "integrations.md"),
     *("models.md", "calls.md", "dask.md", "jobs.md", "dashboard.md", "owner.md"),
@@ -106,7 +107,7 @@ def test_a_page(page, town, tmp_path):
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(x, marks=[pytest.mark.full] * (x in SLOW_EXTRAS)) for x in SHARING]
+    "name", [pytest.param(x, marks=[pytest.mark.full] * (x in SLOW_PAGES)) for x in SHARING]
 )
 def test_a_page_on_the_shared_network(name, shared_town, tmp_path):
     (page,) = (each for each in PAGES if each.name == name)

@@ -68,6 +68,7 @@ def test_an_mcp_client(network):
     assert run(network.nodes[0], "mcp_client", path=path) == ["['summary', 'word-count']", "6"]
 
 
+@pytest.mark.full
 def test_a_folder_of_files(network, tmp_path):
     for number in range(TASKS_PER_REQUEST + 6):
         (tmp_path / f"{number}.txt").write_text("word " * number)

@@ -3,6 +3,8 @@
 import sqlite3
 from contextlib import closing
 
+import pytest
+
 from crdt.facts import Slashed
 from devnet import ledger_files, manifest
 from identity import envelope, schema
@@ -45,6 +47,7 @@ def check_export(folder, node, tmp_path):
     assert (again.code, again.document["head"]) == (0, proven.document["head"])
 
 
+@pytest.mark.full
 def test_one_digest_everywhere_evidence_everywhere_one_slash(tmp_path):
     folder, job = tmp_path / "net", tmp_path / "job"
     job.mkdir()

@@ -19,7 +19,8 @@ def _look(client):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("rounds", [2, pytest.param(8, marks=pytest.mark.full)])
+@pytest.mark.parametrize("rounds", [2, 8])
+@pytest.mark.full
 def test_four_writers_that_are_apart_at_random_lose_nothing_and_end_equal(rounds, tmp_path):
     """In each round two random sides run in turn, so neither sees what the other writes."""
     network, draw = Network(tmp_path, 4), random.Random(rounds)

@@ -16,12 +16,35 @@ from devnet.bench.jobs.lab import Lab
 from tests.features.native.seller import needs_landlock
 from tests.features.pool.sandboxes import SANDBOXES, choose_sandbox
 from tests.system.network import make_environment
+from tests.variations import keep_in_ci
 
 pytestmark = [needs_landlock, pytest.mark.timeout(600)]
 
 HERE = Path(__file__).parent
 PARTS = re.split(r"(?m)^=== (\S+)\n", (HERE / "effects.txt").read_text())
 PROGRAMS = dict(zip(PARTS[1::2], PARTS[2::2], strict=True))
+VARIATIONS = (
+    "compiled_write_by_absolute_path",
+    "compiled_append_in_outputs",
+    "compiled_read",
+    "program_writes",
+    "more_files_than_travel",
+    "link_by_a_program",
+    "caught_import_of_an_own_module",
+    "caught_open_after_many_others",
+    "replaces_in_outputs",
+    "own_binary",
+    "hundreds_of_files_in_one_call",
+    "reads_a_file_that_an_earlier_call_replaced",
+    "timed_write_beside_the_script",
+    "memmap_in_a_table",
+    "raw_array_in_a_module",
+    "buffer_in_a_class",
+    "memmap_for_the_initializer",
+    "pipe_as_an_argument",
+    "joblib_maps_views_again",
+)
+"""CI runs a similar program, or runs these without own processes."""
 
 
 @pytest.fixture(scope="module", params=SANDBOXES)
@@ -53,7 +76,7 @@ def run(lab, folder, name, way):
     return SimpleNamespace(files=files, **json.loads(output))
 
 
-@pytest.mark.parametrize("name", PROGRAMS)
+@pytest.mark.parametrize("name", keep_in_ci(PROGRAMS, PROGRAMS.keys() - VARIATIONS))
 def test_results_and_files_are_those_of_a_process_pool(lab, tmp_path, name):
     expected = run(lab, tmp_path, name, "plain")
     found = run(lab, tmp_path, name, "both")
@@ -72,11 +95,11 @@ def test_results_and_files_are_those_of_a_process_pool(lab, tmp_path, name):
 @pytest.mark.parametrize(
     "name",
     [
-        "compiled_write",
+        pytest.param("compiled_write", marks=pytest.mark.full),
         "compiled_read",
         "more_files_than_travel",
         "caught_import_of_an_own_module",
-        "caught_program_start",
+        pytest.param("caught_program_start", marks=pytest.mark.full),
         "joblib_maps_views_again",
     ],
 )

@@ -315,6 +315,7 @@ def test_needs_that_nobody_meets_are_refused_before_any_payment(market, open_poo
     assert read_free(market) == free
 
 
+@pytest.mark.full
 def test_the_budget_holds_for_the_whole(open_pool):
     with open_pool(budget=400) as pool:
         futures = [pool.submit(abs, -number) for number in range(200)]
@@ -342,6 +343,7 @@ def test_an_exception_in_the_block_cancels_calls_and_tasks(market, open_pool):
     wait_until(lambda: not read_free(market, "escrow"), "all tasks cancelled")
 
 
+@pytest.mark.full
 def test_a_killed_job_goes_on_where_it_was_and_pays_nothing_twice(market, open_pool):
     Path("job.py").write_text(INTERRUPTED)
     command = [sys.executable, "job.py", market.nodes[0].home.path]

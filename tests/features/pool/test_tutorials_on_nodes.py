@@ -14,9 +14,24 @@ from tests.features.native.seller import needs_landlock
 from tests.features.pool.sandboxes import SANDBOXES, choose_sandbox
 from tests.features.pool.test_plain_python_on_nodes import split
 from tests.system.network import ROOT, make_environment
+from tests.variations import keep_in_ci
 
 pytestmark = [needs_landlock, pytest.mark.timeout(900)]
 TUTORIALS = split("===", (ROOT / "tests/features/pool/tutorials.txt").read_text())
+VARIATIONS = (
+    "primes_in_chunks",
+    "fresh_process_for_each_task",
+    "csv_to_json",
+    "a_program_prints",
+    "parquet_by_a_compiled_reader",
+    "mandelbrot_rows",
+    "here_managed_dict",
+    "here_shared_array",
+    "here_replaces_old_output",
+    "here_registered_accessor",
+    "here_extended_list_of_a_library",
+)
+"""CI runs a similar program, here or in a neighbouring file."""
 IMPORT = "from concurrent.futures import ProcessPoolExecutor"
 REPLACEMENT = "from tests.features.pool.tutorial_driver import ProcessPoolExecutor"
 
@@ -68,9 +83,14 @@ def lab(tmp_path_factory, request):
         yield lab
 
 
-@pytest.fixture(scope="module")
-def expected(tmp_path_factory):
-    found = run_all("plain", tmp_path_factory.mktemp("plain"), list(TUTORIALS), {})
+@pytest.fixture(scope="module", params=keep_in_ci(["main", "variations"], ["main"]))
+def expected(tmp_path_factory, request):
+    names = (
+        VARIATIONS
+        if request.param == "variations"
+        else [x for x in TUTORIALS if x not in VARIATIONS]
+    )
+    found = run_all("plain", tmp_path_factory.mktemp("plain"), names, {})
     assert {name: errors for name, (_, errors) in found.items() if errors} == {}
     return {name: outcome for name, (outcome, _) in found.items()}
 
@@ -80,7 +100,7 @@ def expected(tmp_path_factory):
     ["mixed", *(pytest.param(x, marks=pytest.mark.full) for x in ("defaults", "partner", "tasks"))],
 )
 def test_all_tutorials_give_the_same(lab, expected, tmp_path, way):
-    names = [name for name in TUTORIALS if way != "partner" or not name.startswith("here_")]
+    names = [name for name in expected if way != "partner" or not name.startswith("here_")]
     places = {"ECONODE_HOME": str(lab.folder / "buyer"), "ECONODE_CACHE": str(lab.folder / "cache")}
     wrong = [
         f"{name}: {fault}"

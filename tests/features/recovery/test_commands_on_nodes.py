@@ -42,6 +42,7 @@ def read_free(node, owner):
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_the_founder_returns_from_its_key_and_a_split_is_ended(pair, tmp_path):
     ann, bob, address = pair
     key = shutil.copy(ann.home.key_path, tmp_path / "node.key")

@@ -19,6 +19,7 @@ from node.problem import Problem
 from tests.features.native.seller import needs_landlock
 from tests.system.network import RealNode, wait_until
 from tests.system.page_steps import make_address
+from tests.variations import keep_in_ci
 
 pytestmark = needs_landlock
 
@@ -89,7 +90,7 @@ def is_working(lab, until_s):
 
 
 @pytest.mark.filterwarnings("ignore::UserWarning", "ignore::RuntimeWarning")
-@pytest.mark.parametrize("is_direct", [True, False])
+@pytest.mark.parametrize("is_direct", keep_in_ci([True, False], [True]))
 def test_a_pause_frees_the_machine_and_loses_no_result(lab, monkeypatch, is_direct):
     monkeypatch.setattr(econode.Executor, "_goes_direct", is_direct)
     with open_pool(lab) as pool:

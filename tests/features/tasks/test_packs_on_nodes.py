@@ -188,6 +188,7 @@ def test_the_metrics_count_items(market, buyer):
     assert 0 < sampled < 200
 
 
+@pytest.mark.full
 def test_a_folder_of_small_files_is_packed(market, tmp_path):
     (tmp_path / "in").mkdir()
     inputs = make_inputs(300, bad=100, crash=200)
@@ -243,6 +244,7 @@ def list_items(shown):
     return [task for step in shown["steps"] for task in step["tasks"]]
 
 
+@pytest.mark.full
 def test_a_graph_packs_and_pays_each_item_once_over_a_kill(market, buyer, tmp_path):
     inputs, node = make_inputs(450), market.nodes[0]
     free, burned = read_free(market, buyer)
