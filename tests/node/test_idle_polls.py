@@ -40,8 +40,11 @@ async def polls(nursery, answers):
 
 async def count_sent(polls, seconds, **changes):
     sent = 0
-    for second in range(seconds):
-        sent += not polls.is_needless(COMMITTEE, replace(STATUS, clock_ms=second, **changes))
+    end = trio.current_time() + seconds
+    while (now := trio.current_time()) < end:
+        sent += not polls.is_needless(
+            COMMITTEE, replace(STATUS, clock_ms=int(1000 * now), **changes)
+        )
         await trio.sleep(1)
     return sent
 

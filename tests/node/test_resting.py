@@ -28,7 +28,7 @@ class Line:
 
     async def read(self, pace=None):
         data = await self.stream.receive_some()
-        await trio.sleep(0.02)
+        await trio.sleep(0.02)  # simulated work
         return data
 
     def write_now(self, data):
@@ -52,7 +52,8 @@ async def pair(request, nursery, monkeypatch):
             muxer.find_pace = lambda: Pace(1)
         nursery.start_soon(muxer.start)
     stream = await ours.open_stream()
-    await trio.sleep(REST_AFTER_SECONDS + 5.5)
+    while trio.current_time() < REST_AFTER_SECONDS + 5.5:
+        await trio.sleep(0.5)
     return SimpleNamespace(ours=ours, theirs=theirs, lines=lines, stream=stream)
 
 
