@@ -28,7 +28,7 @@ from node.consensus.payer import Payer
 from node.consensus.vote_log import VoteLog
 from node.home.addresses import is_wildcard
 from node.home.config import Config
-from node.home.contacts import CONTACT_ADDRESSES_MAX, KeptContact
+from node.home.contacts import CONTACT_ADDRESSES_MAX, REPLY_MS, KeptContact
 from node.home.distance import choose_varied, find_distance
 from node.home.folder import Home
 from node.home.interfaces import expand_wildcards
@@ -43,7 +43,7 @@ from node.links.circuit import is_circuit
 from node.links.relay import read_limits
 from node.links.transport import ADDRESSES_PER_PEER_MAX, PEERS_MAX, PeerAddress, Transport
 from node.logger.lines import about
-from node.machine.clock import read_timer_ms
+from node.machine.clock import read_clock_ms, read_timer_ms
 from node.nearby.neighbours import Neighbours
 from node.problem import Problem
 from node.replication.async_blob_store import AsyncBlobStore
@@ -325,7 +325,10 @@ class NodeContext:
         card, entry = self.logs.directory.get_card(peer), self.addresses.get(peer)
         carded = [] if card is None else [each for each in card.addresses if not is_wildcard(each)]
         signed, signed_ms = (entry.addresses, entry.record.time_ms) if entry else ((), 0)
-        named = [*self.replies.get(peer, ()), *self.contacts.get(peer, ())][:CONTACT_ADDRESSES_MAX]
+        replied = self.replies.get(peer, [])
+        if entry is not None:  # anybody can write a reply that names this peer
+            replied = [each for each in replied if read_clock_ms() < each.given_ms + REPLY_MS]
+        named = [*replied, *self.contacts.get(peer, ())][:CONTACT_ADDRESSES_MAX]
         newer = [each.address for each in named if each.given_ms > signed_ms]
         now = [*self.neighbours.list_addresses(peer), *newer, *signed, *carded]
         now = list(dict.fromkeys([*now, *(each.address for each in named)]))

@@ -28,6 +28,8 @@ def remove_machine(named: str, home: Path | None, as_json: bool) -> None:
         _show(client.call(routes.REMOVE, peer=peer), client.info.peer_id, as_json)
     if any(each.invited_by == peer for each in before.machines):
         hint("the listed machines that it has invited stay: remove any that is not yours", as_json)
+    if any(each.peer_id == peer and not each.connected for each in before.machines):
+        hint("if you have removed another machine on that one, check this list for it", as_json)
     if any(each.peer_id == peer and each.member for each in before.machines):
         hint(
             "it still has a seat in the committee: see `econode member remove`, or, if the others"

@@ -14,6 +14,9 @@ if TYPE_CHECKING:
     from identity.keys import PrivateKey
     from node.home.config import Config
 
+_NEW_LIMITS = {("relay", "peers_max"): 256, ("relay", "peer_circuits_max"): 48}
+"""Higher than a node's, since every partner needs a circuit to the founder."""
+
 
 def relay(
     networks: Annotated[
@@ -43,6 +46,7 @@ def relay(
     import trio
 
     from node.home.addresses import check_dialable
+    from node.home.config_edits import set_keys
     from node.home.config_file import load_config
     from node.logger.file import keep_log
     from node.main import pick_error
@@ -60,7 +64,10 @@ def relay(
         )
     relay_home.make_folder()
     with relay_home.lock():
+        is_new = not relay_home.config_path.exists()
         make_files(relay_home, choose_listening(relay_home, listen or []), seal=False)
+        if is_new:
+            set_keys(relay_home.config_path, _NEW_LIMITS)
         config = load_config(relay_home.config_path)
         with keep_log(relay_home, config.log):
             try:

@@ -17,6 +17,8 @@ FILE = "contacts.json"
 FILE_BYTES_MAX = 64 * 1024
 CONTACTS_MAX = 64
 CONTACT_ADDRESSES_MAX = 6
+REPLY_MS = 3_600_000
+"""For this long `econode join` waits after its reply, and the reply outranks signed addresses."""
 
 
 class KeptContact(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -1,6 +1,7 @@
 """Lists this machine's addresses that are worth telling to peers. Nothing here sends a packet."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 
@@ -15,13 +16,16 @@ _TEMPORARY = 0x01
 _DEPRECATED = 0x20
 _TENTATIVE = 0x40
 _USEFUL_FIRST = (Distance.IPV4, Distance.IPV6, Distance.VPN, Distance.LAN)
+_adapters: list[ifaddr.Adapter] = []
 
 
 def list_hosts() -> list[str]:
     """One IPv4 and one IPv6 address of each interface, those that reach farthest first."""
     unstable = _list_unstable()
     hosts = []
-    for adapter in ifaddr.get_adapters():
+    with suppress(OSError):  # out of file descriptors, say: the last answer holds until the next
+        _adapters[:] = ifaddr.get_adapters()
+    for adapter in _adapters:
         found = [each.ip if isinstance(each.ip, str) else each.ip[0] for each in adapter.ips]
         useful = [host for host in found if host not in unstable and _is_useful(host, adapter.name)]
         useful.sort(key=_rank)

@@ -37,7 +37,10 @@ async def serve_ipv6(
         return
 
     async def accept(stream: trio.SocketStream) -> None:
-        await host.swarm._handle_inbound_connection(TrioTCPStream(stream), Multiaddr(twins[0]))
+        try:
+            await host.swarm._handle_inbound_connection(TrioTCPStream(stream), Multiaddr(twins[0]))
+        except Exception as error:  # one connection's failure must not end the listener
+            logger.debug("no connection by IPv6: %r", error, extra=about("connection_refused"))
 
     async with listener:
         task_status.started(twins)

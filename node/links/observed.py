@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterable
 from typing import Any, Literal, NamedTuple
 from weakref import WeakKeyDictionary
 
+import trio
+
 from node.home.distance import Distance, find_distance, find_host_distance
 from node.links.host import Host
 from node.links.punch import Place, ask_own_place, read_place
@@ -15,6 +17,7 @@ from node.logger.lines import about
 logger = logging.getLogger("econode.links")
 
 _PEERS_ASKED = 3
+_RETRY_SECONDS = 300.0
 
 
 class Outside(NamedTuple):
@@ -46,6 +49,7 @@ class Observers:
         self._list_linked = list_linked
         self._is_member = is_member
         self._answers: WeakKeyDictionary[Any, Outside | None] = WeakKeyDictionary()
+        self._retry_s: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
 
     async def ask(self) -> Outside | None:
         """The commonest answer of the connected peers; in a tie, a member's."""
@@ -53,9 +57,11 @@ class Observers:
         connections = list(filter(_leads_outside, map(self._host.get_direct, peers)))
         votes = Counter[Outside]()
         for connection in connections[:_PEERS_ASKED]:
-            if connection not in self._answers:
+            is_due = trio.current_time() >= self._retry_s.get(connection, 0.0)
+            if self._answers.get(connection) is None and is_due:
+                self._retry_s[connection] = trio.current_time() + _RETRY_SECONDS
                 self._answers[connection] = await self._ask_one(connection)
-            if (answer := self._answers[connection]) is not None:
+            if (answer := self._answers.get(connection)) is not None:
                 votes[answer] += 1
         return votes.most_common(1)[0][0] if votes else None
 

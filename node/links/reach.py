@@ -23,6 +23,7 @@ from libp2p.host.autonat.pb.autonat_pb2 import Message
 from multiaddr import Multiaddr  # type: ignore[import-untyped]
 
 from identity.keys import compute_peer_id
+from node.home.distance import Distance, find_distance
 from node.links.circuit import is_circuit, receive_message, send_message, write_circuit
 from node.links.host import DialError, Host, read_public_key
 from node.links.names import resolve
@@ -113,6 +114,8 @@ class Reach:
         self._guests_rate = RateLimit(GUEST_ANSWERS_PER_SECOND_MAX, GUEST_ANSWERS_BURST_MAX)
         self._guest_rates: dict[bytes, RateLimit] = {}
         self.standalone = StandaloneRelays(host)
+        self.on_internet: Container[bytes] = ()
+        """The dialled peers that have an address on the internet."""
         self.on_change: Callable[[], None] = lambda: None
         """Called when `is_dialable` or `addresses` changes; must not block."""
 
@@ -123,6 +126,11 @@ class Reach:
         if len(known) < MEMBER_ANSWERS_MIN:
             known = list(self._answers.values())
         return sum(known) * 2 > len(known) if known else None
+
+    @property
+    def was_dialled(self) -> bool:
+        """Whether any peer could dial this node, if only from its own LAN."""
+        return any(self._answers.values())
 
     def forget_refusals(self) -> None:
         """Reset the backoffs of peers that refused a dial-back or a reservation.
@@ -175,10 +183,17 @@ class Reach:
         async with trio.open_nursery() as nursery:
             for peer, connection in self._choose_asked(members):
                 nursery.start_soon(self._ask, peer, connection)
-        if self.is_dialable is False:
+        if self.is_dialable is False or self._is_dialable_only_nearby():
             await self._keep_places(members)
         elif self.is_dialable:
             self._places.clear()
+
+    def _is_dialable_only_nearby(self) -> bool:
+        """Whether peers called only by LAN, VPN or IPv6, though the network reaches farther."""
+        callers = [peer for peer, has_called in self._answers.items() if has_called]
+        if not any(peer in self.on_internet for peer in callers):
+            return False
+        return Distance.IPV4 not in map(find_distance, map(self._host.find_address, callers))
 
     def _list_member_answers(self) -> list[bool]:
         return [answer for peer, answer in self._answers.items() if peer in self._members]

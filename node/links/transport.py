@@ -17,6 +17,7 @@ import trio
 from libp2p.stream_muxer.exceptions import MuxedStreamEOF, MuxedStreamError
 
 from identity.keys import PrivateKey, check_public_key, compute_peer_id
+from node.home.distance import find_internet_hosts
 from node.links import libp2p_shims
 from node.links.backlog import LONG_BYTES
 from node.links.bans import FAULT, KEPT_OUT_SECONDS, VIOLATION, Bans
@@ -148,10 +149,10 @@ class Transport:
         self._bans, self.faults = Bans(), Faults()
         self._host = Host(
             seed,
-            is_reserved=self.is_member,
+            is_reserved=lambda peer: self.is_member(peer) or peer in self.reach.standalone.wanted,
             on_inbound=self._on_connected,
             is_kept_out=self._is_kept_out,
-            is_account=lambda peer: allow(peer) or peer in self.reach.standalone.wanted,
+            is_account=allow,
             on_violation=lambda peer, reason: self.faults.note(peer, reason, VIOLATION),
             is_bonded=is_bonded,
             network_id=network_id,
@@ -167,7 +168,7 @@ class Transport:
             relay_limits,
             is_member=self._is_configured,
             allow=allow,
-            is_dialable=lambda: bool(self.reach.is_dialable),
+            is_dialable=lambda: self.reach.was_dialled,
         )
         self.features = Features(self._host, self.protocol.removesuffix("/frames"))
         self._gossip = Gossip(self._host, self.public_key, self.faults)
@@ -279,6 +280,7 @@ class Transport:
             if link.addresses != tuple(own):
                 link.move(tuple(own))
             self._start(link)
+        self.reach.on_internet = {peer for peer, own in wanted.items() if find_internet_hosts(own)}
 
     async def connect(self, peer: bytes, address: str) -> None:
         """Dial an allowed peer once, unless it is connected directly. Its link lasts as long as a

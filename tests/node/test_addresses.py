@@ -1,6 +1,7 @@
 """Which of its addresses a node tells others."""
 
 from ipaddress import IPv6Address
+from unittest.mock import Mock
 
 import ifaddr
 import pytest
@@ -57,11 +58,13 @@ def test_a_laptop_tells_its_lan_vpn_and_stable_ipv6_addresses(monkeypatch, tmp_p
     (tmp_path / "docker0/bridge").mkdir(parents=True)
     (tmp_path / "ipv6").write_text(f"{IPv6Address('2001:db8::1').packed.hex()} 03 40 00 01 wlan0")
     monkeypatch.setattr(ifaddr, "get_adapters", lambda: adapters)
+    monkeypatch.setattr(interfaces, "_adapters", [])
     monkeypatch.setattr(interfaces, "_DEVICES", tmp_path)
     monkeypatch.setattr(interfaces, "_IPV6_ADDRESSES", tmp_path / "ipv6")
     monkeypatch.setattr(addresses, "_find_own_address", lambda *_: "192.168.1.5")
     lan, ipv6, vpn = "/ip4/192.168.1.5/tcp/1", "/ip6/2001:db8::5/tcp/1", "/ip4/100.64.0.5/tcp/1"
     assert interfaces.expand_wildcards(["/ip4/0.0.0.0/tcp/1", "/ip6/::/tcp/1"]) == (lan, ipv6, vpn)
+    monkeypatch.setattr(ifaddr, "get_adapters", Mock(side_effect=OSError("too many open files")))
     assert interfaces.expand_wildcards(["/ip4/0.0.0.0/tcp/1"]) == (lan, vpn)
     assert interfaces.expand_wildcards([vpn]) == (vpn,)
     assert sorted([ipv6, vpn, lan], key=find_distance) == [lan, vpn, ipv6]

@@ -6,11 +6,14 @@ import shutil
 import subprocess
 
 import pytest
+import trio
 
 import econode
 from devnet.bench.jobs.lab import Lab
 from devnet.namespaces import Access, Internet
 from devnet.processes import stop_all
+from node.features.router.stun import ask_servers
+from node.problem import Problem
 from tests.system.namespaces import require
 from tests.waiting import wait_until
 
@@ -21,6 +24,11 @@ def await_value(find):
     found = []
     wait_until(lambda: found.append(find()) or found[-1], "the expected state", 90)
     return found[-1]
+
+
+def ask_stun(server):
+    with contextlib.suppress(Problem):
+        return trio.run(ask_servers, [server])
 
 
 class Homes(Lab):
@@ -55,9 +63,16 @@ class Homes(Lab):
             assert await_value(lambda: not self.nodes[name].is_running())
             return "VPN or relay"
         if said.startswith("reply1-"):
-            self.type(inviter, "invite", "accept", said)
+            self.accept(inviter, said)
         self.wait_trading(name)
         return "reply" if said.startswith("reply1-") else "joins"
+
+    def accept(self, name, reply):
+        try:
+            self.type(name, "invite", "accept", reply)
+        except Problem as problem:  # a loaded machine takes longer than the command waits
+            if "keeps trying" not in problem.detail:
+                raise
 
     def status(self, name):
         def ask():
@@ -94,6 +109,8 @@ def open_homes(folder, **access):
             coturn = subprocess.Popen([*command.split(), *files], stdout=subprocess.DEVNULL)
         stack.enter_context(coturn)
         stack.callback(coturn.kill)
+        with internet.enter("server"):
+            await_value(lambda: ask_stun(f"{internet.addresses['server']}:3478"))
         yield stack.enter_context(contextlib.closing(Homes(folder, names, internet)))
     for log in folder.rglob("*.log"):
         assert "Traceback" not in log.read_text(), log

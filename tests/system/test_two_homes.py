@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from devnet.namespaces import Access
+from devnet.namespaces import Access, Internet
 from tests.system.homes import await_value, open_homes
 
 MANUAL = Path(__file__).parents[2] / "docs/reference/networking.md"
@@ -118,3 +118,13 @@ def test_a_partner_without_a_link_is_online_until_it_stops(tmp_path):
         assert homes.see("bob", "ann")["link"] is None
         homes.switch_off("ann")
         await_value(lambda: not homes.see("bob", "ann")["online"])
+
+
+@pytest.mark.full
+def test_a_friend_reaches_a_second_machine_in_the_founders_home(tmp_path, monkeypatch):
+    enter = Internet.enter
+    monkeypatch.setattr(Internet, "enter", lambda self, x: enter(self, x.replace("desk", "ann")))
+    with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.KEEPS_PORTS) as homes:
+        homes.join("bob", "ann", homes.found_with("ann", "--stun"), "--stun")
+        homes.join("desk", "ann", homes.type("ann", "invite")["line"], "--offer", "file-stats")
+        await_value(lambda: homes.see("bob", "desk").get("link"))

@@ -84,6 +84,7 @@ class Market:
         Python."""
         self._opened_s = time.monotonic()
         self._has_own_machines = False
+        self._has_found_way = False
         self.is_trading = True
         """False once the node has said that it cannot trade, so that its offers may be stale."""
 
@@ -221,18 +222,22 @@ class Market:
         if not self.is_trading and (stop := await self._find_stop()):
             raise stop
         try:
-            return await self._choose_without(shunned)
+            way = await self._choose_without(shunned)
         except (NoAnswer, NotRunning):
             raise
         except Error as error:
             # A node that cannot reach its committee finds no seller either. Report that cause
             # first.
             raise await self._find_stop() or self._await_own_machines(error) from None
+        self._has_found_way = True
+        return way
 
     def _await_own_machines(self, error: Error) -> Error:
         """Turn a lack of offers or credits into an absence of sellers, if the owner has other
         machines: their direct calls need neither."""
-        is_lack = error.type.startswith((*_NO_OFFER, "too-few-")) or error.remedy == MORE_CREDITS
+        # Credits that sufficed before may only be reserved by open tasks.
+        lacks_credits = error.remedy == MORE_CREDITS and not self._has_found_way
+        is_lack = lacks_credits or error.type.startswith((*_NO_OFFER, "too-few-"))
         if not (is_lack and self._has_own_machines and self._may_sample):
             return error
         detail = f"none of your other machines takes the calls now, and {error.detail}"

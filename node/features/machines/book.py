@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from identity.keys import compute_peer_id
 from node.features.machines.file import FILE, Stored, read_machines
-from node.features.machines.rights import list_others
+from node.features.machines.rights import delete_removed, list_others
 from node.features.machines.schemas import OwnMachine, OwnMachines
 from node.logger.lines import about
 from node.machine.json_files import write_json
@@ -51,6 +51,13 @@ class MachineBook:
         return [f"{self._damage.detail}; {self._damage.remedy}"] if self._damage else []
 
     def list_warnings(self) -> list[str]:
+        if self.roster and self._me in self.roster.former.keys() - self.roster.removed:
+            return [
+                (
+                    "this is no longer one of your machines, since it joined while another was being"
+                    " removed; join by a new line from `econode invite --mine`"
+                )
+            ]
         return [
             f"your machine {each.peer_id} has not confirmed a removal: see `econode peers --mine`"
             for each in self.describe().machines
@@ -91,6 +98,18 @@ class MachineBook:
         roster = self.get_current()
         if roster is None or machine not in roster.machines:
             raise not_found("machine", compute_peer_id(machine), "see `econode peers --mine`")
+        others = self._node.own_machines
+        if (
+            machine == self._me
+            and others
+            and others.isdisjoint(self._node.transport.list_connected())
+        ):
+            raise Problem(
+                "unreachable",
+                "none of your other machines is connected, so they would go on trusting this one",
+                remedy="start one of them; or, if all are gone, remove each of them instead",
+                status=409,
+            )
         self.sign(MachineRemoved(machine, tuple(key for key in roster.machines if key != machine)))
 
     def sign(self, change: Change) -> None:
@@ -124,6 +143,8 @@ class MachineBook:
     def save(self) -> None:
         if self.stored != self._written:
             write_json(self._node.home.path / FILE, self.stored)
+            if self.roster is not None and self.roster.removed:
+                delete_removed(self._node.home.config_path, self.roster)
             self._written = self.stored
 
     def _set_others(self, others: frozenset[bytes]) -> None:

@@ -32,9 +32,11 @@ async def hand_over(place: Place, machine: bytes) -> Executed:
                 await trio.sleep(_POLL_SECONDS)
         if machine in steward.list_ready():
             return await steward.hand_over(machine)
+        node.services[Gate].decide(machine, is_admitted=False)  # or it might get a second seat
     raise _refuse(
         f"{compute_peer_id(machine)} was not ready for the seat within {_READY_SECONDS:.0f} s",
-        "run this again once it has caught up: see `econode status` there",
+        "run this again once it has caught up: see `econode status` there. To give up, its owner"
+        " runs `econode member leave` there",
     )
 
 

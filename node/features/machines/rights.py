@@ -1,8 +1,12 @@
 """Turns the roster of the owner's machines into trust and grants."""
 
+from pathlib import Path
+
 from msgspec.structs import replace
 
 from identity.keys import compute_peer_id
+from node.home.config_edits import set_keys
+from node.home.config_file import load_config
 from node.home.config_sharing import GRANT_KEYS, Sharing
 from protocols.machines.roster import Roster
 
@@ -19,12 +23,26 @@ def apply_roster(sharing: Sharing, roster: Roster | None, me: bytes) -> Sharing:
     those that config.toml gives them."""
     if roster is None:
         return sharing
-    removed = set(map(compute_peer_id, roster.removed))
-    lists = {
-        key: tuple(each for each in getattr(sharing, key) if each.partition(":")[0] not in removed)
-        for key in ("trusted", "folders", *GRANT_KEYS)
-    }
+    lists = _drop_removed(sharing, roster)
     own = sorted(map(compute_peer_id, list_others(roster, me)))
     for key in ("trusted", "free"):
         lists[key] = tuple(dict.fromkeys([*lists[key], *own]))
     return replace(sharing, **lists)
+
+
+def delete_removed(config_path: Path, roster: Roster) -> None:
+    """Delete removed machines' rights from config.toml, which may outlast the roster. Raises
+    Problem."""
+    sharing = load_config(config_path, environment={}).sharing
+    lists = _drop_removed(sharing, roster).items()
+    changes = {("sharing", key): list(kept) for key, kept in lists if kept != getattr(sharing, key)}
+    if changes:
+        set_keys(config_path, changes)
+
+
+def _drop_removed(sharing: Sharing, roster: Roster) -> dict[str, tuple[str, ...]]:
+    removed = set(map(compute_peer_id, roster.removed))
+    return {
+        key: tuple(each for each in getattr(sharing, key) if each.partition(":")[0] not in removed)
+        for key in ("trusted", "folders", *GRANT_KEYS)
+    }

@@ -25,13 +25,14 @@ class PartnerLinks:
 
     async def run(self) -> None:
         node = self._node
+        reach = node.transport.reach
         async with trio.open_nursery() as nursery:
             while True:
                 partners = self._choose_partners()
                 node.transport.rendezvous.partners = {
                     peer: node.list_direct_addresses(peer) for peer in partners
                 }
-                if partners and node.transport.reach.relays:
+                if partners and (reach.relays or reach.is_dialable is False):
                     self._dial_through_relays(nursery, partners)
                 await await_beat(LOOK_SECONDS)
 
@@ -73,7 +74,8 @@ class PartnerLinks:
         circuits = {
             peer: list(filter(is_circuit, entry.addresses))
             for peer, entry in partners.items()
-            if node.key.public < peer and peer in online and peer not in connected
+            if peer in online and peer not in connected
+            if node.key.public < peer or not node.transport.reach.relays  # one side suffices
         }
         relayed = sum(bool(each.muxed_conn.relay) for each in connected.values())
         self._dialler.dial(nursery, circuits, SPARE_CIRCUITS_MAX - relayed)

@@ -1,14 +1,13 @@
 """Dials the newcomers whose replies the owner has pasted, since they cannot dial this node."""
 
+from node.home.contacts import REPLY_MS
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 
 LOOK_SECONDS = 1.0
-JOIN_MS = 3_600_000
-"""For this long after a reply, the newcomer may still be connecting with the invitation's key."""
 START_MS = 7 * 86_400_000
-"""For this long, it may start its own node."""
+"""For this long after a reply, the newcomer may start its own node."""
 
 
 class Newcomers:
@@ -32,4 +31,4 @@ class Newcomers:
         if self._answered_ms.get(reply.peer) == reply.given_ms:
             return False
         age_ms = read_clock_ms() - reply.given_ms
-        return node.is_account(key) and age_ms < (START_MS if key == reply.peer else JOIN_MS)
+        return node.is_account(key) and age_ms < (START_MS if key == reply.peer else REPLY_MS)

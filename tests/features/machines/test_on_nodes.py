@@ -135,6 +135,7 @@ def test_six_machines_join_by_one_line_and_need_neither_founder_nor_credits(hous
     house.run_function("a")
 
     house.switch_off("laptop")
+    house.wait_free("a", "bcdef")
     assert house.run_each("a") == house.ids("bcdef")
     house.switch_off(*"abcdef")
     house.launch("abcdef", "up")
@@ -151,6 +152,7 @@ def test_six_machines_join_by_one_line_and_need_neither_founder_nor_credits(hous
     house.launch("e", "up")
     house.wait_trust("e", ["laptop", *"abcde"])
     assert house.peer_ids["f"] not in str(house.type("e", "peers", "--rights"))
+    assert house.peer_ids["f"] not in (house.folder / "e/config.toml").read_text()
 
     house.launch(["laptop", "f"], "up")
     house.wait_trust("laptop", "abcde")
@@ -193,6 +195,17 @@ def test_a_partner_gains_nothing_by_lines_that_are_not_valid_for_it(house):
 
     house.type("p", "join", house.invite_own("a"), "--mine")
     house.wait_free("p", ["laptop", "a"])
+
+
+@pytest.mark.full
+def test_a_lone_machine_cannot_leave_unheard_and_can_be_shared(house):
+    house.launch("a", "join", house.invite_own("laptop"), "--mine")
+    house.wait_trust("a", ["laptop"])
+    house.switch_off("laptop", "a")
+    house.launch("a", "up", "--share")
+    assert 'buyers = ["all"]' in (house.folder / "a/config.toml").read_text()
+    with pytest.raises(Problem, match="would go on trusting"):
+        house.type("a", "peers", "--remove", house.peer_ids["a"])
 
 
 @pytest.mark.full

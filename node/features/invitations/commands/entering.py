@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from protocols.invitation import Invitation
 
 T = TypeVar("T")
-_REPLY_SECONDS = 3_600.0
 
 
 def enter(
@@ -30,7 +29,7 @@ def enter(
 ) -> int:
     """Set the home up for the invitation's network, and claim the credits. Returns the account's
     balance."""
-    from node.home.contacts import add_contacts
+    from node.home.contacts import REPLY_MS, add_contacts
     from node.home.folder import check_member_addresses
 
     is_begun = _is_begun(home, invitation)
@@ -58,7 +57,7 @@ def enter(
             raise
         make_home()
         reached_at = _reply(home, invitation, silence, may_ask=stun is None)
-        genesis = _run(fetch_genesis, invitation, reached_at, _REPLY_SECONDS)
+        genesis = _run(fetch_genesis, invitation, reached_at, REPLY_MS / 1000)
     check_member_addresses(genesis, home.genesis_path)
     make_home()
     if not is_begun:

@@ -63,6 +63,8 @@ def settle_sharing(home: "Home", share: bool | None, buyers: str | None, *, may_
             return False
         if asks:
             share = _ask(home)
+    if share and buyers is None and serves_only_own(home):
+        buyers = "all"
     if share is not None:
         record_sharing(home, share, buyers)
     if may_ask and is_attended():
@@ -104,6 +106,7 @@ def share_with_own(home: "Home") -> None:
         return
     record_sharing(home, True, home.load_peer_id())
     reload_sharing(home)
+    hint("this machine now runs work for your other ones; to end that: econode share off", False)
 
 
 def serves_only_own(home: "Home") -> bool:
