@@ -68,6 +68,7 @@ nav:
           - reference/multiprocessing.md
           - reference/jobs.md
           - reference/calls.md
+          - reference/model-routing.md
           - reference/sellers.md
           - reference/runs.md
           - reference/packs.md

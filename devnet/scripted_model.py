@@ -43,6 +43,8 @@ class Script:
     limit_max: int = 1 << 30
     finishes: bool = True
     knows_base64: bool = True
+    slots: int = 1 << 20
+    """Further requests queue. It is read once, when the server starts."""
 
 
 @dataclass
@@ -65,6 +67,7 @@ class ScriptedModel(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", port), _Handler)
         self.script, self.counts, self.lock = script, Counts(), threading.Lock()
         self.last: Json = {}
+        self.slots = threading.Semaphore(script.slots)
         self.url = f"http://127.0.0.1:{self.server_address[1]}/v1"
 
 
@@ -157,7 +160,7 @@ class _Handler(BaseHTTPRequestHandler):
             elif (body.get("max_tokens") or 0) > self.server.script.limit_max:
                 self._refuse(400, "invalid_request", "max_tokens is too large")
             elif self.path in ("/v1/embeddings", "/v1/chat/completions", "/v1/completions"):
-                with self._counting():
+                with self.server.slots, self._counting():
                     (self._embed if self.path == "/v1/embeddings" else self._complete)(body)
             else:
                 self._refuse(404, "not_found", f"no route {self.path}")
@@ -285,6 +288,7 @@ def _main() -> None:
     parser.add_argument("--first-ms", type=float, default=0)
     parser.add_argument("--token-ms", type=float, default=0)
     parser.add_argument("--tokens", type=int)
+    parser.add_argument("--slots", type=int, default=Script.slots)
     parser.add_argument("--overcount", type=int, default=1)
     options = vars(parser.parse_args())
     port, models = options.pop("port"), tuple(options.pop("models") or Script.models)

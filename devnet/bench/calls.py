@@ -82,14 +82,19 @@ def _compare(clients: dict[str, httpx.Client], prompts: int, recorder: Recorder)
     for number in range(_WARM_UP + prompts):
         shift = number % len(names)
         for name in names[shift:] + names[:shift]:
-            times[name].append(_time_first_token(clients[name]))
+            times[name].append(time_first_token(clients[name]))
     medians = {x: recorder.add(f"first token, {x}", "ms", times[x][_WARM_UP:]) for x in names}
     for name in names[1:]:
         recorder.add(f"added by {name}", "ms", [medians[name] - medians["direct"]])
 
 
-def _time_first_token(client: httpx.Client) -> float:
-    body = {"model": model_servers.MODEL, "messages": _MESSAGES, "max_tokens": 4, "stream": True}
+def time_first_token(client: httpx.Client, messages: object = _MESSAGES, tokens: int = 4) -> float:
+    body = {
+        "model": model_servers.MODEL,
+        "messages": messages,
+        "max_tokens": tokens,
+        "stream": True,
+    }
     began_s, times = time.perf_counter(), []
     with client.stream("POST", "chat/completions", json=body) as response:
         for line in response.iter_lines():

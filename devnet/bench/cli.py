@@ -10,6 +10,7 @@ from devnet.bench.exec_command import commands
 from devnet.bench.idle_command import idle
 from devnet.bench.jobs.command import jobs
 from devnet.bench.owner_command import owner
+from devnet.bench.routing_command import routing
 from devnet.bench.transfers_command import transfers
 from devnet.bench.work.scale_command import scale
 from node.commands.common import JsonOption, hint, make_app, show
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 app = make_app("Benchmark this machine and the node. docs/performance.md explains each figure.")
 app.command("jobs")(jobs)
 app.command("idle")(idle)
+app.command("routing")(routing)
 app.command("owner")(owner)
 app.command("exec")(commands)
 app.command("scale")(scale)

@@ -67,12 +67,20 @@ def open_model(command: Sequence[str], folder: Path) -> AbstractContextManager[E
     return _open_server("model", [*command, key], key, folder, {})
 
 
-def open_litellm(program: str, model: Endpoint, folder: Path) -> AbstractContextManager[Endpoint]:
-    """Run LiteLLM's proxy in front of the model, with one key and no database. Raises Problem."""
+def open_litellm(
+    program: str, model: Endpoint, folder: Path, *others: Endpoint
+) -> AbstractContextManager[Endpoint]:
+    """Run LiteLLM's proxy in front of the model, with one key and no database. With `others`, it
+    routes to the least busy. Raises Problem."""
     key, path = f"sk-{secrets.token_hex()}", folder / "litellm.yaml"
-    route = {"model": f"openai/{MODEL}", "api_base": model.url, "api_key": model.key}
-    models = [{"model_name": MODEL, "litellm_params": route}]
-    path.write_text(json.dumps({"model_list": models, "general_settings": {"master_key": key}}))
+    routes = (
+        {"model": f"openai/{MODEL}", "api_base": x.url, "api_key": x.key} for x in (model, *others)
+    )
+    models = [{"model_name": MODEL, "litellm_params": route} for route in routes]
+    settings = {"model_list": models, "general_settings": {"master_key": key}}
+    if others:
+        settings["router_settings"] = {"routing_strategy": "least-busy"}
+    path.write_text(json.dumps(settings))
     command = [program, "--config", str(path), "--host", "127.0.0.1"]
     return _open_server("litellm", command, key, folder, _OFFLINE)
 
@@ -85,11 +93,15 @@ def sell_model(lab: Lab, seller: str, model: Endpoint) -> Endpoint:
     lab.environment[KEY_VARIABLE] = model.key
     process = lab.serve(seller, "--openai", model.url)
     del lab.environment[KEY_VARIABLE]
-    made = lab.type(lab.names[0], "token", "new", "anna", "--may", "trade", "--spend", "500/day")
-    with open_client(lab.folder / lab.names[0]) as client:
-        endpoint = Endpoint(f"{client.info.api_url}/openai/v1", made["secret"])
+    endpoint = make_token(lab, lab.names[0], "anna")
     _wait_listed(endpoint, process)
     return endpoint
+
+
+def make_token(lab: Lab, node: str, name: str) -> Endpoint:
+    made = lab.type(node, "token", "new", name, "--may", "trade", "--spend", "500/day")
+    with open_client(lab.folder / node) as client:
+        return Endpoint(f"{client.info.api_url}/openai/v1", made["secret"])
 
 
 @contextmanager

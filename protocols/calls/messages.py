@@ -22,6 +22,7 @@ FEATURE = "calls"
 PIECE_BYTES_MAX = 128 << 10
 MESSAGE_BYTES_MAX = PIECE_BYTES_MAX + 8_192
 WINDOW_MAX = 512
+WATCH_MS = 60_000
 DETAIL_CHARS_MAX = 1_024
 REPORT_BYTES_MAX = 8_192
 ANY_WARE = bytes(32)
@@ -66,6 +67,21 @@ class Capacity(msgspec.Struct, frozen=True):
     memory_bytes: U63
 
 
+class ModelLoad(msgspec.Struct, frozen=True):
+    """The state of a model's server. `others` counts the running and waiting calls of everybody but
+    the recipient, the owner included.
+
+    The rest are recent averages, or 0 if unknown: how long a call holds a slot, and the time for
+    one token of input and of output.
+    """
+
+    slots: Annotated[int, msgspec.Meta(ge=1, le=WINDOW_MAX)]
+    others: U63
+    call_ms: U63
+    input_us: U63
+    output_us: U63
+
+
 class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     """The seller's rates, and how many calls (`window`) one buyer may have under way or unpaid.
 
@@ -76,6 +92,7 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     With `wide_tabs`, the seller honours any unspent cover that is in escrow. With `per_core`, its
     rate for time applies to each core that a call reserves. With `keeps_runs`, calls outlive their
     session. `account_max` is the highest total on account up to which it begins new work now.
+    A quote with `load` is sent again whenever that changes, for WATCH_MS after the last `Ask`.
     """
 
     capability: Digest
@@ -89,6 +106,7 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     capacity: Capacity | msgspec.UnsetType = msgspec.UNSET
     keeps_runs: bool | msgspec.UnsetType = msgspec.UNSET
     account_max: U63 | msgspec.UnsetType = msgspec.UNSET
+    load: ModelLoad | msgspec.UnsetType = msgspec.UNSET
 
 
 class WantedRun(msgspec.Struct, frozen=True, array_like=True):

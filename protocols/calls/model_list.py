@@ -16,6 +16,7 @@ MODELS = Place("econode", "models")
 """The namespace and the key of the list."""
 DETAILS = Place("econode", "model-details")
 """Where the `ModelDetails` are published, in a list that earlier releases ignore."""
+TRAITS = Place("econode", "model-traits")
 MODELS_MAX = WITHDRAWN_MAX = 64
 LIST_BYTES_MAX = 16 * 1024
 NAME_PATTERN = r"\A[A-Za-z0-9][A-Za-z0-9._:/@+-]*\Z"
@@ -49,6 +50,35 @@ class ModelDetails(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
 
 class _DetailsList(msgspec.Struct, frozen=True):
     models: Annotated[tuple[ModelDetails, ...], msgspec.Meta(max_length=MODELS_MAX + WITHDRAWN_MAX)]
+
+
+_Word = Annotated[str, msgspec.Meta(pattern=r"\A[A-Za-z0-9_.-]*\Z", max_length=32)]
+
+
+class ModelTraits(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """What a seller's server says about a model. Texts are empty and `abilities` is None where it
+    says nothing. A seller that lists a model here rejects prompts that its server would cut."""
+
+    name: _Name
+    quantization: _Word
+    digest: Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]*\Z", max_length=64)]
+    abilities: Annotated[tuple[_Word, ...], msgspec.Meta(max_length=8)] | None
+
+
+class _TraitsList(msgspec.Struct, frozen=True):
+    models: Annotated[tuple[ModelTraits, ...], msgspec.Meta(max_length=MODELS_MAX)]
+
+
+def encode_traits(models: tuple[ModelTraits, ...]) -> bytes:
+    """Encode the list, dropping its last models if it would be too long."""
+    while len(data := schema.encode(_TraitsList(models))) > LIST_BYTES_MAX:
+        models = models[:-1]
+    return data
+
+
+def decode_traits(data: bytes) -> tuple[ModelTraits, ...]:
+    """Raises InvalidBytes."""
+    return schema.decode(data, _TraitsList, size_max=LIST_BYTES_MAX).models
 
 
 def encode_details(models: tuple[ModelDetails, ...]) -> bytes:

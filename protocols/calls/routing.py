@@ -72,9 +72,13 @@ class Record:
 
     def rank(self, price: int, now_ms: int) -> int:
         """Weigh a price by the expected finish, recent failures and reputation; lower is better."""
+        return self.weigh(price, now_ms) * self.estimate_finish_ppm(now_ms)
+
+    def weigh(self, price: int, now_ms: int) -> int:
+        """Weigh a price by recent failures and reputation."""
         failures = self.failures if now_ms < self.paused_until_ms + MEMORY_MS else 0
         markup_ppm = PPM + UNKNOWN_MARKUP_PPM * (PPM - self.score_ppm) // PPM
-        return (price + 1) * self.estimate_finish_ppm(now_ms) * markup_ppm * max(1, failures)
+        return (price + 1) * markup_ppm * max(1, failures)
 
     def note_first_byte(self, waited_us: int, now_ms: int) -> None:
         before = self.first_byte_us if now_ms < self.measured_ms + MEMORY_MS else None

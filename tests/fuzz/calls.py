@@ -29,7 +29,14 @@ from protocols.calls import messages
 from protocols.calls.accounts import Account
 from protocols.calls.listing import SellerListing
 from protocols.calls.metering import Limits, TokenMeter, decode_request, join_request
-from protocols.calls.model_list import ListedModel, ModelDetails, encode_details, encode_models
+from protocols.calls.model_list import (
+    ListedModel,
+    ModelDetails,
+    ModelTraits,
+    encode_details,
+    encode_models,
+    encode_traits,
+)
 from protocols.calls.rates import Rates
 from tests.features.models.upstream import Upstream, make_meter, make_stream
 
@@ -152,6 +159,10 @@ def make_seller_listings():
 
 def make_summaries():
     return [schema.encode(WorkSummary((WorkTally(bytes(32), 1, 20, 2, 1, 5_000),)))]
+
+
+def make_traits():
+    return [encode_traits((ModelTraits("org/model:8b", "Q4_K_M", "ab" * 32, ("tools",)),))]
 
 
 def make_details():

@@ -62,7 +62,7 @@ from protocols.archive import read_records
 from protocols.auction.verify import InvalidResult
 from protocols.calls.listing import decode_seller_listing
 from protocols.calls.messages import decode_call_message
-from protocols.calls.model_list import decode_details, decode_models
+from protocols.calls.model_list import decode_details, decode_models, decode_traits
 from protocols.copies import FIRST_TOKEN, NONCE_BYTES, CopyCheck
 from protocols.economy.operations.receipts import check_receipt
 from protocols.economy.statefile import load_task
@@ -426,6 +426,7 @@ TARGETS: dict[str, Target] = {
     "model_server": Target(
         calls.read_server, (InvalidBytes, CallFailed), calls.make_server_answers
     ),
+    "model_traits": Target(decode_traits, (InvalidBytes,), calls.make_traits),
     "model_details": Target(decode_details, (InvalidBytes,), calls.make_details),
     "seller_listing": Target(decode_seller_listing, (InvalidBytes,), calls.make_seller_listings),
     "work_summary": Target(decode_summary, (InvalidBytes,), calls.make_summaries),

@@ -77,6 +77,9 @@ class Order:
     """Given a seller and its quoted rates, returns the reason to refuse them, or an empty string to
     accept them.
     """
+    choose: Callable[[Sequence[tuple[Record, int]], int, bytes | None], Record | None] = (
+        routing.choose
+    )
     seller: bytes | None = None
     """The only seller that may get the call. If it fails, the call fails."""
     on_paid: Callable[[Paid], None] = lambda _: None
@@ -293,11 +296,7 @@ class Buyer:
                 search.second_price_max = routing.limit_second_price(
                     compute_most(exchange.rates, search.meter)
                 )
-                if (
-                    has_delivered
-                    or search.rejected
-                    or not self._list_priced(search, read_trio_ms())
-                ):
+                if has_delivered or search.rejected or not self._has_other_seller(search):
                     raise rejection
                 search.rejected = (record, rejection)
                 continue
@@ -307,6 +306,10 @@ class Buyer:
                 raise Problem("seller-failed", detail, where=seller, remedy=remedy, status=502)
             search.tries[record.seller] += 1 if end.may_repeat and not exchange.paid else 2
             record.note = end.detail
+
+    def _has_other_seller(self, search: _Search) -> bool:
+        is_coming = any(map(self._wire.can_reach, search.market.waiting - search.tries.keys()))
+        return is_coming or bool(self._list_priced(search, read_trio_ms()))
 
     def _note_silence(self, search: _Search, record: Record, *, has_delivered: bool) -> None:
         """Record that a seller was silent for too long, and exclude it from this call. Raises
@@ -322,9 +325,12 @@ class Buyer:
             where, remedy = compute_peer_id(record.seller), "send the request again"
             raise Problem("seller-failed", detail, where=where, remedy=remedy, status=502)
 
+    def note_conversation(self, conversation: bytes | None, seller: bytes) -> None:
+        if conversation is not None:
+            put_newest(self._conversations, conversation, seller, CONVERSATIONS_MAX)
+
     def _note_answer(self, search: _Search, record: Record) -> None:
-        if (conversation := search.order.conversation) is not None:
-            put_newest(self._conversations, conversation, record.seller, CONVERSATIONS_MAX)
+        self.note_conversation(search.order.conversation, record.seller)
         if search.rejected is not None:
             why = "it rejected an input that another seller took"
             search.rejected[0].note_failure(why, read_trio_ms())
@@ -515,11 +521,11 @@ class Buyer:
         if market.is_deciding and not ready:
             return None
         familiar = self._conversations.get(search.order.conversation or b"")
-        record = routing.choose(search.compare(priced), now_ms, familiar)
+        record = search.order.choose(search.compare(priced), now_ms, familiar)
         prices = {each.seller: most for each, most in priced}
         if record is not None and all(each is not record for each, _ in ready):
             others = self._prepare(search, record, prices[record.seller], ready)
-            record = routing.choose(search.compare(others), now_ms, familiar)
+            record = search.order.choose(search.compare(others), now_ms, familiar)
         if record is None:
             return None
         if not (search.order.payer or self._spending.reserve(search.asker, prices[record.seller])):

@@ -73,6 +73,8 @@ class Market:
             record.context = None if quote.context is UNSET else quote.context
             record.has_wide_tabs = bool(quote.wide_tabs)
             record.bills_cores = bool(quote.per_core)
+            if quote.load and not self.is_deciding:
+                self.lot.unpark_all()
 
     def explain(self) -> str:
         """Why each invited seller cannot take a call."""

@@ -16,6 +16,7 @@ from econode.formats.pack_format import InvalidPack
 from identity.errors import InvalidBytes, InvalidSchema
 from node.features.calls.billing import UNSIGNED_MS_MAX, Billing
 from node.features.calls.debts import Debts
+from node.features.calls.load_reports import LoadReports
 from node.features.calls.sales import Customer, Follower, Session, SoldRun
 from node.features.calls.sold_runs import SoldRuns
 from node.features.calls.totals import Totals
@@ -59,6 +60,7 @@ class Seller:
         self.customers: dict[bytes, Customer] = {}
         self.billing = Billing(node, self.customers)
         self._runs = SoldRuns(node, self.billing, self._has_queue)
+        self.load_reports = LoadReports(self._wares, self._send_quote)
         self._is_running = self._is_stopping = False
 
     async def load(self) -> None:
@@ -69,6 +71,7 @@ class Seller:
             self._is_running = True
             try:
                 self._runs.nursery.start_soon(self._store_results)
+                self._runs.nursery.start_soon(self.load_reports.run)
                 while True:
                     is_busy = any(run.work for run in self.list_runs())
                     await await_beat(BUSY_LOOK_SECONDS if is_busy else LOOK_SECONDS)
@@ -159,7 +162,7 @@ class Seller:
     def handle(self, peer: bytes, message: messages.ToSeller) -> None:
         customer = self.customers.get(peer)
         if isinstance(message, messages.Ask):
-            self._wire.send(peer, self._quote(peer, message.capability))
+            self.load_reports.note_asked(peer, self._send_quote(peer, message.capability))
         elif isinstance(message, messages.BeginSession):
             self._begin(peer, message)
         elif customer and (session := customer.session) and session.number == message.session:
@@ -228,6 +231,11 @@ class Seller:
         ware = self._wares.find(run.capability, run.customer.buyer)
         return not isinstance(ware, str) and self._describe_capacity(run.capability, ware).queue > 0
 
+    def _send_quote(self, buyer: bytes, asked: bytes) -> messages.Quote:
+        quote = self._quote(buyer, asked)
+        self._wire.send(buyer, quote)
+        return quote
+
     def _quote(self, buyer: bytes, asked: bytes) -> messages.Quote:
         capability = self._wares.choose_any(buyer) if asked == messages.ANY_WARE else asked
         ware = self._offer(buyer, capability)
@@ -249,6 +257,7 @@ class Seller:
             capacity=self._describe_capacity(capability, ware),
             keeps_runs=True,
             account_max=account_max or UNSET,
+            load=UNSET if model is None else model.describe_load(buyer),
         )
 
     # --- sessions -----------------------------------------------------------------------------
@@ -422,7 +431,7 @@ class Seller:
         unpaid = [each for each in runs if each.fills_window() and each.capability == capability]
         running = sum(each.ended_ms is None for each in unpaid)
         if not self._accepts_rates(run, ware, data) or running > window:
-            self._wire.send(buyer, self._quote(buyer, capability))
+            self._send_quote(buyer, capability)
             self._runs.fail(run, CallFailed("repriced", "its rates or its window have changed"))
             return
         if len(unpaid) > window:

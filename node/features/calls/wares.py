@@ -21,7 +21,7 @@ from node.place import NodeContext
 from node.work.context import Emit, RunContext
 from node.work.executor import ExecutorClosed, Failed
 from protocols.agents.strategies import KIB, MIB, Cost
-from protocols.calls.messages import Capacity, Failure
+from protocols.calls.messages import Capacity, Failure, ModelLoad
 from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import MICRO, RATE_MAX, Rates
 from protocols.genesis import PPM
@@ -131,6 +131,8 @@ class ModelWare(Ware, Protocol):
     def context(self) -> int:
         """Its context length in tokens; 0 if the server does not name it."""
 
+    def describe_load(self, buyer: bytes) -> ModelLoad: ...
+
 
 class _Capability:
     """A capability that the node's own processes run. Its calls queue here, so that a task waits
@@ -205,10 +207,8 @@ class Wares:
         main = self._node.main
         if main.light and not main.committee.rules.escrowed_tabs:
             return "it is a light node, which takes calls only from version 6 of the rules on"
-        if self._offers.is_blocked(buyer):
-            return "it serves other buyers only"
-        if self._offers.absence and buyer != self._node.key.public:
-            return "its owner has paused sharing"
+        if refusal := self.find_refusal(buyer):
+            return refusal
         self._look()
         ware: Ware | None = self.models.get(capability) or self._capabilities.get(capability)
         if (ware := ware or self._timed.get(capability)) is None:
@@ -222,6 +222,14 @@ class Wares:
         free = self._offers.sharing.free
         is_free = free and self.is_timed(capability) and compute_peer_id(buyer) in free
         return _Free(ware) if is_free else ware
+
+    def find_refusal(self, buyer: bytes) -> str:
+        """Why the owner lets no call of this buyer begin now; empty if there is no such reason."""
+        if buyer == self._node.key.public:
+            return ""
+        if self._offers.is_blocked(buyer):
+            return "it serves other buyers only"
+        return "its owner has paused sharing" if self._offers.absence else ""
 
     def choose_any(self, buyer: bytes) -> bytes:
         """The id of some ware that this buyer can have; empty if there is none."""

@@ -11,10 +11,12 @@ from typing import Any, NamedTuple
 
 import httpx
 import msgspec
+from msgspec.structs import replace
 
 from econode.client.authorities import make_context
 from econode.errors import Error
 from node.features.models.schemas import ModelOfferRequest, ServedModel
+from node.features.models.traits import describe_at_llamacpp, describe_at_ollama, is_in_cloud
 from node.home.config_calls import JOBS_MAX, ModelServer
 from node.problem import Problem
 from node.text.causes import name_cause
@@ -23,6 +25,8 @@ from protocols.calls.model_list import MODELS_MAX, NAME_CHARS_MAX
 
 KEY_VARIABLE = "ECONODE_MODEL_KEY"
 JOBS_USUAL, JOBS_OF_BATCHING = 4, 64
+_JOBS_BY_ENGINE = {"vllm": JOBS_OF_BATCHING, "sglang": JOBS_OF_BATCHING, "ollama": 1}
+"""By default Ollama runs one request of a model at a time, and its own queue knows no owner."""
 LIST_SECONDS = 5.0
 """The pause between two requests for the model list of a running server."""
 _ANSWER_SECONDS = 10.0
@@ -64,6 +68,9 @@ class Discovery:
         self._contexts: dict[str, int] = {}
         """Context lengths by model id. Ollama reports one only while the model is loaded."""
         self._may_be_ollama = True
+        self._has_tags = False
+        self._capabilities: dict[str, Any] = {}
+        """What Ollama says that a model can do, by its digest."""
         try:
             self._client = httpx.Client(
                 headers={"authorization": f"Bearer {key}"} if key else {},
@@ -83,7 +90,14 @@ class Discovery:
         lacks raises Problem instead, as it may be a typo.
         """
         listed = self._fetch_list()
+        tags = self._fetch_tags(listed)
+        in_cloud = [] if self._chosen else [x for x in listed if is_in_cloud(x, tags.get(x))]
+        listed = {id_: model for id_, model in listed.items() if id_ not in in_cloud}
         names, left_out = self._name_models(self._choose(listed, is_strict))
+        left_out += [
+            f"{id_[:200]!r} runs in a cloud, on your account; to offer it, name it with --model"
+            for id_ in in_cloud
+        ]
         known = {*listed, *map(_name_model, listed)}
         left_out += [f"the server has no model {x!r}" for x in self._chosen if x not in known]
         if not names:
@@ -93,10 +107,38 @@ class Discovery:
         owners = {str(each.get("owned_by")) for each in listed.values()}
         properties = self._fetch("GET", "props") if "llamacpp" in owners else None
         self._find_contexts({id_: listed[id_] for id_ in self._offered}, properties)
-        models = (ServedModel(name, x, self._contexts[x]) for name, x in sorted(names.items()))
-        usual = JOBS_OF_BATCHING if owners & {"vllm", "sglang"} else JOBS_USUAL
+        plain = (ServedModel(name, x, self._contexts[x]) for name, x in sorted(names.items()))
+        models = [self._describe(x, listed[x.id], tags.get(x.id), properties) for x in plain]
+        usual = _JOBS_BY_ENGINE.get(models[0].engine, JOBS_USUAL)
         jobs = min(_read_number(properties, "total_slots") or usual, JOBS_MAX)
         return Stock(tuple(models), tuple(left_out), jobs)
+
+    def _fetch_tags(self, listed: dict[str, Any]) -> dict[str, Any]:
+        """Ollama's own descriptions of its models, by id; empty for other servers."""
+        owners = {str(each.get("owned_by")) for each in listed.values()}
+        if not self._may_be_ollama or owners <= {"llamacpp", "vllm", "sglang"}:
+            return {}
+        found = self._fetch("GET", "api/tags")
+        models = found.get("models") if isinstance(found, dict) else None
+        if isinstance(models, list):
+            self._has_tags = True
+            return {str(each.get("name")): each for each in models if isinstance(each, dict)}
+        if self._has_tags or (found is None and "library" in owners):
+            detail = "the server does not say which of its models run in a cloud"
+            raise Problem("cannot-serve", detail, where=f"{self._root}/api/tags")
+        return {}
+
+    def _describe(self, model: ServedModel, entry: Any, tag: Any, properties: Any) -> ServedModel:
+        if tag is not None:
+            digest = str(tag.get("digest"))
+            if self._capabilities.get(digest) is None:
+                shown = self._fetch("POST", "api/show", {"model": model.id})
+                if isinstance(shown, dict):
+                    self._capabilities[digest] = shown.get("capabilities", False)
+            return describe_at_ollama(model, tag, self._capabilities.get(digest))
+        if (owner := entry.get("owned_by")) == "llamacpp":
+            return describe_at_llamacpp(model, properties)
+        return replace(model, engine=owner) if owner in ("vllm", "sglang") else model
 
     def _choose(self, listed: dict[str, Any], is_strict: bool) -> list[str]:
         """The ids of the listed models to sell. Models that are already on offer come first, so

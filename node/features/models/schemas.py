@@ -7,14 +7,21 @@ import msgspec
 from node.home.config_calls import CACHED_PARTS, JOBS_MAX, NAME_PATTERN, PRICE_IN, PRICE_OUT, Price
 from node.schemas.answer import Answer
 
+Ability = Literal["tools", "vision", "audio"]
+Engine = Literal["llamacpp", "ollama", "vllm", "sglang", "unknown"]
+
 
 class ServedModel(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """A model's `name` in the network, its `id` at the server, and its `context` length in tokens,
-    or 0 if the server does not name it."""
+    or 0 if the server does not name it. The other fields are as far as the server tells."""
 
     name: Annotated[str, msgspec.Meta(pattern=NAME_PATTERN, max_length=128)]
     id: Annotated[str, msgspec.Meta(min_length=1, max_length=1_024)]
     context: Annotated[int, msgspec.Meta(ge=0, le=1 << 30)] = 0
+    quantization: Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9_.-]*$", max_length=32)] = ""
+    digest: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]*$", max_length=64)] = ""
+    abilities: Annotated[tuple[Ability, ...], msgspec.Meta(max_length=8)] | None = None
+    engine: Engine = "unknown"
 
 
 class ModelOfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -55,9 +62,20 @@ class ModelOffer(Answer, frozen=True):
     left_out: tuple[str, ...] = ()
 
 
+class ModelSource(Answer, frozen=True):
+    """One node's copy of a model, as its server describes it; None where that tells nothing.
+    Nobody verifies it."""
+
+    seller: str
+    context_length: int | None
+    quantization: str | None
+    digest: str | None
+    abilities: tuple[str, ...] | None
+
+
 class Model(Answer, frozen=True):
     """A model that this node can call. `sellers` offer it, this node included. The prices are the
-    lowest that they post, in credits for a million tokens. `context_length` is the shortest that
+    lowest that they post, in credits for a million tokens. `context_length` is the longest that
     their servers name; `max_model_len` is vLLM's name for it."""
 
     id: str
@@ -70,6 +88,7 @@ class Model(Answer, frozen=True):
     price_cached: int = 0
     context_length: int | None = None
     max_model_len: int | None = None
+    sources: tuple[ModelSource, ...] = ()
 
 
 class Models(Answer, frozen=True):

@@ -1,6 +1,6 @@
 """Calls models for the routes of OpenAI's and Anthropic's API.
 
-A request goes to this node's own model server if it has that model, and otherwise to a seller,
+A request goes to this node's own model server or, as `Choice` decides, to a seller,
 through the feature `calls`. The `Shelf` lists the own and the sellers' models. A `TokenMeter` holds
 one request and counts its tokens; a `Receipt` holds the answer and the bill.
 """
@@ -13,6 +13,7 @@ import msgspec
 import trio
 
 from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id
 from node.features.calls.buyer import Buyer, Deliver, Order, Receipt
 from node.features.calls.exchanges import Paid, Unpaid
 from node.features.calls.market import ABOVE_POSTED
@@ -20,6 +21,8 @@ from node.features.calls.wares import CallFailed, Work
 from node.features.models import schemas
 from node.features.models.answers import read_fields
 from node.features.models.batches import ANSWER_BYTES_MAX, join_vectors, split_texts
+from node.features.models.choice import Choice, OwnServerChosen
+from node.features.models.fit import Source, list_fitting, strip_requirements
 from node.features.models.server_errors import read_rejection
 from node.features.models.shelf import Listing, Shelf
 from node.features.models.upstream import SoldModel
@@ -39,6 +42,7 @@ from protocols.calls.metering import (
     compute_model_id,
     join_request,
 )
+from protocols.calls.model_list import ModelTraits
 from protocols.calls.rates import Rates, round_up
 
 _NAMED_MAX = 12
@@ -66,9 +70,8 @@ class ModelService:
         return tuple(self._describe(name, others.get(name, [])) for name in names)
 
     def _describe(self, name: str, listings: list[Listing]) -> schemas.Model:
-        contexts = [each.details.context for each in listings if each.details]
+        sources = self._list_sources(name)
         if (own := self._shelf.own.get(name)) is not None:
-            contexts.append(own.context)
             prices = (0, 0, 0)
         else:
             model, details = listings[0].model, listings[0].details
@@ -77,9 +80,13 @@ class ModelService:
                 model.per_output,
                 details.per_cached if details else model.per_input,
             )
-        context, sellers = min(filter(None, contexts), default=None), len(listings) + bool(own)
+        context = max((each.context for each in sources.values()), default=0) or None
+        sellers = len(listings) + bool(own)
+        described = tuple(_describe_source(key, each) for key, each in sources.items())
         created = self._node.genesis.created_ms // 1000
-        return schemas.Model(name, "model", created, "econode", sellers, *prices, context, context)
+        return schemas.Model(
+            name, "model", created, "econode", sellers, *prices, context, context, described
+        )
 
     def list_names(self) -> ModelNames:
         others = self._shelf.list_others(afresh=True)
@@ -111,17 +118,22 @@ class ModelService:
             meter = TokenMeter(join_request(path, body))
         except InvalidBytes as error:
             raise explain_invalid(error) from None
-        name = meter.asked.model
+        name = strip_requirements(meter.asked.model)
+        offered = await self._find_offered(name)
+        if offered == name:
+            return meter
+        return TokenMeter(_change_request(meter, model=offered + meter.asked.model[len(name) :]))
+
+    async def _find_offered(self, name: str) -> str:
         is_known = name in self._shelf.own or name in self._shelf.list_others()
         await self._buyer.look_at_market(is_known=is_known)
         if is_known or name in (others := self._shelf.list_others(afresh=True)):
-            return meter
+            return name
         if (tagged := f"{name}:latest") in others or tagged in self._shelf.own:  # as in Ollama
-            return TokenMeter(_change_request(meter, model=tagged))
-        if self._shelf.list_unconfirmed(name):
-            return meter
-        if self._shelf.list_unconfirmed(tagged):
-            return TokenMeter(_change_request(meter, model=tagged))
+            return tagged
+        for each in (name, tagged):
+            if self._shelf.list_unconfirmed(each):
+                return each
         raise self.explain_absence(tagged if self._shelf.is_expected(tagged) else name)
 
     async def answer(self, meter: TokenMeter) -> Receipt:
@@ -141,8 +153,9 @@ class ModelService:
     def _check_budget(self, meter: TokenMeter) -> None:
         """Raise Problem before the first batch if the API token is unlikely to afford all
         batches."""
-        asker, listings = ASKER.get(), self._shelf.list_others().get(meter.asked.model)
-        if asker is not None and listings and meter.asked.model not in self._shelf.own:
+        name = strip_requirements(meter.asked.model)
+        asker, listings = ASKER.get(), self._shelf.list_others().get(name)
+        if asker is not None and listings and name not in self._shelf.own:
             likely = round_up(meter.estimate_inputs() * min(x.model.per_input for x in listings))
             grant = asker.grant
             grant.begin_period(read_clock_ms())
@@ -151,8 +164,9 @@ class ModelService:
 
     async def count_tokens(self, meter: TokenMeter) -> int | None:
         """The number of tokens in a chat's prompt; None if no seller's server can count them."""
-        listings = self._shelf.list_others().get(meter.asked.model, ())
-        if meter.asked.model not in self._shelf.own and not any(x.details for x in listings):
+        name = strip_requirements(meter.asked.model)
+        listings = self._shelf.list_others().get(name, ())
+        if name not in self._shelf.own and not any(x.details for x in listings):
             return None
         receipt = await self.call(meter, None)
         try:
@@ -161,12 +175,59 @@ class ModelService:
             return None
 
     async def call(self, meter: TokenMeter, deliver: Deliver | None) -> Receipt:
-        """Have a request answered. This node's own server goes first, and costs nothing; a seller
-        gets the request if that server is busy."""
-        name, own = meter.asked.model, self._shelf.own.get(meter.asked.model)
-        is_busy = own is not None and own.server.under_way >= own.jobs
-        if own is not None and not (is_busy and name in self._shelf.list_others()):
-            return await self._call_own(own, meter, deliver)
+        """Have a request answered, by this node's own server or by a seller."""
+        name = strip_requirements(meter.asked.model)
+        sources = list_fitting(meter, self._list_sources(name))
+        if name != meter.asked.model:
+            meter = TokenMeter(_change_request(meter, model=name))
+        own = self._shelf.own.get(name)
+        choice = Choice(meter, sources, self._node.key.public, own, partial(self._is_asking, name))
+        if not choice.is_own_best():
+            try:
+                return await self._buy(name, meter, deliver, choice)
+            except OwnServerChosen:
+                pass
+            except Problem as problem:
+                if choice.own is None or problem.type in _FINAL or problem.status == 401:
+                    raise
+                choice.sellers.clear()
+        return await self._call_own_first(name, meter, deliver, choice)
+
+    async def _call_own_first(
+        self, name: str, meter: TokenMeter, deliver: Deliver | None, choice: Choice
+    ) -> Receipt:
+        """Ask the own server, and the sellers if it fails before its first output."""
+        assert choice.own is not None
+        try:
+            receipt = await self._call_own(choice.own, meter, deliver)
+        except Problem as problem:
+            if not choice.sellers or (deliver and meter.size) or problem.type not in _FINAL:
+                raise
+            choice.own = None
+            unused = TokenMeter(join_request(meter.path, meter.body))
+            try:
+                return await self._buy(name, unused, deliver, choice)
+            except Problem as second:
+                raise (second if second.type == "seller-failed" else problem) from None
+        if choice.sellers:
+            self._buyer.note_conversation(_name_conversation(meter), receipt.seller)
+        return receipt
+
+    def _list_sources(self, name: str) -> dict[bytes, Source]:
+        sources = dict.fromkeys(self._shelf.list_unconfirmed(name), Source(0, None))
+        for each in self._shelf.list_others(afresh=True).get(name, ()):
+            sources[each.seller] = Source(each.details.context if each.details else 0, each.traits)
+        if (own := self._shelf.own.get(name)) is not None:
+            sources[self._node.key.public] = Source(own.context, self._shelf.get_traits(name))
+        return sources
+
+    def _is_asking(self, name: str) -> bool:
+        market = self._buyer.markets.get(compute_model_id(name))
+        return market is not None and market.is_deciding
+
+    async def _buy(
+        self, name: str, meter: TokenMeter, deliver: Deliver | None, choice: Choice
+    ) -> Receipt:
         is_open = meter.outputs_max > 0 and meter.asked.get_limit() is None
         order = Order(
             compute_model_id(name),
@@ -176,7 +237,8 @@ class ModelService:
             TokenMeter,
             conversation=_name_conversation(meter),
             shorten=partial(_shorten, meter) if is_open else None,
-            judge=partial(self._judge, name),
+            judge=partial(self._judge, name, choice),
+            choose=choice.choose,
             needs_limits=meter.path in LATER_PATHS,
             silence_s=self._allow_silence(meter),
             explain=read_rejection,
@@ -186,9 +248,7 @@ class ModelService:
         except Problem as problem:
             if problem.type == "no-seller":  # the model is listed, so it is likely to come back
                 problem.status = 503
-            if own is None or problem.type in _FINAL or problem.status == 401:
-                raise
-            return await self._call_own(own, meter, deliver)
+            raise
 
     def _allow_silence(self, meter: TokenMeter) -> float:
         """The seconds without output after which a seller has failed."""
@@ -201,11 +261,13 @@ class ModelService:
         listed = [each.seller for each in self._shelf.list_others(afresh=True).get(name, ())]
         return listed + self._shelf.list_unconfirmed(name)
 
-    def _judge(self, name: str, seller: bytes, rates: Rates) -> str:
+    def _judge(self, name: str, choice: Choice, seller: bytes, rates: Rates) -> str:
         def is_posted(listed: dict[str, list[Listing]]) -> bool:
             models = (each.model for each in listed.get(name, ()) if each.seller == seller)
             return any(rates.is_within(Rates(0, x.per_input, x.per_output)) for x in models)
 
+        if seller not in choice.sellers:
+            return "its model does not fit this request, or is withdrawn"
         price, others = max(rates.per_input, rates.per_output), self._shelf.list_others
         if price > self._node.config.calls.token_price_max:
             return f"its price of {price} is above [calls] token_price_max in config.toml"
@@ -260,6 +322,17 @@ class ModelService:
         if problems:
             raise problems[0]
         raise Problem("seller-failed", f"this node's own model failed: {detail}", status=502)
+
+
+def _describe_source(seller: bytes, source: Source) -> schemas.ModelSource:
+    traits = source.traits or ModelTraits("", "", "", None)
+    return schemas.ModelSource(
+        seller=compute_peer_id(seller),
+        context_length=source.context or None,
+        quantization=traits.quantization or None,
+        digest=traits.digest or None,
+        abilities=traits.abilities,
+    )
 
 
 def explain_invalid(error: InvalidBytes | ValueError) -> Problem:

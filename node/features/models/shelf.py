@@ -19,8 +19,10 @@ from econode.errors import Error
 from identity.errors import InvalidBytes
 from node.features.calls.buyer import Buyer
 from node.features.calls.prepayments import require_tabs
+from node.features.calls.seller import Seller
 from node.features.calls.wares import Wares
 from node.features.models.schemas import ModelOffer, ModelOfferRequest, ServedModel
+from node.features.models.slots import SlotRules
 from node.features.models.upstream import Server, SoldModel
 from node.features.offers.service import check_agent
 from node.home.buyers import read_buyers
@@ -35,13 +37,17 @@ from protocols.calls.model_list import (
     DETAILS,
     MODELS,
     MODELS_MAX,
+    TRAITS,
     WITHDRAWN_MAX,
     ListedModel,
     ModelDetails,
+    ModelTraits,
     decode_details,
     decode_models,
+    decode_traits,
     encode_details,
     encode_models,
+    encode_traits,
 )
 
 LEASE_SECONDS = 5.0
@@ -62,6 +68,7 @@ class Listing:
     seller: bytes
     model: ListedModel
     details: ModelDetails | None
+    traits: ModelTraits | None = None
 
 
 class Shelf:
@@ -78,6 +85,16 @@ class Shelf:
         self._is_leaving = False
         self._listings: dict[str, list[Listing]] = {}
         self._listed_at = float("-inf")
+        self._rules = SlotRules(self._is_owner, self._wares.find_refusal, self._note_load)
+
+    def _is_owner(self, buyer: bytes) -> bool:
+        return buyer == self._node.key.public or buyer in self._node.own_machines
+
+    def _note_load(self) -> None:
+        self._node.services[Seller].load_reports.note_change()
+        markets = self._node.services[Buyer].markets
+        for model in markets.keys() & self._wares.models.keys():
+            markets[model].lot.unpark_all()  # the owner's requests may be waiting there
 
     async def run(self) -> None:
         while True:
@@ -124,8 +141,11 @@ class Shelf:
                 raise _explain_full()
             if problems and not wanted.models:
                 raise problems[0]
-            server = self._servers[wanted.url] = Server(wanted, buyers, _make_client(wanted.url))
-        server.offer, server.buyers, server.turns.total_tokens = wanted, buyers, wanted.jobs
+            server = self._servers[wanted.url] = Server(
+                wanted, buyers, _make_client(wanted.url), rules=self._rules
+            )
+        server.offer = wanted
+        server.buyers = buyers
         server.until = trio.current_time() + LEASE_SECONDS
         server.stocked_until = server.until if wanted.models else server.stocked_until
         self._update()
@@ -158,8 +178,18 @@ class Shelf:
         listed, details = self._list_own(), self._list_own_details()
         changes = self._list_change(MODELS, encode_models(listed) if listed else None)
         changes += self._list_change(DETAILS, encode_details(details) if details else None)
+        traits = tuple(self.get_traits(name) for name in sorted(self.own))
+        changes += self._list_change(TRAITS, encode_traits(traits) if traits else None)
         if changes:
             self._node.logs.append(changes)
+        for server in self._servers.values():
+            for slots in server.slots.values():
+                slots.total = server.offer.jobs
+                slots.assign()  # sharing may have been paused
+
+    def get_traits(self, name: str) -> ModelTraits:
+        model = self.own[name].model
+        return ModelTraits(name, model.quantization, model.digest, model.abilities)
 
     def _list_change(self, place: Place, wanted: bytes | None) -> list[Data]:
         me, directory = self._node.key.public, self._node.logs.directory
@@ -228,8 +258,12 @@ class Shelf:
                 told = directory.get_data(seller, *MODELS)
                 if told is not None and self._scout.allows(seller):
                     details = self._read_details(seller)
+                    stated = directory.get_data(seller, *TRAITS)
+                    traits = {} if stated is None else _decode_traits(stated.value)
                     for model in _decode(told.value):
-                        listing = Listing(seller, model, details.get(model.name))
+                        listing = Listing(
+                            seller, model, details.get(model.name), traits.get(model.name)
+                        )
                         self._listings.setdefault(model.name, []).append(listing)
             for listings in self._listings.values():
                 listings.sort(key=lambda each: each.model.per_input + each.model.per_output)
@@ -272,5 +306,13 @@ def _decode(data: bytes) -> tuple[ListedModel, ...]:
 def _decode_details(data: bytes) -> dict[str, ModelDetails]:
     try:
         return {each.name: each for each in decode_details(data)}
+    except InvalidBytes:  # a seller's invalid list is ignored
+        return {}
+
+
+@lru_cache(LISTS_KEPT_MAX)
+def _decode_traits(data: bytes) -> dict[str, ModelTraits]:
+    try:
+        return {each.name: each for each in decode_traits(data)}
     except InvalidBytes:  # a seller's invalid list is ignored
         return {}

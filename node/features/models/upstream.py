@@ -5,7 +5,8 @@ A call's meter holds the most tokens that its buyer pays for, but the server may
 and its calls get strict limits.
 """
 
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -17,12 +18,16 @@ from node.features.calls.wares import CallFailed, Work
 from node.features.models import dialects
 from node.features.models.forwarding import ask_for_stream, make_request
 from node.features.models.nesting import Json
+from node.features.models.overflow import check_length
 from node.features.models.reading import Reader, read_body
 from node.features.models.schemas import ModelOfferRequest, ServedModel
 from node.features.models.server_errors import explain_error
+from node.features.models.slots import SlotRules, Slots
+from node.features.models.speed import Speed
 from node.features.models.usage import Usage
 from node.text.causes import name_cause
 from protocols.calls.limits import Shortfalls, find_least
+from protocols.calls.messages import ModelLoad
 from protocols.calls.metering import BODY_BYTES_MAX, LATER_PATHS, OUTPUT_TOKENS_USUAL, TokenMeter
 from protocols.calls.rates import Rates
 
@@ -44,7 +49,10 @@ class Server:
     client: httpx.AsyncClient
     until: float = 0.0
     stocked_until: float = 0.0
-    turns: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(1))
+    rules: SlotRules = field(default_factory=SlotRules)
+    slots: dict[str, Slots] = field(default_factory=dict)
+    """By model id for Ollama, which runs each model apart; otherwise one for all."""
+    speeds: dict[str, Speed] = field(default_factory=dict)
     shortfalls: Shortfalls = field(default_factory=Shortfalls)
     needs_max_tokens: bool = False
     """Whether the server has been seen to ignore `max_completion_tokens`, as Ollama does. It is
@@ -67,6 +75,13 @@ class SoldModel:
         self.rates = Rates(0, offer.price_in, offer.price_out)
         self.per_cached, self.jobs = offer.get_price_cached(), offer.jobs
         self._secrets = {offer.key: "[key]", model.id: model.name}
+        self.model = model
+        group = model.id if model.engine == "ollama" else ""
+        self.slots = server.slots.setdefault(group, Slots(offer.jobs, server.rules))
+        self._speed = server.speeds.setdefault(model.id, Speed())
+
+    def describe_load(self, buyer: bytes) -> ModelLoad:
+        return self._speed.describe(self.jobs, self.slots.count_others(buyer))
 
     def serves(self, buyer: bytes) -> bool:
         return self.server.buyers is None or buyer in self.server.buyers
@@ -82,7 +97,7 @@ class SoldModel:
         work.tally = partial(self._tally, work, meter, usage)
         server.under_way += 1
         try:
-            async with server.turns:
+            async with self._take_turn(work, meter, usage):
                 self._guard_limits(work.buyer, meter, request)
                 began = trio.current_time()
                 try:
@@ -97,6 +112,15 @@ class SoldModel:
             server.done += 1
         finally:
             server.under_way -= 1
+
+    @asynccontextmanager
+    async def _take_turn(self, work: Work, meter: TokenMeter, usage: Usage) -> AsyncIterator[None]:
+        if meter.path == "tokenize":  # it needs no slot
+            yield
+            return
+        async with self.slots.hold(work.buyer):
+            with self._speed.measure(work, usage, is_streamed=meter.is_streamed):
+                yield
 
     def _guard_limits(self, buyer: bytes, meter: TokenMeter, request: Json) -> None:
         """Keep a call from using many more tokens than its buyer pays for.
@@ -156,6 +180,7 @@ class SoldModel:
     async def _ask(self, work: Work, meter: TokenMeter, request: Json, usage: Usage) -> None:
         reader = Reader(work, request, usage, self.name, self._secrets)
         try:
+            await check_length(self.model, meter, request, self._post)
             if meter.path in LATER_PATHS:
                 failed = await reader.take_whole(await self._ask_in_dialect(meter, request))
             else:

@@ -1,0 +1,54 @@
+"""Sends a model's quote again to those who have lately asked for it, when its load changes."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import trio
+
+from node.features.calls.wares import Wares
+from node.machine.beat import read_trio_ms
+from protocols.bounded import put_newest
+from protocols.calls.messages import WATCH_MS, Quote
+
+_WATCHES = 256
+_PAUSE_SECONDS = 0.02
+
+
+@dataclass(slots=True)
+class _Watch:
+    until_ms: int
+    others: int
+
+
+class LoadReports:
+    """`send_quote` takes a buyer and a model's id."""
+
+    def __init__(self, wares: Wares, send_quote: Callable[[bytes, bytes], object]) -> None:
+        self._wares = wares
+        self._send_quote = send_quote
+        self._watches: dict[tuple[bytes, bytes], _Watch] = {}
+        self._changed = trio.Event()
+
+    def note_asked(self, buyer: bytes, quote: Quote) -> None:
+        if quote.load:
+            watch = _Watch(read_trio_ms() + WATCH_MS, quote.load.others)
+            put_newest(self._watches, (buyer, quote.capability), watch, _WATCHES)
+
+    def note_change(self) -> None:
+        self._changed.set()
+
+    async def run(self) -> None:
+        while True:
+            await self._changed.wait()
+            self._changed = trio.Event()
+            self._report()
+            await trio.sleep(_PAUSE_SECONDS)
+
+    def _report(self) -> None:
+        for (buyer, id_), watch in list(self._watches.items()):
+            model = self._wares.models.get(id_)
+            if model is None or read_trio_ms() >= watch.until_ms:
+                del self._watches[buyer, id_]
+            elif (others := model.describe_load(buyer).others) != watch.others:
+                watch.others = others
+                self._send_quote(buyer, id_)

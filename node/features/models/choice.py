@@ -1,0 +1,82 @@
+"""One request's choice between the owner's server and the sellers, each time their load changes."""
+
+from collections.abc import Callable, Mapping, Sequence
+
+from node.features.models.fit import Source, grade_sources
+from node.features.models.upstream import SoldModel
+from node.machine.beat import read_trio_ms
+from protocols.calls import routing
+from protocols.calls.messages import WATCH_MS
+from protocols.calls.metering import TokenMeter
+from protocols.calls.model_routing import Candidate, Demand, choose_server, read_load
+from protocols.calls.routing import Record
+
+_USUAL_OUTPUTS = 256
+
+
+class OwnServerChosen(Exception):
+    """Ends the search for a seller."""
+
+
+class Choice:
+    """`own` is the owner's model while it may still take the request. `is_asking` says whether new
+    quotes are about to arrive."""
+
+    def __init__(
+        self,
+        meter: TokenMeter,
+        sources: Mapping[bytes, Source],
+        me: bytes,
+        own: SoldModel | None,
+        is_asking: Callable[[], bool],
+    ) -> None:
+        self.sellers = sources.keys() - {me}
+        self.own = own if me in sources else None
+        self._me = me
+        self._is_asking = is_asking
+        self._grades = grade_sources(meter, sources)
+        self._inputs = meter.estimate_inputs()
+        self._outputs = min(meter.outputs_max, _USUAL_OUTPUTS)
+        self._needs_slot = meter.path != "tokenize"
+        self._began_ms = read_trio_ms()
+
+    def is_own_best(self) -> bool:
+        """Whether no seller need be asked: the owner's server suits as well as any, and is free."""
+        if (own := self._describe_own()) is None:
+            return False
+        is_free = not (self._needs_slot and own.count_ahead())
+        return not self.sellers or (
+            is_free and self._grades[self._me] == min(self._grades.values())
+        )
+
+    def choose(
+        self, priced: Sequence[tuple[Record, int]], now_ms: int, familiar: bytes | None
+    ) -> Record | None:
+        """See `Order.choose`. Raises OwnServerChosen."""
+        if not self._needs_slot:
+            return routing.choose(priced, now_ms)
+        if not priced:
+            return None
+        is_stale = any(now_ms >= record.quoted_ms + WATCH_MS for record, _ in priced)
+        if is_stale and len(self._grades) > 1 and self._is_asking():
+            return None
+        candidates = [
+            Candidate(record, read_load(record, self._inputs, now_ms), price)
+            for record, price in priced
+        ]
+        if (own := self._describe_own()) is not None:
+            candidates.append(own)
+        grade = min(self._grades[each.record.seller] for each in candidates)
+        suited = [each for each in candidates if self._grades[each.record.seller] == grade]
+        demand = Demand(self._inputs, self._outputs, now_ms - self._began_ms, familiar)
+        record = choose_server(suited, demand, now_ms)
+        if record is not None and record.seller == self._me:
+            raise OwnServerChosen
+        return record
+
+    def _describe_own(self) -> Candidate | None:
+        if self.own is None:
+            return None
+        calls = self.own.slots.count_calls(self._me)
+        record = Record(self._me, window=calls + 1, under_way=calls)
+        return Candidate(record, self.own.describe_load(self._me), None)

@@ -1,0 +1,56 @@
+"""Reads a model's quantisation, digest and abilities from what its server says about it."""
+
+import re
+from typing import Any, get_args
+
+from msgspec.structs import replace
+
+from node.features.models.schemas import Ability, ServedModel
+
+_IN_FILE_NAME = re.compile(
+    r"[-_.]([IT]?Q\d(?:_[A-Z0-9]{1,3})*|B?F16|F32|MXFP4)(?=[-.])", re.IGNORECASE
+)
+
+
+def is_in_cloud(id_: str, tag: Any) -> bool:
+    """Whether Ollama forwards the model to another host. `tag` is its entry in /api/tags."""
+    return bool(_get(tag, "remote_host")) or bool(re.search(r":(\S+-)?cloud$", id_))
+
+
+def describe_at_ollama(model: ServedModel, tag: Any, capabilities: Any) -> ServedModel:
+    return replace(
+        model,
+        engine="ollama",
+        quantization=_keep(r"[A-Za-z0-9_.-]{1,32}", _get(tag, "details", "quantization_level")),
+        digest=_keep(r"[0-9a-f]{64}", _get(tag, "digest")),
+        abilities=_list_known(capabilities) if isinstance(capabilities, list) else None,
+    )
+
+
+def describe_at_llamacpp(model: ServedModel, properties: Any) -> ServedModel:
+    """It tells no digest, and the quantisation only by the name of the file."""
+    file_name = str(_get(properties, "model_path") or model.id).rpartition("/")[2]
+    named = _IN_FILE_NAME.findall(file_name)
+    abilities = None
+    if isinstance(modalities := _get(properties, "modalities"), dict):
+        has_tools = _get(properties, "chat_template_caps", "supports_tools") is not False
+        abilities = _list_known(
+            [x for x, has in (modalities | {"tools": has_tools}).items() if has]
+        )
+    quantization = named[-1].upper()[:32] if named else ""
+    return replace(model, engine="llamacpp", quantization=quantization, abilities=abilities)
+
+
+def _list_known(names: list[Any]) -> tuple[Ability, ...]:
+    return tuple(each for each in get_args(Ability) if each in names)
+
+
+def _keep(pattern: str, value: Any) -> str:
+    is_valid = isinstance(value, str) and value != "unknown" and re.fullmatch(pattern, value)
+    return str(value) if is_valid else ""
+
+
+def _get(found: Any, *keys: str) -> Any:
+    for key in keys:
+        found = found.get(key) if isinstance(found, dict) else None
+    return found

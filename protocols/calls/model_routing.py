@@ -1,0 +1,106 @@
+"""Chooses the server for a request to a model, by its expected finish and its price.
+
+A request waits at its buyer while the best server is busy, and so can take whichever slot comes
+free first. See docs/adr/0112-routing-models.md.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from crdt.reputation import PPM
+from protocols.calls.messages import ModelLoad
+from protocols.calls.routing import MEMORY_MS, SPREAD_FACTOR, Record
+
+OVERHEAD_TOKENS = 256
+"""A server's fixed time for a request counts as that of so many tokens of input."""
+_FLOOR_MS = 1_000
+"""Added to each expected time, so that a few milliseconds cannot outweigh a price."""
+_WAIT_WEIGHT = 2
+"""A user can read while an answer is written, but not while it waits."""
+_UNCACHED_PARTS = 10
+_PREFERENCE = 2
+"""The owner's server, and one that has the conversation cached, may be so many times slower."""
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A server that could take the request. The owner's has no `price`."""
+
+    record: Record
+    load: ModelLoad
+    price: int | None
+
+    def count_ahead(self) -> int:
+        """The calls that must end before this one can begin."""
+        return max(0, self.load.others + self.record.under_way + 1 - self.load.slots)
+
+    def estimate_wait_ms(self) -> int:
+        return self.count_ahead() * self.load.call_ms // self.load.slots
+
+
+@dataclass(frozen=True, slots=True)
+class Demand:
+    """A request's likely tokens, its wait so far, and the server of its conversation."""
+
+    inputs: int
+    outputs: int
+    waited_ms: int = 0
+    familiar: bytes | None = None
+
+
+def read_load(record: Record, inputs: int, now_ms: int) -> ModelLoad:
+    """A seller's load. Earlier releases state none, so the buyer's own measurement stands in."""
+    if record.quote is not None and record.quote.load:
+        return record.quote.load
+    is_known = record.under_way or now_ms < record.measured_ms + MEMORY_MS
+    first_byte_us = (record.first_byte_us or 0) if is_known else 0
+    input_us = first_byte_us // (inputs + OVERHEAD_TOKENS)
+    return ModelLoad(max(1, record.window // 2), 0, 0, input_us, 0)
+
+
+def choose_server(candidates: Sequence[Candidate], demand: Demand, now_ms: int) -> Record | None:
+    """The server that gets the request now; None if it should wait for a change of load."""
+    able = [each for each in candidates if each.record.paused_until_ms <= now_ms] or candidates
+    if not able:
+        return None
+    best = min(able, key=lambda each: _rank(each, able, demand, now_ms))
+    if best.record.under_way >= best.record.window:
+        return None
+    # Others who queue at the server would otherwise take each free slot.
+    patience_ms = _FLOOR_MS + 2 * best.load.call_ms // best.load.slots
+    is_overdue = demand.waited_ms >= patience_ms and all(x.count_ahead() for x in able)
+    is_unrivalled = all(x is best or _is_far_dearer(x, best) for x in able)
+    return best.record if not best.count_ahead() or is_overdue or is_unrivalled else None
+
+
+def _is_far_dearer(one: Candidate, other: Candidate) -> bool:
+    return other.price is not None and (one.price or 0) > SPREAD_FACTOR * other.price
+
+
+def _rank(candidate: Candidate, rivals: Sequence[Candidate], demand: Demand, now_ms: int) -> int:
+    """The expected finish, weighted by price; lower is better."""
+    is_cached = candidate.record.seller == demand.familiar
+    markup_ppm = _compute_markup(candidate, rivals, now_ms)
+    if is_cached and markup_ppm <= SPREAD_FACTOR * PPM:
+        markup_ppm = min(markup_ppm, PPM) // _PREFERENCE
+    inputs = demand.inputs // _UNCACHED_PARTS if is_cached else demand.inputs
+    # An unmeasured server counts as the fastest, so that it gets measured.
+    input_us = candidate.load.input_us or _find_least([x.load.input_us for x in rivals])
+    output_us = candidate.load.output_us or _find_least([x.load.output_us for x in rivals])
+    work_ms = ((inputs + OVERHEAD_TOKENS) * input_us + demand.outputs * output_us) // 1000
+    wait_ms = 0
+    if candidate.count_ahead():
+        # The longer a wait has lasted, the less the average says about its end.
+        wait_ms = candidate.estimate_wait_ms() + demand.waited_ms + candidate.count_ahead()
+    return markup_ppm * (_FLOOR_MS + work_ms) + PPM * _WAIT_WEIGHT * wait_ms
+
+
+def _compute_markup(candidate: Candidate, rivals: Sequence[Candidate], now_ms: int) -> int:
+    if candidate.price is None:
+        return PPM // _PREFERENCE
+    lowest = min(x.record.weigh(x.price, now_ms) for x in rivals if x.price is not None)
+    return PPM * candidate.record.weigh(candidate.price, now_ms) // lowest
+
+
+def _find_least(measured: Sequence[int]) -> int:
+    return min(filter(None, measured), default=0)
