@@ -6,6 +6,7 @@ import msgspec
 from fastapi import FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
 from starlette.exceptions import HTTPException
+from starlette.requests import ClientDisconnect
 
 from identity.errors import EconodeError
 from node.api.redirects import find_methods, find_nearby
@@ -23,6 +24,7 @@ def answer_problems(app: FastAPI) -> None:
     app.add_exception_handler(EconodeError, _answer_refusal)
     app.add_exception_handler(HTTPException, _answer_http_error)
     app.add_exception_handler(RequestValidationError, _answer_invalid)
+    app.add_exception_handler(ClientDisconnect, _answer_hang_up)
     app.add_exception_handler(Exception, _answer_fault)
 
 
@@ -34,6 +36,11 @@ async def _answer_problem(_: Request, error: Exception) -> Response:
 async def _answer_refusal(_: Request, error: Exception) -> Response:
     """Respond to an error that a lower layer raised on purpose, with a message meant for users."""
     return _to_response(Problem("refused", str(error), status=409))
+
+
+async def _answer_hang_up(_request: Request, _error: Exception) -> Response:
+    """Nobody reads this response, but without it the server would log a fault of its own."""
+    return _to_response(Problem("invalid-request", "the client hung up within its request"))
 
 
 async def _answer_http_error(request: Request, error: Exception) -> Response:

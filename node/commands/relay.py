@@ -91,7 +91,8 @@ async def _serve(
     import trio
 
     from identity.keys import compute_peer_id
-    from node.home.addresses import describe_reach, find_dialable
+    from node.home.addresses import describe_reach
+    from node.home.interfaces import expand_wildcards
     from node.links.relay import read_limits
     from node.links.relay_server import serve_relay
 
@@ -99,7 +100,7 @@ async def _serve(
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
         async with trio.open_nursery() as nursery:
             bound = await nursery.start(serve_relay, key, networks, config.network.listen, limits)
-            address = address or next(iter(config.network.announce), find_dialable(bound[0]))
+            address = address or (config.network.announce or expand_wildcards(bound))[0]
             name = f"{compute_peer_id(key.public)}@{address}"
             hint(f"relaying at {address}, {describe_reach(address)}", as_json)
             hint("the founder starts its node with this command, and then invites:", as_json)

@@ -169,8 +169,8 @@ class Reach:
             logger.info("others can dial this node", extra=about("dialable"))
         else:
             logger.info(
-                "others cannot dial this node; it is reached through %s",
-                ", ".join(names) or "no relay",
+                "others cannot dial this node; its relays: %s",
+                ", ".join(names) or "none",
                 extra=about("not_dialable", relays=names),
             )
 

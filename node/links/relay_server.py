@@ -35,8 +35,8 @@ async def serve_relay(
             host.serve(PASS_PROTOCOL, passes.answer)
             host.serve(HOP_PROTOCOL, relay.serve)
             await host.listen(list(listen))
-            await nursery.start(serve_ipv6, host)
-            task_status.started(host.list_addresses())
+            ipv6 = await nursery.start(serve_ipv6, host)
+            task_status.started([*host.list_addresses(), *ipv6])
             await trio.sleep_forever()
         finally:
             await host.close()

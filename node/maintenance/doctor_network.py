@@ -147,7 +147,7 @@ def _judge_reach(status: Status, relayed: int) -> Iterator[Finding]:
             "reachable",
             "warn" if "member" in status.roles else "ok",
             "peers cannot dial this node, and none relays for it: it has only outgoing"
-            " connections, and cannot reach other such nodes",
+            " connections, and reaches other such nodes only if the routers allow it",
             "have the router forward a port to this node: `econode up --open-port`, or by hand with"
             " [network] announce; or have peers that can be dialled set [relay] enabled",
         )

@@ -18,6 +18,7 @@ STALLED_SECONDS = 30.0
 DIALLING_MS = 15_000
 """For this long after a start or a change of members, missing connections are no alarm."""
 _NAMED_MAX = 4
+_NEW_ADDRESS = ". If a router has a new address, ask for a new line, and run `econode join LINE`"
 _WAY_OUT = (
     ". If the quorum is gone for good, agree with the other owners on a new network: one runs"
     " `econode successor found`, and the others `econode successor follow`"
@@ -133,6 +134,8 @@ def _find_missing_members(place: Place, now_ms: int) -> Problem | None:
             f" are not connected: {_name(absent)}"
         )
     way_out = _WAY_OUT if place.id == node.main_id else ""
+    if node.observed_address and not node.transport.reach.addresses:
+        way_out = _NEW_ADDRESS + way_out
     return Problem(
         "members-away",
         detail,

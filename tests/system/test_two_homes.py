@@ -68,11 +68,14 @@ def test_two_homes_meet_by_a_reply_and_again_after_restarts_and_a_move(tmp_path)
         homes.internet.set_connected("bob", True)
         homes.wait_link("ann", "bob", "direct")
 
-        homes.internet.renumber("bob")
-        homes.wait_link("ann", "bob", None)
-        reply = homes.type("bob", "join", line, "--stun")["reply"]
-        homes.type("ann", "invite", "accept", reply)
-        homes.wait_link("bob", "ann", "direct")
+        homes.run("ann", "up", "--stun")
+        for moved in ("bob", "ann"):
+            homes.wait_link("ann", "bob", "direct")
+            homes.internet.renumber(moved)
+            homes.wait_link("ann", "bob", None)
+            line = homes.type("ann", "invite")["line"]
+            homes.accept("ann", homes.type("bob", "join", line, "--stun")["reply"])
+        homes.wait_link("ann", "bob", "direct")
 
 
 @pytest.mark.full

@@ -9,6 +9,7 @@ from node.features.invitations.book import ID_DIGITS, InvitationBook, derive_key
 from node.features.invitations.schemas import Invitation, InvitationLine, InvitationOrder
 from node.features.machines.admission import Admission
 from node.features.machines.file import Terms
+from node.features.router.outside import OutsideWatch
 from node.features.seats.book import SeatBook
 from node.features.seats.gate import Gate
 from node.home.addresses import is_public, is_websocket
@@ -58,6 +59,7 @@ class InvitationService:
                 where="credits",
                 remedy="give more credits",
             )
+        await node.services[OutsideWatch].refresh()
         _list_contacts(node)  # fail before paying if the line would have no contact
         if wanted.member:
             node.services[Gate].check_may_admit()

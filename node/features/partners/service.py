@@ -45,6 +45,8 @@ class Partners:
             offered[node.key.public] = node.services[Offers].list_offered()
         else:  # unlike a listing, the ledger shows a seller's pause
             offered = dict(node.main.chain.state.offers())
+            listed = node.services[Listings].list_offers() if node.own_machines else {}
+            offered |= {key: listed[key] for key in node.own_machines & listed.keys()}
         for name, listings in shelf.list_others(afresh=True).items():
             for listing in listings:
                 models[listing.seller].append(name)

@@ -5,7 +5,7 @@ from statistics import median_low
 import trio
 
 from econode.runtime.function_call import CAPABILITY
-from identity.keys import compute_peer_id
+from identity.keys import compute_peer_id, parse_peer_id
 from node.features.calls.buyer import Buyer
 from node.features.calls.market import ABOVE_POSTED, UNREACHED, Market
 from node.features.calls.prepayments import require_tabs
@@ -23,6 +23,8 @@ from protocols.programs.messages import WARE
 
 _POLL_SECONDS = 0.005
 _CONNECTED_SECONDS = 2.0
+_RECONNECT_SECONDS = 20.0
+_AGAIN_SECONDS = 0.2
 
 
 class Bids:
@@ -58,6 +60,20 @@ class Bids:
         require_tabs(self._node.main, "commands can be paid")
         await self._buyer.look_at_market(is_known=WARE in self._buyer.markets)
         self._named = named
+        connected = set(filter(self._wire.can_reach, self._list_sellers()))
+        deadline = trio.current_time() + _RECONNECT_SECONDS
+        while True:
+            found = await self._ask_once(named)
+            # After a move or a sleep, it is this request that shows a link to be dead.
+            is_lost = any(
+                x.obstacle == UNREACHED and parse_peer_id(x.peer) in connected for x in found.bids
+            )
+            has_bid = any(not each.obstacle for each in found.bids)
+            if has_bid or not is_lost or trio.current_time() >= deadline:
+                return found
+            await trio.sleep(_AGAIN_SECONDS)
+
+    async def _ask_once(self, named: bytes | None) -> CommandBids:
         market = self.get_market()
         if market.is_asking:  # an earlier round still waits for absent sellers
             for seller in filter(self._wire.can_reach, market.invited):

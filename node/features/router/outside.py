@@ -29,14 +29,23 @@ class OutsideWatch:
         await self._ask_stun_if_due()  # the first invitation needs the answer
 
     async def run(self) -> None:
+        before = None
         while True:
             self._publish()
             await await_beat(LOOK_SECONDS)
-            if observed := await self._node.transport.observers.ask():
+            observed = await self._node.transport.observers.ask()
+            if observed is None:
+                await (self.refresh() if before else self._ask_stun_if_due())
+            elif observed != before:
                 self._outside = observed
                 self._failure = None
-            else:
-                await self._ask_stun_if_due()
+            before = observed
+
+    async def refresh(self) -> None:
+        """Ask a STUN server now, if the owner allows that: the address may have changed."""
+        self._stun_due_s = 0.0
+        await self._ask_stun_if_due()
+        self._publish()
 
     def describe(self) -> OutsideAddress | None:
         return None if self._outside is None else OutsideAddress(*self._outside)

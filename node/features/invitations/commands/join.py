@@ -297,7 +297,11 @@ def read_invitation(text: str) -> "Invitation":
     from node.problem import Problem
     from node.text.quantities import Unclear
     from protocols.invitation import InvalidInvitation, read_line
+    from protocols.rendezvous import REPLY_PREFIX
 
+    if text.strip().startswith(REPLY_PREFIX):
+        remedy = "the inviter runs `econode invite accept REPLY`"
+        raise Problem("invalid-invitation", "this is a reply to an invitation", remedy=remedy)
     try:
         invitation = read_line(text)
         for contact in invitation.contacts:

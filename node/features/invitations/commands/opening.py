@@ -39,7 +39,7 @@ StunOption = Annotated[
 _STUN_QUESTION = """
 Two homes can usually connect without an open port, if each knows its outside address.
   How:   the node asks {servers} (STUN).
-  When:  at its start, and while no partner tells it. To end it: econode up --no-stun
+  When:  at its start, for invitations, and while no partner tells it. To end it: up --no-stun
   Risk:  those servers see your public address. They carry none of your data.
 """
 _QUESTION = """

@@ -42,6 +42,7 @@ from node.features.invitations.commands.sharing import (
 )
 from node.features.invitations.commands.upgrading import offer_upgrade
 from node.features.invitations.commands.volunteering import VolunteerOption, settle_volunteering
+from node.features.router import WAYS_OUT
 from node.home.credits import POOL_FREE, POOL_INVITED
 from node.machine.local_time import tell_day
 
@@ -195,6 +196,7 @@ def _greet(home: "Home", sells: bool, as_json: bool) -> None:
             show(document | more | {"router": router}, True, list)
         elif made:
             _tell_invitation(made, document["address"], router.address if router else None)
+            _tell_obstacles(client)
             if client.members().seats_by_consent:
                 hint(SEAT_NOTICE, False)
         else:
@@ -233,6 +235,16 @@ def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
     return made
 
 
+def _tell_obstacles(client: "NodeClient") -> None:
+    """Say why the invitation may not work from another home."""
+    status = client.status()
+    for warning in status.warnings:
+        hint(f"warning: {warning}", False)
+    is_reached = status.relays or (status.router and status.router.address)
+    if status.outside and status.outside.nat == "changes-ports" and not is_reached:
+        hint(f"your router changes ports. If a partner cannot connect, {WAYS_OUT}", False)
+
+
 def _tell_invitation(made: "InvitationLine", address: str, outside: str | None) -> None:
     from node.home.addresses import describe_reach
     from protocols.invitation import read_line
@@ -243,12 +255,12 @@ def _tell_invitation(made: "InvitationLine", address: str, outside: str | None) 
         False,
     )
     typer.echo(f"\neconode join {made.line}\n")
+    listed = [each.address for each in read_line(made.line).contacts]
+    address = address if address in listed else listed[0]
     named = f"{address}, {describe_reach(address)}"
     if outside:
         named = f"{outside} for the internet, and {address} for your local network"
-    others = [
-        x.address for x in read_line(made.line).contacts if x.address not in (address, outside)
-    ]
+    others = [each for each in listed if each not in (address, outside)]
     if others:
         named += f", and also {', '.join(others)}"
     hint(f"it names {named}; to name another: econode up --address HOST:PORT", False)
