@@ -47,6 +47,10 @@ class Tab:
         """The cover and credit that are neither spent nor reserved for calls under way."""
         return self.left + self.credit - self._reserved_sum
 
+    @property
+    def reserved(self) -> int:
+        return self._reserved_sum
+
     def adopt(self, statement: bytes) -> None:
         """Continue from a total that this buyer signed earlier, unless it is lower than the current
         one. Raises InvalidBytes.
@@ -91,6 +95,12 @@ class Tab:
         self._reserved_sum += most
         return self._next
 
+    def resize(self, call: int, most: int) -> None:
+        """Change a call's reservation to `most`."""
+        self.drop(call)
+        self._reserved[call] = most
+        self._reserved_sum += most
+
     def drop(self, call: int) -> None:
         """Release a call's reservation."""
         self._reserved_sum -= self._reserved.pop(call, 0)
@@ -121,6 +131,14 @@ def check_charge(charge: Charge, rates: Rates, meter: ByteMeter, paid: int) -> N
     _check_not_twice(charge.charged, paid)
     if charge.price > max(0, rates.compute_price(inputs, run_ms) - charge.charged):
         raise InvalidSchema(f"it billed more than the price of {run_ms} ms")
+
+
+def check_answer_charge(charge: Charge, rates: Rates, meter: ByteMeter, paid: int) -> None:
+    """Raise InvalidBytes if a charge bills more of a model's output than has arrived."""
+    _check_not_twice(charge.charged, paid)
+    outputs = meter.limit(0, meter.outputs_max)[1]
+    if paid + charge.price > rates.per_output * outputs:
+        raise InvalidSchema(f"it billed more than the price of {outputs} tokens")
 
 
 def _check_not_twice(charged: int, paid: int) -> None:

@@ -10,6 +10,8 @@ OUTPUT_TOKENS_MIN = 16
 """The output limit is never set below this."""
 SHORTFALL_TOKENS_MAX = 32_768
 """The most unpaid tokens that a seller forgives one buyer."""
+_AHEAD_TOKENS_MIN = 1_024
+_AHEAD_TOKENS_MAX = 4_096
 _FORGIVEN_PARTS = 10
 _BUYERS_MAX = 4_096
 
@@ -39,6 +41,21 @@ def fit_limits(meter: TokenMeter, rates: Rates, context: int, budget: int) -> Li
     inputs = _raise(least.inputs, inputs_max, spare - for_outputs, rates.per_input)
     spare -= rates.per_input * (inputs - least.inputs)
     return Limits(inputs, _raise(least.outputs, outputs_max, spare, rates.per_output))
+
+
+def plan_ahead(outputs: int, outputs_max: int) -> int:
+    """The further tokens that the ceiling of an answer with `outputs` so far should pay for."""
+    ahead = min(max(_AHEAD_TOKENS_MIN, outputs), _AHEAD_TOKENS_MAX)
+    return max(0, min(ahead, outputs_max - outputs))
+
+
+def plan_growth(meter: TokenMeter, rates: Rates, context: int, budget: int) -> tuple[Limits, int]:
+    """The limits and the first ceiling of an answer whose payment grows. The limits hold all that
+    the request allows. The ceiling pays for the likely input and the beginning of the output."""
+    limits = Limits(meter.bound_inputs(context), meter.asked.bound_outputs())
+    least = find_least(meter, context)
+    wanted = rates.compute_price(least.inputs, plan_ahead(0, limits.outputs))
+    return limits, max(min(wanted, budget), rates.compute_price(least.inputs, least.outputs))
 
 
 def _raise(least: int, most: int, spare: int, rate: int) -> int:

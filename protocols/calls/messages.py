@@ -93,6 +93,7 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     rate for time applies to each core that a call reserves. With `keeps_runs`, calls outlive their
     session. `account_max` is the highest total on account up to which it begins new work now.
     A quote with `load` is sent again whenever that changes, for WATCH_MS after the last `Ask`.
+    With `grows`, a call of this model may have a `ceiling`.
     """
 
     capability: Digest
@@ -107,6 +108,7 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     keeps_runs: bool | msgspec.UnsetType = msgspec.UNSET
     account_max: U63 | msgspec.UnsetType = msgspec.UNSET
     load: ModelLoad | msgspec.UnsetType = msgspec.UNSET
+    grows: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class WantedRun(msgspec.Struct, frozen=True, array_like=True):
@@ -167,6 +169,9 @@ class Call(msgspec.Struct, frozen=True, tag="call-input"):
 
     A run that is paid by time may outlast the allowance in its input. It is frozen at `ceiling_ms`,
     which the buyer can raise, and fails at `limit_ms`.
+
+    A model's answer with a `ceiling` costs at most that amount. The buyer raises it on request, and
+    expects to be able to go up to `budget`.
     """
 
     session: U63
@@ -179,13 +184,16 @@ class Call(msgspec.Struct, frozen=True, tag="call-input"):
     run: RunId | msgspec.UnsetType = msgspec.UNSET
     ceiling_ms: U63 | msgspec.UnsetType = msgspec.UNSET
     limit_ms: U63 | msgspec.UnsetType = msgspec.UNSET
+    ceiling: U63 | msgspec.UnsetType = msgspec.UNSET
+    budget: U63 | msgspec.UnsetType = msgspec.UNSET
 
 
 class Follow(msgspec.Struct, frozen=True, tag="call-follow"):
     """Continues a run as `call` in this session, or raises its ceiling.
 
     The first `offset` in a session asks for the output from that byte on. Only a run that is
-    `cancelled` when it is continued can get a lower ceiling.
+    `cancelled` when it is continued can get a lower ceiling. `ceiling` is that of a model's answer;
+    if it is `final`, it will not rise again.
     """
 
     session: U63
@@ -194,6 +202,8 @@ class Follow(msgspec.Struct, frozen=True, tag="call-follow"):
     offset: U63 | None
     ceiling_ms: U63
     cancelled: bool
+    ceiling: U63 | msgspec.UnsetType = msgspec.UNSET
+    final: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class Release(msgspec.Struct, frozen=True, tag="call-release"):
@@ -227,7 +237,10 @@ class Output(msgspec.Struct, frozen=True, tag="call-output"):
 
 class Charge(msgspec.Struct, frozen=True, tag="call-charge"):
     """Bills a run's time so far: `price` is due now, and `charged` was billed before. If the run
-    has `ended`, its result waits, and costs nothing more."""
+    has `ended`, its result waits, and costs nothing more.
+
+    For a model's answer it bills output that was streamed, and asks for the ceiling `wanted`.
+    """
 
     session: U63
     call: U63
@@ -237,6 +250,7 @@ class Charge(msgspec.Struct, frozen=True, tag="call-charge"):
     on_account: bool
     frozen: Frozen | None
     ended: bool = False
+    wanted: U63 | msgspec.UnsetType = msgspec.UNSET
 
 
 class Bill(msgspec.Struct, frozen=True, tag="call-bill"):

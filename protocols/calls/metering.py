@@ -22,7 +22,9 @@ TEMPLATE_TOKENS = 64
 FRAME_TOKENS = 16
 """The tokens without text that are allowed around each answer (a "choice") or tool call."""
 OUTPUT_TOKENS_USUAL = 8_192
-"""The most output tokens that are billed for one answer if the request names no limit."""
+"""The most output tokens that are billed for one answer if the request names no limit, and the
+call has no ceiling."""
+OUTPUT_TOKENS_MAX = 1 << 24
 PICTURE_TOKENS = 16_384
 """The most tokens that one picture is billed as, however large its file is."""
 PICTURE = re.compile(rb'"url": ?"data:image\\?/[a-z]{1,16};base64,[A-Za-z0-9+/=\\]*+"')
@@ -49,7 +51,7 @@ _NULL = msgspec.Raw(b"null")
 """The default of fields that earlier releases ignore. Such fields are kept as raw JSON, so that no
 value which those releases accept is rejected here.
 """
-_Limit = Annotated[int, msgspec.Meta(ge=-1, le=1 << 24)] | None
+_Limit = Annotated[int, msgspec.Meta(ge=-1, le=OUTPUT_TOKENS_MAX)] | None
 
 
 def compute_model_id(name: str) -> bytes:
@@ -70,6 +72,8 @@ class ByteMeter:
     is_timed = False
     """Whether the call is paid for its time, and so is billed even if cancelled before any
     output."""
+    is_streamed = False
+    """Whether the output is a model's stream of events."""
     has_limits = False
     """Whether the buyer named `Limits`. Only such buyers understand discounts and usage reports."""
 
@@ -77,8 +81,9 @@ class ByteMeter:
         self.inputs_max, self.outputs_max = len(data), BODY_BYTES_MAX
         self.outputs_seen = self.size = 0
 
-    def narrow(self, limits: Limits) -> None:
-        """Lower the bounds to the buyer's limits. Raises InvalidSchema."""
+    def narrow(self, limits: Limits, *, grows: bool = False) -> None:
+        """Lower the bounds to the buyer's limits. An answer that `grows` has a ceiling on its price
+        in place of the usual bound on output. Raises InvalidSchema."""
         raise InvalidSchema("expected limits only in a call of a model")
 
     def feed(self, piece: bytes) -> list[bytes]:
@@ -122,6 +127,10 @@ class Asked(msgspec.Struct, frozen=True):
     def get_limit(self) -> int | None:
         """The request's limit on the output tokens of one answer; None if it names none."""
         return max(self.max_tokens or 0, self.max_completion_tokens or 0, 0) or None
+
+    def bound_outputs(self) -> int:
+        """The most output tokens that the request itself allows, over all its answers."""
+        return self.count_choices() * (self.get_limit() or OUTPUT_TOKENS_MAX)
 
 
 class _Ranked(msgspec.Struct, frozen=True):
@@ -233,7 +242,9 @@ class TokenMeter(ByteMeter):
             most = min(most, context * self.asked.count_prompts())
         return min(most, self.inputs_possible)
 
-    def narrow(self, limits: Limits) -> None:
+    def narrow(self, limits: Limits, *, grows: bool = False) -> None:
+        if grows and self.outputs_max:
+            self.outputs_max = self.asked.bound_outputs()
         if self.outputs_max and limits.outputs < self.asked.count_choices():
             raise InvalidSchema("expected a limit of at least one token for each choice")
         self.inputs_max = min(self.inputs_max, limits.inputs)

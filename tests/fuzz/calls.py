@@ -54,6 +54,8 @@ def make_messages():
         messages.Ready(1, b"total", (messages.KnownRun(bytes(16), None),)),
         messages.Follow(1, 2, bytes(16), 3, 4, False),
         messages.Charge(1, 2, 3, 4, 5, True, "pause"),
+        messages.Follow(1, 2, bytes(16), 3, 0, False, 5, True),
+        messages.Charge(1, 2, 0, 4, 5, False, "ceiling", wanted=6),
         messages.Release(1, (bytes(16),)),
         messages.Bill(1, 2, 3, 4, 5, b"{}"),
         messages.Fail(1, 2, "rejected", "no", "KeyError"),

@@ -15,6 +15,7 @@ from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from protocols.calls import messages
 from protocols.calls.accounts import ACCOUNT_TAB
+from protocols.calls.metering import BYTES_PER_TOKEN
 from protocols.calls.rates import MICRO
 from protocols.calls.selling import Billed, Debtors, Till
 from protocols.calls.tabs import Terms
@@ -98,7 +99,7 @@ class Billing:
         return self._debts.count_credit(buyer, others)
 
     def admit(self, run: SoldRun, most: int) -> bool:
-        """Reserve `most` for a new run, if the buyer can pay that beside its other runs."""
+        """Reserve `most` more for a run, if the buyer can pay that beside its other runs."""
         customer = run.customer
         lacking = customer.reserved + most - self._count_unbilled_cover(customer)
         if lacking > 0:
@@ -108,9 +109,13 @@ class Billing:
                 lacking += account.billed - account.amount
             if lacking > self.count_credit(customer.buyer):
                 return False
-        run.reserved = most
+        run.reserved += most
         customer.reserved += most
         return True
+
+    def extend(self, run: SoldRun, more: int) -> bool:
+        """Reserve `more` for an answer under way, if its buyer has signed all its charges."""
+        return not run.scope.cancel_called and run.paid >= run.billed and self.admit(run, more)
 
     def list_unfunded(self, customer: Customer, running: list[SoldRun]) -> list[SoldRun]:
         """Those of a customer's running runs for which neither cover nor credit is left."""
@@ -158,6 +163,30 @@ class Billing:
         charge = messages.Charge(*ids, run_ms, charged, price, on_account, run.frozen, has_ended)
         self._wire.send(run.customer.buyer, charge)
 
+    def charge_answer(self, run: SoldRun) -> None:
+        """Ask for a higher ceiling for a model's answer if that is due, and bill the output that
+        was streamed. The input waits for the last bill, when its cached part is known."""
+        follower = run.follower
+        ceiling = run.ceiling
+        if not (ceiling and ceiling.has_asked and follower and run.work) or run.failed:
+            return
+        frozen: messages.Frozen | None = "ceiling" if ceiling.is_frozen else None
+        is_known = (follower.wanted, follower.frozen) == (ceiling.wanted, frozen)
+        if is_known or follower.offset != run.output_bytes:
+            return
+        # Until its end, a stream is counted in events, and a server may send several for a token.
+        outputs = min(run.count_units()[1], run.work.meter.outputs_seen // BYTES_PER_TOKEN)
+        total = max(run.billed, min(run.rates.per_output * outputs, ceiling.amount))
+        charged = follower.charged
+        price = self._limit(run, follower, total - charged) if run.work.meter.is_streamed else 0
+        on_account = bool(price) and self._enter(run, follower, price, is_last=False)
+        follower.wanted = ceiling.wanted
+        follower.frozen = frozen
+        ids = follower.session.number, follower.call
+        wanted = min(ceiling.wanted, (1 << 63) - 1)
+        charge = messages.Charge(*ids, 0, charged, price, on_account, frozen, wanted=wanted)
+        self._wire.send(run.customer.buyer, charge)
+
     def send_bill(self, run: SoldRun, follower: Follower) -> None:
         due = max(0, run.compute_price() - follower.charged)
         price = self._limit(run, follower, due) if follower.session.keeps_runs else due
@@ -200,7 +229,7 @@ class Billing:
             till = follower.session.account or till
         assert till is not None
         till.bill(run.id, price, is_last=is_last)
-        customer.release(run)
+        customer.release(run, price if run.ceiling and not is_last else None)
         follower.charged += price
         run.billed = max(run.billed, follower.charged)
         if till is customer.till:

@@ -13,9 +13,10 @@ import trio
 
 from econode.formats.direct_packs import Head, encode_input
 from identity.keys import compute_peer_id
+from node.features.calls.bought_ceilings import BoughtCeilings
 from node.features.calls.deals import Deals
 from node.features.calls.debts import Debts
-from node.features.calls.exchanges import BoughtRun, Deal, Exchange, Unpaid
+from node.features.calls.exchanges import BoughtCeiling, BoughtRun, Deal, Exchange, Unpaid
 from node.features.calls.kept_results import KEPT_MS
 from node.features.calls.payer import Payer
 from node.features.calls.prepayments import Prepayments
@@ -60,6 +61,7 @@ class BoughtRuns:
         self._node = node
         self._deals = deals
         self._prepayments = prepayments
+        self._ceilings = BoughtCeilings(node, deals, prepayments)
         self._wire = node.services[Wire]
         self._received: list[BoughtRun] = []
         self._received_bytes = 0
@@ -81,6 +83,14 @@ class BoughtRuns:
     def make_payer(self, asker: Asker | None, job: Job | None, seller: bytes) -> Payer:
         services = self._node.services
         return Payer(services[Spending], services[Jobs], asker, job, compute_peer_id(seller))
+
+    def make_ceiling(
+        self, asker: Asker | None, seller: bytes, reserved: int, budget: int
+    ) -> BoughtCeiling:
+        """The first ceiling of an answer, which is `reserved` from its token already."""
+        payer = self.make_payer(asker, None, seller)
+        payer.held = reserved
+        return BoughtCeiling(payer, reserved, budget)
 
     def list_exchanges(self) -> list[Exchange]:
         return [each for deal in self._deals.all.values() for each in deal.exchanges.values()]
@@ -192,6 +202,7 @@ class BoughtRuns:
             for exchange in list(deal.exchanges.values()):
                 if exchange.end is None:
                     self._watch_stall(deal, exchange)
+                    self._ceilings.raise_if_wanted(deal, exchange)
             self._keep_covered(deal)
         live = [x for x in self.list_exchanges() if x.run and x.cancelled_at is None]
         running = [x for x in live if x.run and not x.run.has_ended]

@@ -24,7 +24,7 @@ from identity.keys import compute_peer_id
 from node.features.calls.bought_runs import BoughtRuns
 from node.features.calls.deals import IDLE_SECONDS, PING_SECONDS, Deals
 from node.features.calls.debts import Debts
-from node.features.calls.exchanges import BoughtRun, Deal, Exchange, Paid, Unpaid
+from node.features.calls.exchanges import BoughtCeiling, BoughtRun, Deal, Exchange, Paid, Unpaid
 from node.features.calls.market import FRESH_SECONDS, UNREACHED, Market, Scout
 from node.features.calls.payer import Payer
 from node.features.calls.prepayments import ORDER_SECONDS_MAX, Prepayments, require_tabs
@@ -38,7 +38,7 @@ from node.problem import Problem
 from node.service_set import Sample
 from protocols.bounded import put_newest
 from protocols.calls import messages, routing
-from protocols.calls.limits import OUTPUT_TOKENS_MIN, fit_limits
+from protocols.calls.limits import OUTPUT_TOKENS_MIN, fit_limits, plan_growth
 from protocols.calls.metering import ByteMeter, Limits, TokenMeter
 from protocols.calls.rates import MICRO, Rates, compute_most, round_up
 from protocols.calls.routing import Record
@@ -126,6 +126,8 @@ class _Search:
     """By seller: the token limits with which the call was last priced, and which are sent
     with it.
     """
+    budgets: dict[bytes, int] = field(default_factory=dict)
+    """By seller at which the payment would grow with the answer: the most that could be spent."""
     overdue: set[bytes] = field(default_factory=set)
     """The sellers that were silent for longer than the order allows. If one of them still sends a
     bill, that does not count as a success in its record.
@@ -150,12 +152,21 @@ class _Search:
 
     def price(self, record: Record, rates: Rates, budget: int) -> int:
         """The most that the call may cost at a seller. If the seller accepts token limits, they are
-        chosen to keep the price within `budget` where possible."""
+        chosen to keep the price within `budget` where possible. If the payment can grow there, this
+        is only the first ceiling."""
+        self.budgets.pop(record.seller, None)
         self.limits[record.seller] = None
         if record.context is None or not isinstance(self.meter, TokenMeter):
             return compute_most(rates, self.meter)
         limits = self.limits[record.seller] = fit_limits(self.meter, rates, record.context, budget)
-        return rates.compute_price(limits.inputs, limits.outputs)
+        most = rates.compute_price(limits.inputs, limits.outputs)
+        grows = record.quote and record.quote.grows and self.meter.outputs_max
+        if grows and most <= (self.second_price_max or most):
+            self.budgets[record.seller] = budget
+            self.limits[record.seller], most = plan_growth(
+                self.meter, rates, record.context, budget
+            )
+        return most
 
     def compare(self, priced: list[tuple[Record, int]]) -> list[tuple[Record, int]]:
         """Price the call again at each seller, without token limits, to compare the sellers. With
@@ -302,7 +313,8 @@ class Buyer:
                 continue
             if has_delivered:
                 detail = f"the seller failed in the middle of its answer: {end.detail}"
-                remedy = "nothing was paid for it; send the request again"
+                paid = f"{exchange.paid / MICRO} credits were" if exchange.paid else "nothing was"
+                remedy = f"{paid} paid for it; send the request again"
                 raise Problem("seller-failed", detail, where=seller, remedy=remedy, status=502)
             search.tries[record.seller] += 1 if end.may_repeat and not exchange.paid else 2
             record.note = end.detail
@@ -367,21 +379,25 @@ class Buyer:
         order = search.order
         assert record.rates is not None
         run = order.run if deal.keeps_runs else None
+        ceiling = None
+        if (budget := search.budgets.get(record.seller)) is not None:
+            ceiling = self.runs.make_ceiling(search.asker, record.seller, most, budget)
         exchange = Exchange(
             run.id if run else secrets.token_bytes(messages.RUN_ID_BYTES),
             record.seller,
             order.capability,
             order.make_meter(order.data),
             record.rates.scale_to_cores(order.cores),
-            on_end=partial(self._note_end, search, record, most),
+            on_end=partial(self._note_end, search, record, ceiling or most),
             data=order.data,
             limits=search.limits[record.seller],
             run=run,
             payer=order.payer,
+            ceiling=ceiling,
             on_notice=order.on_notice,
         )
         if exchange.limits is not None:
-            exchange.meter.narrow(exchange.limits)
+            exchange.meter.narrow(exchange.limits, grows=ceiling is not None)
         if run is not None:
             run.rates = exchange.rates
             exchange.meter.outputs_max = run.ceiling_ms
@@ -450,10 +466,14 @@ class Buyer:
                 is_announced = True
                 await deliver(pieces)
 
-    def _note_end(self, search: _Search, record: Record, most: int, end: Paid | Unpaid) -> None:
+    def _note_end(
+        self, search: _Search, record: Record, most: int | BoughtCeiling, end: Paid | Unpaid
+    ) -> None:
         record.under_way -= 1
         price = end.price if isinstance(end, Paid) else 0
-        if (payer := search.order.payer) is None:
+        if isinstance(most, BoughtCeiling):
+            most.payer.release()
+        elif (payer := search.order.payer) is None:
             self._spending.settle(search.asker, most, price)
         elif search.order.run is not None and search.order.run.is_cancelled:
             payer.release()  # the caller may have left long ago
@@ -528,7 +548,8 @@ class Buyer:
             record = search.order.choose(search.compare(others), now_ms, familiar)
         if record is None:
             return None
-        if not (search.order.payer or self._spending.reserve(search.asker, prices[record.seller])):
+        reserve = partial(self._spending.reserve, grows=record.seller in search.budgets)
+        if not (search.order.payer or reserve(search.asker, prices[record.seller])):
             return None
         deal, most, search.uncovered_since = (
             self.deals.all[record.seller],

@@ -6,6 +6,7 @@ by signing a new total. An exchange is one call; if its session breaks, the next
 
 import logging
 import secrets
+from collections.abc import Callable
 from typing import Literal
 
 import trio
@@ -14,7 +15,7 @@ from msgspec import UNSET
 from identity.errors import InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id
 from node.features.calls.debts import Debts
-from node.features.calls.exchanges import BoughtRun, Deal, Exchange, Paid, Unpaid
+from node.features.calls.exchanges import BoughtCeiling, BoughtRun, Deal, Exchange, Paid, Unpaid
 from node.features.calls.market import Market, make_plain
 from node.features.calls.record_file import RecordFile
 from node.features.calls.totals import Totals
@@ -25,7 +26,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from protocols.calls import messages
 from protocols.calls.accounts import ACCOUNT_TAB
-from protocols.calls.buying import Tab, check_bill, check_charge
+from protocols.calls.buying import Tab, check_answer_charge, check_bill, check_charge
 from protocols.calls.timed import TimeMeter
 
 logger = logging.getLogger("econode.calls")
@@ -63,6 +64,8 @@ class Deals:
         """By seller that works on account now: the highest total that it has quoted."""
         self._held_bytes = self.spent = 0
         self.nursery: trio.Nursery | None = None
+        self.on_wanted: Callable[[Deal, Exchange], None] = lambda *_: None
+        """Receives each answer whose seller has asked for a higher ceiling."""
 
     def get(self, seller: bytes) -> Deal:
         """Return the deal with a seller, creating it if needed. Its cover is updated from the
@@ -295,6 +298,8 @@ class Deals:
                 run=exchange.id if deal.keeps_runs else UNSET,
                 ceiling_ms=run.ceiling_ms if run else UNSET,
                 limit_ms=run.limit_ms if run else UNSET,
+                ceiling=exchange.ceiling.amount if exchange.ceiling else UNSET,
+                budget=exchange.ceiling.budget if exchange.ceiling else UNSET,
             )
             self._wire.send(deal.seller, call)
 
@@ -308,6 +313,8 @@ class Deals:
                 offset=exchange.meter.size if exchange.wants_output else None,
                 ceiling_ms=exchange.run.ceiling_ms if exchange.run else 0,
                 cancelled=exchange.cancelled_at is not None,
+                ceiling=exchange.ceiling.amount if exchange.ceiling else UNSET,
+                final=bool(exchange.ceiling and exchange.ceiling.refusal) or UNSET,
             )
             self._wire.send(deal.seller, follow)
 
@@ -321,6 +328,8 @@ class Deals:
                 exchange.news.set()
             case messages.Output():
                 self._take_output(deal, exchange, message.data)
+            case messages.Charge() if exchange.ceiling is not None:
+                self._take_answer_charge(deal, exchange, exchange.ceiling, message)
             case messages.Charge():
                 self._take_charge(deal, exchange, message)
             case messages.Bill():
@@ -363,6 +372,19 @@ class Deals:
             self.runs.put(exchange.run)
             exchange.payer.release()
 
+    def _take_answer_charge(
+        self, deal: Deal, exchange: Exchange, ceiling: BoughtCeiling, charge: messages.Charge
+    ) -> None:
+        check_answer_charge(charge, exchange.rates, exchange.meter, ceiling.paid)
+        ceiling.wanted = charge.wanted or 0
+        is_frozen = charge.frozen is not None and ceiling.wanted > ceiling.amount
+        ceiling.frozen_at = trio.current_time() if is_frozen else None
+        if charge.price:
+            self._count_payment(exchange, charge.price, 0)
+            deal.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
+            self._wire.send(deal.seller, self._sign(deal, charge, charge.price, calls=0))
+        self.on_wanted(deal, exchange)
+
     def _take_bill(self, deal: Deal, exchange: Exchange, bill: messages.Bill) -> None:
         if exchange.cancelled_at is None and not exchange.meter.is_answer:
             raise InvalidSchema("it billed a call without an answer")
@@ -371,7 +393,9 @@ class Deals:
         run_ms = bill.outputs if exchange.meter.is_timed else 0
         self._count_payment(exchange, due, run_ms)
         pay = self._sign(deal, bill, due, calls=1)
-        self.end(deal, exchange, Paid(price, bill.inputs, bill.outputs, bill.report or b""))
+        refusal = exchange.ceiling.refusal if exchange.ceiling else ""
+        paid = Paid(price, bill.inputs, bill.outputs, bill.report or b"", refusal)
+        self.end(deal, exchange, paid)
         self._wire.send(deal.seller, pay)
         if exchange.run is not None and exchange.cancelled_at is not None:
             self.release(deal, [exchange.id])
@@ -381,6 +405,11 @@ class Deals:
 
     def _count_payment(self, exchange: Exchange, price: int, run_ms: int) -> None:
         """Record a payment before it is signed, so that no crash can cause a second one."""
+        if (ceiling := exchange.ceiling) is not None:
+            if ceiling.paid + price > ceiling.amount:
+                raise InvalidSchema(f"it billed more than the ceiling of {ceiling.amount}")
+            ceiling.paid += price
+            ceiling.payer.pay(price, 0)
         new_ms = run_ms
         if (run := exchange.run) is not None:
             new_ms = max(0, run_ms - run.paid_ms)
@@ -403,8 +432,9 @@ class Deals:
         self.remove(deal, exchange, end)
         run = exchange.run
         if isinstance(end, Unpaid):
-            if run is not None and run.paid:
-                self._wire.on_billed(deal.tab.terms.buyer, deal.seller, run.paid_ms, run.paid)
+            if exchange.paid:
+                run_ms = run.paid_ms if run else 0
+                self._wire.on_billed(deal.tab.terms.buyer, deal.seller, run_ms, exchange.paid)
             self.release(deal, [exchange.id])
         elif run is not None:
             deal.delivered[run.id] = run

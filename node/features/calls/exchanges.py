@@ -25,6 +25,8 @@ class Paid:
     inputs: int
     outputs: int
     report: bytes = b""
+    refusal: str = ""
+    """Why this node refused to raise the answer's ceiling, if it did."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +70,22 @@ class BoughtRun(msgspec.Struct, array_like=True):
 
 
 @dataclass(slots=True, eq=False)
+class BoughtCeiling:
+    """The most that a model's answer may cost so far: `amount`, which the seller asks to have
+    raised to `wanted`. `budget` is what could be spent when the call began."""
+
+    payer: Payer
+    amount: int
+    budget: int
+    wanted: int = 0
+    paid: int = 0
+    frozen_at: float | None = None
+    """Since when the answer has stood still for want of a higher ceiling."""
+    refusal: str = ""
+    """Why the ceiling will not rise again; empty while it may."""
+
+
+@dataclass(slots=True, eq=False)
 class Exchange:
     """One call at one seller. It lasts until the seller ends it, even if the caller has left."""
 
@@ -82,6 +100,7 @@ class Exchange:
     limits: Limits | None = None
     run: BoughtRun | None = None
     payer: Payer | None = None
+    ceiling: BoughtCeiling | None = None
     may_move: Callable[[], bool] = lambda: False
     """Whether the call could begin anew at another seller now."""
     on_notice: Callable[[str], None] = lambda _: None
@@ -111,7 +130,8 @@ class Exchange:
 
     @property
     def paid(self) -> int:
-        return self.run.paid if self.run else 0
+        record = self.run or self.ceiling
+        return record.paid if record else 0
 
 
 @dataclass(slots=True, eq=False)

@@ -80,7 +80,7 @@ class Prepayments:
         """Prepay in the background, if that is due before a call that may cost `most`. Returns the
         reason if the call lacks cover and cannot get it."""
         seller, (lacking, wanted) = tab.terms.seller, tab.plan_prepayment(most)
-        demand = self.demands.get(seller)
+        demand = self._find_demand(tab, most)
         is_short = demand is not None and demand.held > tab.left
         if not wanted and not is_short:
             return None
@@ -100,6 +100,20 @@ class Prepayments:
             self._payments[seller] = _Payment(credits)
             nursery.start_soon(self._pay, seller)
         return None
+
+    def _find_demand(self, tab: Tab, most: int) -> Demand | None:
+        """The demand of a seller's packs, or that of its answers with a ceiling and one more call,
+        whichever is higher. Each such answer counts as a slot."""
+        seller = tab.terms.seller
+        packs = self.demands.get(seller)
+        held = tab.reserved + most
+        if not tab.has_answered or held <= max(tab.left, packs.held if packs else 0):
+            return packs
+        deals = self._deals.all.values()
+        sellers = [x.seller for deal in deals for x in deal.exchanges.values() if x.ceiling]
+        if seller not in sellers:
+            return packs
+        return Demand(sellers.count(seller) + 1, len(sellers) + 1, held)
 
     def find_reach(self, tab: Tab, demand: Demand) -> int:
         """The most unspent credits to which a tab may be filled for packs.

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 import trio
 
 from crdt.facts.tasks import FileRef
+from node.features.calls.sold_ceiling import SoldCeiling
 from node.features.calls.wares import CallFailed, Work
 from protocols.calls.messages import Frozen
 from protocols.calls.metering import Limits
@@ -43,6 +44,7 @@ class Follower:
     charged: int = 0
     charged_ms: int = 0
     frozen: Frozen | None = None
+    wanted: int = 0
     knows_end: bool = False
     has_ending: bool = False
 
@@ -58,6 +60,7 @@ class SoldRun:
     is_timed: bool = False
     ceiling_ms: int = 0
     limit_ms: int = 0
+    ceiling: SoldCeiling | None = None
     follower: Follower | None = None
     left_at: float = 0.0
     """When the run last lost its follower."""
@@ -138,6 +141,8 @@ class Customer:
     waiting_bytes: int = 0
     """The size of its unfetched results that could not be stored, as last computed."""
 
-    def release(self, run: SoldRun) -> None:
-        self.reserved -= run.reserved
-        run.reserved = 0
+    def release(self, run: SoldRun, amount: int | None = None) -> None:
+        """Release a run's reservation, or at most `amount` of it."""
+        released = run.reserved if amount is None else min(amount, run.reserved)
+        self.reserved -= released
+        run.reserved -= released

@@ -18,6 +18,7 @@ from node.features.calls.billing import UNSIGNED_MS_MAX, Billing
 from node.features.calls.debts import Debts
 from node.features.calls.load_reports import LoadReports
 from node.features.calls.sales import Customer, Follower, Session, SoldRun
+from node.features.calls.sold_ceiling import SoldCeiling
 from node.features.calls.sold_runs import SoldRuns
 from node.features.calls.totals import Totals
 from node.features.calls.wares import CallFailed, Ware, Wares
@@ -258,6 +259,7 @@ class Seller:
             keeps_runs=True,
             account_max=account_max or UNSET,
             load=UNSET if model is None else model.describe_load(buyer),
+            grows=model is not None or UNSET,
         )
 
     # --- sessions -----------------------------------------------------------------------------
@@ -367,6 +369,8 @@ class Seller:
         elif run.follower.offset is None:
             run.follower.offset = follow.offset
         run.ceiling_ms = max(run.ceiling_ms, follow.ceiling_ms)
+        if run.ceiling is not None:
+            run.ceiling.take_offer(follow.ceiling or 0, is_final=bool(follow.final))
         if follow.cancelled:
             self._runs.cancel(run)
         self._runs.resume(run)
@@ -406,6 +410,8 @@ class Seller:
             ceiling_ms=call.ceiling_ms or 0,
             limit_ms=call.limit_ms or 0,
         )
+        if call.ceiling is not UNSET and run.limits and run.is_durable:
+            run.ceiling = SoldCeiling(call.ceiling, call.budget or 0)
         customer.runs[run.id] = run
         self._runs.attach(run, Follower(session, call.call, 0))
         return run
@@ -440,7 +446,7 @@ class Seller:
         try:
             meter = ware.make_meter(data)
             if run.limits is not None:
-                meter.narrow(run.limits)
+                meter.narrow(run.limits, grows=run.ceiling is not None)
         except InvalidBytes as error:
             self._runs.fail(run, CallFailed("rejected", str(error)))
             return

@@ -63,6 +63,11 @@ class SoldRuns:
             work.is_paid = partial(_is_paid, run, work)
         if meter.has_limits:
             work.announce = partial(self._announce, run)
+        if run.ceiling is not None:
+            most = run.ceiling.amount
+            work.ceiling = run.ceiling
+            run.ceiling.on_request = partial(self.resume, run)
+            run.ceiling.reserve = partial(self._billing.extend, run)
         self.nursery.start_soon(self._work, run, work, ware, most)
 
     async def _work(self, run: SoldRun, work: Work, ware: Ware, most: int) -> None:
@@ -70,6 +75,8 @@ class SoldRuns:
             try:
                 await self._admit(run, most)
                 await ware.run(work)
+                if run.ceiling is not None:  # servers count the input only at the end
+                    await run.ceiling.reach(run.compute_price() - work.discount)
             except CallFailed as error:
                 run.failed = run.failed or error
         if run.scope.cancel_called and not work.has_begun:
@@ -79,6 +86,9 @@ class SoldRuns:
         if work.meter.has_limits:  # other buyers always sign for the full price
             run.discount = work.discount
             run.report = work.report
+        if run.ceiling is not None and (excess := run.compute_price() - run.ceiling.amount) > 0:
+            run.discount += excess
+            run.ceiling.on_excess(excess)
         self._end(run)
         await self._send(run)
 
@@ -192,6 +202,7 @@ class SoldRuns:
             run.failed = CallFailed("failed", "its disk has lost the result")
         finally:
             run.is_sending = False
+        self._billing.charge_answer(run)
         self._send_ending(run)
 
     def _send_piece(self, run: SoldRun) -> None:

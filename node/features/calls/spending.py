@@ -78,9 +78,10 @@ class Spending:
         assert asker is not None
         asker.book.reserve(asker.grant, round_up(most))
 
-    def reserve(self, asker: Asker | None, most: int) -> bool:
+    def reserve(self, asker: Asker | None, most: int, *, grows: bool = False) -> bool:
         """Reserve `most`, the highest possible price of a call, from the token's limit. The caller
-        has checked it against `find_left`.
+        has checked it against `find_left`. A call whose price `grows` leaves a quarter of the limit
+        to the growth of those under way.
 
         Returns False if the token's other calls must end first. Raises Problem if the token has
         expired or was revoked.
@@ -88,6 +89,8 @@ class Spending:
         if asker is None:
             return True
         purse, left = self._get(asker), self.find_left(asker)
+        if left is not None and grows and most:
+            left -= left // 4
         if left is not None and purse.held and purse.held + most > left:
             return False
         credits = purse.count_credits(purse.held + most) - purse.reserved

@@ -15,6 +15,7 @@ from crdt.facts.tasks import FileRef
 from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
+from node.features.calls.sold_ceiling import SoldCeiling
 from node.machine.turn import Turn
 from node.native.promise import NAME as NATIVE
 from node.place import NodeContext
@@ -63,6 +64,8 @@ class Work:
     """The stored files that the output names. They are kept as long as the output."""
     announce: Callable[[], Awaitable[None]] | None = None
     """Tells the buyer that a model's server has accepted the call."""
+    ceiling: SoldCeiling | None = None
+    """If set, a model's answer may go on only while this allows its price."""
     discount: int = 0
     """The millionths of a credit that are taken off the price."""
     report: bytes = b""

@@ -7,7 +7,7 @@ from node.features.models.answers import frame_named
 from node.features.models.errors import wrap_for_anthropic
 from node.features.models.nesting import Json
 from node.features.models.parts import Part, Parts, Step, make_id
-from node.features.models.usage import read_cached, read_report
+from node.features.models.usage import read_additions, read_cached, read_report
 
 _REASONS = {"length": "max_tokens", "content_filter": "refusal"}
 _DELTAS = {
@@ -94,6 +94,5 @@ def _count(receipt: Receipt) -> Json:
         "cache_creation_input_tokens": 0,
         "cache_read_input_tokens": cached,
         "output_tokens": usage["completion_tokens"],
-        "cost": usage["cost"],
-        "seller": usage["seller"],
+        **read_additions(usage),
     }

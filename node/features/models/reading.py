@@ -2,8 +2,8 @@
 as the server does.
 
 This runs on the seller's node. `Work` is the call being sold, and its meter holds the most tokens
-that the buyer pays for. A stream that exceeds them is cut off. If the buyer wants a whole answer
-but the server was asked for a stream, `Joiner` puts the events together.
+that the buyer pays for. A stream that exceeds them, or its last ceiling, is cut off. If the buyer
+wants a whole answer but the server was asked for a stream, `Joiner` puts the events together.
 """
 
 import base64
@@ -19,6 +19,7 @@ from identity.errors import InvalidBytes
 from node.features.calls.wares import CallFailed, Work
 from node.features.models.joining import Joiner
 from node.features.models.nesting import Json, decode_object
+from node.features.models.pacing import Pace
 from node.features.models.server_errors import ERROR_BYTES_MAX, explain_error
 from node.features.models.usage import Usage
 from protocols.calls.metering import (
@@ -40,7 +41,13 @@ class Reader:
     the network. `secrets` maps texts that the buyer must not see to their replacements."""
 
     def __init__(
-        self, work: Work, request: Json, usage: Usage, name: str, secrets: Mapping[str, str]
+        self,
+        work: Work,
+        request: Json,
+        usage: Usage,
+        name: str,
+        secrets: Mapping[str, str],
+        pace: Pace | None = None,
     ) -> None:
         assert isinstance(work.meter, TokenMeter)
         self._work, self._meter, self._usage, self._secrets = work, work.meter, usage, secrets
@@ -48,6 +55,8 @@ class Reader:
         self._wants_base64 = request.get("encoding_format") == "base64"
         self._is_stream = bool(request.get("stream"))
         self._joiner = Joiner() if self._is_stream and not self._meter.is_streamed else None
+        self._pace = pace
+        self._is_cut = False
         self._last: _Fields = {}
         self._texts = self._finished = 0
         self._is_done = False
@@ -97,11 +106,11 @@ class Reader:
                 if b"\n" in chunk and not enough.cancel_called:
                     *lines, held = held.split(b"\n")
                     await self._take_events(lines)
-                if len(held) > BODY_BYTES_MAX or self._failed or self._texts > self._texts_max:
+                if len(held) > BODY_BYTES_MAX or self._failed or self._is_cut:
                     enough.cancel()
         if self._failed is not None:
             return
-        if self._texts > self._texts_max:
+        if self._is_cut:
             await self._cut()
         self._is_done |= self._finished >= self._meter.asked.count_choices()
         if self._joiner is not None and self._is_done and self._finished:
@@ -117,7 +126,14 @@ class Reader:
                 self._is_done = True
             elif field == b"data" and data and (event := self._convert(data)):
                 ready.append(event)
-            if self._failed or self._texts > self._texts_max:
+                self._is_cut = self._texts > self._texts_max
+                is_open = self._finished < self._meter.asked.count_choices()
+                if self._pace and is_open and not self._pace.is_covered():
+                    await self._pass_on(ready)
+                    ready = []
+                    self._usage.is_cut = not await self._pace.wait_covered()
+                    self._is_cut |= self._usage.is_cut
+            if self._failed or self._is_cut:
                 break
         await self._pass_on(ready)
 

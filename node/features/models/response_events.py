@@ -11,7 +11,7 @@ from node.features.models.nesting import Json
 from node.features.models.parts import Part, Parts, Step, make_id
 from node.features.models.response_tools import Tools
 from node.features.models.server_errors import is_overflow
-from node.features.models.usage import read_cached, read_count, read_report
+from node.features.models.usage import read_additions, read_cached, read_count, read_report
 from node.machine.clock import read_clock_ms
 
 _STEMS = {
@@ -112,7 +112,7 @@ class ResponseEvents:
             "status": "incomplete" if cut_by else "completed",
             "incomplete_details": cut_by and {"reason": cut_by},
             "output": self._items,
-            "usage": counts | {key: usage[key] for key in ("total_tokens", "cost", "seller")},
+            "usage": counts | {"total_tokens": usage["total_tokens"]} | read_additions(usage),
         }
 
     def _apply(self, steps: list[Step]) -> None:

@@ -19,6 +19,7 @@ from node.features.models import dialects
 from node.features.models.forwarding import ask_for_stream, make_request
 from node.features.models.nesting import Json
 from node.features.models.overflow import check_length
+from node.features.models.pacing import Pace
 from node.features.models.reading import Reader, read_body
 from node.features.models.schemas import ModelOfferRequest, ServedModel
 from node.features.models.server_errors import explain_error
@@ -95,13 +96,14 @@ class SoldModel:
         request = make_request(meter, self._id)
         usage = Usage(meter.estimate_inputs(self.context))
         work.tally = partial(self._tally, work, meter, usage)
+        pace = await self._begin_pace(work, meter, usage)
         server.under_way += 1
         try:
             async with self._take_turn(work, meter, usage):
-                self._guard_limits(work.buyer, meter, request)
+                self._guard_limits(work.buyer, meter, request, pace)
                 began = trio.current_time()
                 try:
-                    await self._ask(work, meter, request, usage)
+                    await self._ask(work, meter, request, usage, pace)
                 finally:
                     self._note_use(work, meter, usage, trio.current_time() - began)
         except CallFailed as failed:
@@ -122,7 +124,19 @@ class SoldModel:
             with self._speed.measure(work, usage, is_streamed=meter.is_streamed):
                 yield
 
-    def _guard_limits(self, buyer: bytes, meter: TokenMeter, request: Json) -> None:
+    async def _begin_pace(self, work: Work, meter: TokenMeter, usage: Usage) -> Pace | None:
+        if work.ceiling is None:
+            return None
+        shortfalls = self.server.shortfalls
+        rate = max(1, self.rates.per_input, self.rates.per_output)
+        work.ceiling.on_excess = lambda excess: shortfalls.note(work.buyer, excess // rate, 0)
+        pace = Pace(work.ceiling, meter, usage, self.rates, self.per_cached)
+        await pace.cover_input(is_trusted=shortfalls.trusts(work.buyer))
+        return pace
+
+    def _guard_limits(
+        self, buyer: bytes, meter: TokenMeter, request: Json, pace: Pace | None
+    ) -> None:
         """Keep a call from using many more tokens than its buyer pays for.
 
         Raises CallFailed if the input may have more tokens than are paid for. Otherwise adds an
@@ -142,7 +156,9 @@ class SoldModel:
         if not meter.outputs_max:
             return
         paid, is_open = meter.outputs_max // asked.count_choices(), asked.get_limit() is None
-        if not is_trusted or (self.server.needs_max_tokens and not is_open):
+        if pace and (not is_trusted or pace.may_outrun_budget()):
+            ask_for_stream(request)
+        if not (is_trusted or pace) or (self.server.needs_max_tokens and not is_open):
             request["max_tokens"] = paid
         elif is_open and (paid < OUTPUT_TOKENS_USUAL or request.get("ignore_eos")):
             ask_for_stream(request)
@@ -177,8 +193,10 @@ class SoldModel:
             server.needs_max_tokens, excess = True, 0
         server.shortfalls.note(work.buyer, unpaid + excess, inputs + outputs)
 
-    async def _ask(self, work: Work, meter: TokenMeter, request: Json, usage: Usage) -> None:
-        reader = Reader(work, request, usage, self.name, self._secrets)
+    async def _ask(
+        self, work: Work, meter: TokenMeter, request: Json, usage: Usage, pace: Pace | None
+    ) -> None:
+        reader = Reader(work, request, usage, self.name, self._secrets, pace)
         try:
             await check_length(self.model, meter, request, self._post)
             if meter.path in LATER_PATHS:

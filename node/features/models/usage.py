@@ -28,6 +28,8 @@ class Usage:
         self.inputs, self.cached = inputs_estimate, 0
         self._counted = self._guessed = self._guessed_at_count = 0
         self._is_final = False
+        self.is_cut = False
+        """Whether the answer was ended at its ceiling."""
         self._told: dict[str, Json] = {}
 
     @property
@@ -79,7 +81,8 @@ class Usage:
         if self.cached:
             details = _read_object(usage.get("prompt_tokens_details"))
             usage["prompt_tokens_details"] = details | {"cached_tokens": min(self.cached, inputs)}
-        report = msgspec.json.encode(self._told | {"usage": usage})
+        cut = {"cut": True} if self.is_cut else {}
+        report = msgspec.json.encode({**self._told, "usage": usage, **cut})
         return report if len(report) <= REPORT_BYTES_MAX else b""
 
 
@@ -113,7 +116,15 @@ def read_report(receipt: Receipt, told: Any = None) -> Json:
         "cost": paid.price / MICRO,
         "seller": compute_peer_id(receipt.seller),
     }
+    if report.get("cut"):
+        why = paid.refusal or "its seller got no further payment in time"
+        usage["cut_short"] = f"the answer was ended early: {why}"
     return parts | {"usage": usage}
+
+
+def read_additions(usage: Json) -> Json:
+    """The fields of a `usage` from `read_report` that Econode adds in every API."""
+    return {key: usage[key] for key in ("cost", "seller", "cut_short") if key in usage}
 
 
 def read_cached(usage: Json) -> int:

@@ -2,6 +2,7 @@
 
 import re
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import anthropic
@@ -71,6 +72,46 @@ def test_the_readmes_token_lasts_an_agent_over_a_hundred_turns_and_is_used_up(la
     spent, reserved = read_spent(lab, "agent")
     # The rest is less than one uncached turn would cost.
     assert (turns >= 100, 460 <= spent <= 500, reserved) == (True, True, 0)
+
+
+def test_answers_share_a_token_until_it_is_spent_and_then_say_so(lab, server):
+    def ask(stream):
+        response = chat(client, "word", stream=stream, max_tokens=9_000, ignore_eos=True)
+        return read_events(response)[-1] if stream else response.json()
+
+    def answer_together(reply):
+        together.wait(60)
+        reply.route()
+
+    together = threading.Barrier(2)
+    server.script = answer_together
+    with make_client(lab, "short", "--spend", "15/day") as client, ThreadPoolExecutor() as pool:
+        for last in pool.map(ask, (True, False)):
+            assert last["choices"][0]["finish_reason"] == "length"
+            assert "'short' has reached its spending limit" in last["usage"]["cut_short"]
+    assert read_spent(lab, "short") == (15, 0)
+
+
+@pytest.mark.parametrize(("limit", "agents"), [(500, 9), (5_000, 64)])
+def test_reservations_leave_no_slot_idle(lab, limit, agents):
+    def ask(_):
+        return chat(client, "abc " * 30_000, model, stream=True, max_tokens=32_000)
+
+    def answer_together(reply):
+        reply.begin()
+        reply.event({"choices": [{"delta": {"content": "Hi"}}]})
+        together.wait(60)
+        reply.event({"choices": [{"delta": {}, "finish_reason": "stop"}]})
+
+    together = threading.Barrier(agents)
+    with (
+        make_client(lab, f"team-{agents}", "--spend", f"{limit}/day") as client,
+        servers.serving(servers.Vllm, f"wide-{agents}") as server,
+        selling(lab, client, server.url) as model,
+        ThreadPoolExecutor(agents) as pool,
+    ):
+        server.script = answer_together
+        assert all('"stop"' in each.text for each in pool.map(ask, range(agents)))
 
 
 def test_codex_and_vercels_sdk_go_through_two_turns(owner, server):

@@ -36,7 +36,7 @@ class Upstream:
         model = ServedModel("m", "model-id")
         client = httpx.AsyncClient(transport=httpx.MockTransport(self._respond))
         offer = ModelOfferRequest("http://127.0.0.1/v1", (model,), KEY)
-        self._model = SoldModel(Server(offer, None, client), model)
+        self.model = SoldModel(Server(offer, None, client), model)
 
     @property
     def seen(self):
@@ -56,5 +56,5 @@ class Upstream:
         if limits is not None:
             meter.narrow(limits)
         lines, work = [], Work(buyer, meter.body, meter, emit)
-        await self._model.run(work)
+        await self.model.run(work)
         return lines, work

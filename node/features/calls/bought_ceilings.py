@@ -1,0 +1,84 @@
+"""Raises the ceilings of the models' answers that this node buys, as their sellers ask.
+
+A ceiling is the most that an answer may cost so far. It is reserved from the API token's limit and
+from the tab's cover. Amounts are in millionths of a credit.
+"""
+
+import trio
+
+from node.features.calls.deals import Deals
+from node.features.calls.debts import Debts
+from node.features.calls.exchanges import BoughtCeiling, Deal, Exchange
+from node.features.calls.prepayments import Prepayments
+from node.features.calls.wire import Wire
+from node.place import NodeContext
+from protocols.calls.messages import Ask
+from protocols.calls.rates import MICRO
+
+FROZEN_SECONDS_MAX = 60.0
+"""How long an answer stands still for a prepayment, or for credits that other calls hold."""
+
+
+class BoughtCeilings:
+    def __init__(self, node: NodeContext, deals: Deals, prepayments: Prepayments) -> None:
+        self._node = node
+        self._deals = deals
+        self._prepayments = prepayments
+        deals.on_wanted = self.raise_if_wanted
+
+    def raise_if_wanted(self, deal: Deal, exchange: Exchange) -> None:
+        """Raise an answer's ceiling as far as is wanted and possible, or declare it final."""
+        ceiling = exchange.ceiling
+        if ceiling is None or ceiling.refusal or ceiling.wanted <= ceiling.amount:
+            return
+        if exchange.end is not None or exchange.cancelled_at is not None or not deal.is_ready:
+            return
+        cap = self._node.config.calls.credits_max * MICRO
+        lacking = max(0, min(ceiling.wanted, cap) - ceiling.amount)
+        trouble = self._fund(deal, exchange, ceiling.amount - ceiling.paid + lacking)
+        if raised := ceiling.payer.hold(min(lacking, deal.tab.free)):
+            ceiling.amount += raised
+            deal.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
+            if ceiling.frozen_at is not None:
+                is_enough = ceiling.amount >= ceiling.wanted
+                ceiling.frozen_at = None if is_enough else trio.current_time()
+        elif not lacking:
+            ceiling.refusal = (
+                f"it has cost {cap // MICRO} credits, the limit by [calls] credits_max"
+            )
+        elif ceiling.frozen_at is not None:
+            is_overdue = trio.current_time() > ceiling.frozen_at + FROZEN_SECONDS_MAX
+            ceiling.refusal = self._find_refusal(ceiling, trouble, is_overdue=is_overdue)
+        if raised or ceiling.refusal:
+            self._deals.follow(deal, exchange)
+
+    def _fund(self, deal: Deal, exchange: Exchange, unpaid: int) -> str:
+        """Start getting cover for an answer. Returns the reason if there will be none."""
+        if self._node.services[Debts].is_committee_away:
+            if not deal.tab.covers(unpaid):  # a quote says how far the seller works on account
+                self._node.services[Wire].send(deal.seller, Ask(exchange.capability))
+        elif nursery := self._deals.nursery:
+            problem = self._prepayments.cover(deal.tab, unpaid, nursery)
+            return problem.detail if problem else ""
+        return ""
+
+    def _find_refusal(self, ceiling: BoughtCeiling, trouble: str, *, is_overdue: bool) -> str:
+        """Why an answer that stands still must end; empty while waiting may help."""
+        payer = ceiling.payer
+        if objection := payer.find_objection():
+            return objection.detail
+        for fund in payer.list_funds():
+            if payer.asker and fund.left <= fund.held:
+                if fund.held > self._count_frozen(ceiling) and not is_overdue:
+                    return ""
+                return f"the API token {payer.asker.grant.name!r} has reached its spending limit"
+        if is_overdue and not trouble:
+            return f"the tab got no further cover in {FROZEN_SECONDS_MAX:.0f} s"
+        return trouble
+
+    def _count_frozen(self, ceiling: BoughtCeiling) -> int:
+        """The credits of this answer's token that waiting answers hold, and so will not release."""
+        deals = self._deals.all.values()
+        ceilings = (each.ceiling for deal in deals for each in deal.exchanges.values())
+        waiting = (x for x in ceilings if x and x.frozen_at is not None and not x.refusal)
+        return sum(x.payer.held for x in waiting if x.payer.asker == ceiling.payer.asker)
