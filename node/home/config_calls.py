@@ -38,7 +38,8 @@ class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             ge=0,
             le=1_000,
-            description="The most that one call may cost. Dearer sellers are left out.",
+            description="The most that one call may cost. Dearer sellers are left out, and a"
+            " model's answer ends there.",
         ),
     ] = 1_000
     token_price_max: Annotated[
@@ -50,7 +51,7 @@ class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             description="The most unspent cover in all tabs together."
             " One tab holds 1,000 credits at most, or that much for each slot of a seller of"
-            " functions."
+            " functions or models."
         ),
     ] = 25_000
     fund_ahead: Annotated[

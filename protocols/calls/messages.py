@@ -93,7 +93,8 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     rate for time applies to each core that a call reserves. With `keeps_runs`, calls outlive their
     session. `account_max` is the highest total on account up to which it begins new work now.
     A quote with `load` is sent again whenever that changes, for WATCH_MS after the last `Ask`.
-    With `grows`, a call of this model may have a `ceiling`.
+    With `grows`, a call of this model may have a `ceiling`. With `takes_messages`, its input may be
+    a request of Anthropic's API.
     """
 
     capability: Digest
@@ -109,6 +110,7 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     account_max: U63 | msgspec.UnsetType = msgspec.UNSET
     load: ModelLoad | msgspec.UnsetType = msgspec.UNSET
     grows: bool | msgspec.UnsetType = msgspec.UNSET
+    takes_messages: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class WantedRun(msgspec.Struct, frozen=True, array_like=True):

@@ -14,6 +14,7 @@ import msgspec
 
 from identity.errors import InvalidSchema
 from identity.schema import U63
+from protocols.calls.message_lines import MessageLine
 
 BODY_BYTES_MAX = 64 << 20
 """The largest input of one call, and the largest output."""
@@ -43,8 +44,9 @@ BRACKETS_MAX, VALUES_MAX = 1 << 18, 1 << 21
 the node. A line of output may have four times as many brackets.
 """
 
-Path = Literal["chat/completions", "completions", "embeddings", "rerank", "tokenize"]
+Path = Literal["chat/completions", "completions", "embeddings", "rerank", "tokenize", "messages"]
 PATHS: tuple[Path, ...] = get_args(Path)
+_ANSWERED_PATHS = ("chat/completions", "completions", "messages")
 LATER_PATHS = ("rerank", "tokenize")
 """The API paths that only sellers which take `Limits` support."""
 _NULL = msgspec.Raw(b"null")
@@ -179,6 +181,7 @@ class _Event(msgspec.Struct, frozen=True):
 
 
 _ASKED, _EVENT = msgspec.json.Decoder(Asked), msgspec.json.Decoder(_Event)
+_MESSAGE_LINE = msgspec.json.Decoder(MessageLine)
 _RANKED = msgspec.json.Decoder(_Ranked)
 
 
@@ -201,7 +204,7 @@ class TokenMeter(ByteMeter):
         self.asked: Asked = decode_request(_ASKED, self.body)
         if 0 in (self.asked.max_tokens, self.asked.max_completion_tokens):
             raise InvalidSchema("expected a limit of at least 1 token, got 0")
-        choices = self.asked.count_choices() if self.path.endswith("completions") else 0
+        choices = self.asked.count_choices() if self.path in _ANSWERED_PATHS else 0
         self.is_streamed = bool(self.asked.stream and choices)
         sizes = (found.end() - found.start() for found in PICTURE.finditer(self.body))
         uncounted = sum(max(0, size - PICTURE_TOKENS) for size in sizes)
@@ -238,7 +241,7 @@ class TokenMeter(ByteMeter):
         most = len(self.body) + self._repeated + TEMPLATE_TOKENS
         for size in self._media_sizes:
             most -= max(0, size - PICTURE_TOKENS - size // _MEDIA_BYTES_PER_TOKEN)
-        if context and self.path.endswith("completions"):
+        if context and self.path in _ANSWERED_PATHS:
             most = min(most, context * self.asked.count_prompts())
         return min(most, self.inputs_possible)
 
@@ -276,6 +279,9 @@ class TokenMeter(ByteMeter):
             # count it, and both sides must reach the same count.
             if self.has_limits:
                 size += sum(map(_measure_function_call, choices))
+            if self.path == "messages" and (message := read_message_line(line)).type:
+                self.finished += message.is_last
+                size = measure_message_line(message)
             if size:
                 self.outputs_seen += size + (0 if self.texts else self._frames)
                 self.texts += 1
@@ -292,6 +298,17 @@ def decode_request(decoder: "msgspec.json.Decoder[Any]", body: bytes) -> Any:
 def read_choices(line: bytes) -> list[Choice]:
     """The choices in one line of a model's output. Raises InvalidSchema."""
     return _decode(_EVENT, line, 4 * BRACKETS_MAX).choices or []
+
+
+def read_message_line(line: bytes) -> MessageLine:
+    """Read one line of the answer to a request of Anthropic's API. Raises InvalidSchema."""
+    message: MessageLine = _decode(_MESSAGE_LINE, line, 4 * BRACKETS_MAX)
+    return message
+
+
+def measure_message_line(line: MessageLine) -> int:
+    """The most tokens that the blocks of a line can have."""
+    return sum(x.count_bytes() + FRAME_TOKENS * bool(x.name) for x in line.list_blocks())
 
 
 def measure_choice(choice: Choice) -> int:

@@ -17,6 +17,8 @@ from identity.keys import PrivateKey
 from node.features.calls.buyer import Receipt
 from node.features.calls.exchanges import Paid, Unpaid
 from node.features.calls.record_file import decode_record
+from node.features.calls.sold_ceiling import SoldCeiling
+from node.features.calls.wares import Work
 from node.features.models.forwarding import drop_unknown, make_request
 from node.features.models.message_events import MessageEvents
 from node.features.models.message_requests import translate_message
@@ -38,7 +40,7 @@ from protocols.calls.model_list import (
     encode_traits,
 )
 from protocols.calls.rates import Rates
-from tests.features.models.upstream import Upstream, make_meter, make_stream
+from tests.features.models.upstream import Upstream, make_message_stream, make_meter, make_stream
 
 SELLER = PrivateKey(bytes(32)).public
 
@@ -108,6 +110,34 @@ def translate_messages(data):
     make_request(meter, "m")
     events, receipt = MessageEvents(asked), Receipt(SELLER, Paid(0, 0, 0), [])
     assert (events.take(meter.feed(output)) + events.end(receipt)).count(b"event: message_stop\n")
+
+
+def pass_message(data):
+    """A request of Anthropic's API, a zero byte, and the stream of a server that has that API."""
+    request, _, stream = data.partition(b"\0")
+    meter = TokenMeter(join_request("messages", request))
+
+    async def ask():
+        async def emit(piece):
+            lines.extend(meter.feed(piece))
+
+        # Without a budget, a whole answer is joined from the stream.
+        work = Work(SELLER, request, meter, emit, ceiling=SoldCeiling(1 << 62, 0))
+        await Upstream(stream, engine="llamacpp").model.run(work)
+
+    lines = []
+    with ThreadPoolExecutor(1) as thread:  # the caller's thread runs trio already
+        thread.submit(trio.run, ask).result()
+    receipt = Receipt(SELLER, Paid(0, 0, 0), lines)
+    events = MessageEvents({})
+    assert (events.take(lines) + events.end(receipt)).count(b"event: message_stop\n") == 1
+    MessageEvents({}).make_whole(receipt)
+
+
+def make_native_messages():
+    asked = msgspec.json.decode(make_message_requests()[0].partition(b"\0")[0])
+    requests = (asked | {"max_tokens": 9, "stream": each} for each in (True, False))
+    return [msgspec.json.encode(each) + b"\0" + make_message_stream("a") for each in requests]
 
 
 def make_message_requests():

@@ -423,6 +423,9 @@ TARGETS: dict[str, Target] = {
     "model_message": Target(
         calls.translate_messages, (InvalidBytes, Problem, CallFailed), calls.make_message_requests
     ),
+    "model_native": Target(
+        calls.pass_message, (InvalidBytes, Problem, CallFailed), calls.make_native_messages
+    ),
     "model_server": Target(
         calls.read_server, (InvalidBytes, CallFailed), calls.make_server_answers
     ),

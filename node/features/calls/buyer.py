@@ -84,6 +84,8 @@ class Order:
     """The only seller that may get the call. If it fails, the call fails."""
     on_paid: Callable[[Paid], None] = lambda _: None
     """Receives the bill, even for a cancelled call."""
+    message: bytes | None = None
+    """The input for sellers that take Anthropic's API; `data` is then its translation."""
     needs_limits: bool = False
     """Whether the input may go only to sellers that accept `Limits`, since others would not
     understand it."""
@@ -150,22 +152,31 @@ class _Search:
     credits_max`; None if no seller does.
     """
 
+    _message_meter: ByteMeter | None = None
+
+    def choose_input(self, record: Record) -> tuple[bytes, ByteMeter]:
+        """The input that a seller gets, and the meter by which to price it."""
+        message = self.order.message
+        if message is None or not (record.quote and record.quote.takes_messages):
+            return self.order.data, self.meter
+        self._message_meter = self._message_meter or self.order.make_meter(message)
+        return message, self._message_meter
+
     def price(self, record: Record, rates: Rates, budget: int) -> int:
         """The most that the call may cost at a seller. If the seller accepts token limits, they are
         chosen to keep the price within `budget` where possible. If the payment can grow there, this
         is only the first ceiling."""
+        meter = self.choose_input(record)[1]
         self.budgets.pop(record.seller, None)
         self.limits[record.seller] = None
-        if record.context is None or not isinstance(self.meter, TokenMeter):
-            return compute_most(rates, self.meter)
-        limits = self.limits[record.seller] = fit_limits(self.meter, rates, record.context, budget)
+        if record.context is None or not isinstance(meter, TokenMeter):
+            return compute_most(rates, meter)
+        limits = self.limits[record.seller] = fit_limits(meter, rates, record.context, budget)
         most = rates.compute_price(limits.inputs, limits.outputs)
-        grows = record.quote and record.quote.grows and self.meter.outputs_max
+        grows = record.quote and record.quote.grows and meter.outputs_max
         if grows and most <= (self.second_price_max or most):
             self.budgets[record.seller] = budget
-            self.limits[record.seller], most = plan_growth(
-                self.meter, rates, record.context, budget
-            )
+            self.limits[record.seller], most = plan_growth(meter, rates, record.context, budget)
         return most
 
     def compare(self, priced: list[tuple[Record, int]]) -> list[tuple[Record, int]]:
@@ -379,6 +390,7 @@ class Buyer:
         order = search.order
         assert record.rates is not None
         run = order.run if deal.keeps_runs else None
+        data = search.choose_input(record)[0]
         ceiling = None
         if (budget := search.budgets.get(record.seller)) is not None:
             ceiling = self.runs.make_ceiling(search.asker, record.seller, most, budget)
@@ -386,10 +398,10 @@ class Buyer:
             run.id if run else secrets.token_bytes(messages.RUN_ID_BYTES),
             record.seller,
             order.capability,
-            order.make_meter(order.data),
+            order.make_meter(data),
             record.rates.scale_to_cores(order.cores),
             on_end=partial(self._note_end, search, record, ceiling or most),
-            data=order.data,
+            data=data,
             limits=search.limits[record.seller],
             run=run,
             payer=order.payer,

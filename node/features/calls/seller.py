@@ -260,6 +260,7 @@ class Seller:
             account_max=account_max or UNSET,
             load=UNSET if model is None else model.describe_load(buyer),
             grows=model is not None or UNSET,
+            takes_messages=model is not None or UNSET,
         )
 
     # --- sessions -----------------------------------------------------------------------------

@@ -8,7 +8,7 @@ A seller passes buyers' requests on to its own OpenAI-compatible model server. A
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 import msgspec
@@ -64,26 +64,28 @@ _MEDIA_KEYS, _BASE64_KEYS = ("image", "audio", "video"), ("data", "file_data")
 _ADDRESS = re.compile(r"\s*[a-z]{1,16}://", re.IGNORECASE)
 
 
-def drop_unknown(body: bytes) -> tuple[bytes, list[str]]:
+def drop_unknown(body: bytes, known: Collection[str] = ()) -> tuple[bytes, list[str]]:
     """Remove the unknown fields from a buyer's request; returns the request and their names. Fields
-    that a seller rejects are kept, so that the buyer gets the error. Raises InvalidBytes."""
+    that a seller rejects are kept, so that the buyer gets the error, and so are those that are
+    `known` to the request's own API. Raises InvalidBytes."""
     fields: dict[str, msgspec.Raw] = decode_request(_FIELDS, body)
-    unknown = sorted(fields.keys() - _HARMLESS - _LOADING)
+    unknown = sorted(fields.keys() - _HARMLESS - _LOADING - set(known))
     if not unknown:
         return body, []
     dropped = {key: fields.pop(key) for key in unknown}
     return msgspec.json.encode(fields), [key for key in unknown if bytes(dropped[key]) != b"null"]
 
 
-def make_request(meter: TokenMeter, model: str) -> Json:
-    """Build the request to send to the seller's model server. Raises CallFailed.
+def make_request(meter: TokenMeter, model: str, translation: bytes | None = None) -> Json:
+    """Build the request to send to the seller's model server, from the meter's body or from its
+    `translation` into a chat. Raises CallFailed.
 
     The buyer's JSON is decoded, and later encoded again. Passed on as it is, an ambiguous request
     could show a low token limit to the meter, which prices the call, and a higher one to the
     server.
     """
     try:
-        given = decode_object(meter.body)
+        given = decode_object(translation or meter.body)
     except ValueError as error:
         raise CallFailed("rejected", f"the request is not valid JSON: {error}") from None
     _check_loading(given)

@@ -19,7 +19,7 @@ from node.features.models.answers import Events, Form
 from node.features.models.errors import describe_error, wrap_error
 from node.features.models.forwarding import drop_unknown
 from node.features.models.message_events import MessageEvents
-from node.features.models.message_requests import translate_message
+from node.features.models.message_requests import IGNORED_FIELDS, MESSAGE_FIELDS, translate_message
 from node.features.models.nesting import Json, check_depth
 from node.features.models.response_events import ResponseEvents
 from node.features.models.response_items import KeptItems
@@ -92,10 +92,12 @@ class ModelHandlers(Handlers):
     async def _message(self, request: Request) -> Response:
         """Create a message, as in Anthropic's API; with `stream` as server-sent events.
 
-        The seller gets it as a chat. The token may also stand in the header `x-api-key`.
+        A server without that API gets a chat. The token may also stand in the header `x-api-key`.
         """
         asked = await _read_object(request)
-        meter, headers = await self._read("chat/completions", *translate_message(asked))
+        dropped = translate_message(asked).dropped
+        body = msgspec.json.encode({k: v for k, v in asked.items() if k not in IGNORED_FIELDS})
+        meter, headers = await self._read("messages", body, dropped)
         return self._make_relay(request, meter, MessageEvents(asked), headers)
 
     @handles(routes.COUNT)
@@ -127,7 +129,7 @@ class ModelHandlers(Handlers):
         """Filter and validate a request. Returns its token meter, and the response header that
         names the dropped fields."""
         try:
-            body, unknown = drop_unknown(body)
+            body, unknown = drop_unknown(body, MESSAGE_FIELDS if path == "messages" else ())
         except InvalidBytes as error:
             raise explain_invalid(error) from None
         meter = await self._node.services[ModelService].read(path, body)

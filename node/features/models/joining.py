@@ -4,11 +4,13 @@ A seller can cut off only a stream at the paid token limit. So if an answer may 
 the seller asks its server for a stream, even though the buyer wants a whole answer.
 """
 
+from contextlib import suppress
 from typing import Any
 
-from node.features.models.nesting import Json
+from node.features.models.nesting import Json, decode_object
 
 _TEXTS = frozenset({"content", "reasoning_content", "reasoning", "refusal", "text", "arguments"})
+_TEXTS |= {"thinking", "partial_json"}
 
 
 class _Pieces(list[str]):
@@ -39,6 +41,34 @@ class Joiner:
         choices = [self._choices[key] for key in sorted(self._choices, key=lambda x: (len(x), x))]
         kind = str(self._head.get("object", "")).removesuffix(".chunk")
         return self._head | {"object": kind, "choices": _join(choices)}
+
+
+class MessageJoiner:
+    """Merges the events of one answer in Anthropic's form. They come from `MessageReader`."""
+
+    def __init__(self) -> None:
+        self._head: Json = {}
+        self._blocks: dict[int, Json] = {}
+
+    def add(self, event: Json) -> None:
+        piece = event.get("content_block") or event.get("delta") or {}
+        if event["type"] == "message_start":
+            self._head |= event["message"]
+        elif event["type"] == "message_delta":
+            self._head |= piece
+        elif piece:
+            if event["type"] == "content_block_delta":
+                piece.pop("type", None)
+            _merge(self._blocks.setdefault(event.get("index", 0), {}), piece)
+
+    def finish(self) -> Json:
+        content = _join(list(self._blocks.values()))
+        for block in content:
+            if block.get("type") == "tool_use":
+                block.setdefault("input", {})
+                with suppress(ValueError):  # a call that was cut off has no arguments
+                    block["input"] = decode_object(block.pop("partial_json", None) or "")
+        return self._head | {"type": "message", "content": content}
 
 
 def _add_call(calls: list[Json], call: Json) -> None:

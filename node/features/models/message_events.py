@@ -1,15 +1,23 @@
-"""Turns a seller's chat answer into the events and the object of Anthropic's Messages API."""
+"""Turns a seller's answer into the events and the object of Anthropic's Messages API.
+
+The answer is a chat's, or is in that API already. Only its lines show which, since a request can
+move to another seller after its response has begun.
+"""
 
 import msgspec
 
+from identity.errors import InvalidBytes
 from node.features.calls.buyer import Receipt
 from node.features.models.answers import frame_named
 from node.features.models.errors import wrap_for_anthropic
-from node.features.models.nesting import Json
+from node.features.models.nesting import Json, decode_object
 from node.features.models.parts import Part, Parts, Step, make_id
 from node.features.models.usage import read_additions, read_cached, read_report
+from node.problem import Problem
+from protocols.calls.metering import read_message_line
 
 _REASONS = {"length": "max_tokens", "content_filter": "refusal"}
+_BLOCK_EVENTS = ("content_block_start", "content_block_delta", "content_block_stop")
 _DELTAS = {
     "text": ("text_delta", "text"),
     "reasoning": ("thinking_delta", "thinking"),
@@ -19,8 +27,8 @@ _DELTAS = {
 
 class MessageEvents:
     """Converts one answer into Anthropic's format; `asked` is the client's request. Anthropic
-    reports input tokens in a stream's first event, but a model server counts them only at the end.
-    So the first event reports 0, and the last one has the real counts.
+    reports input tokens in a stream's first event, but a chat counts them only at the end.
+    So its first event reports 0, and the last one has the real counts.
     """
 
     def __init__(self, asked: Json) -> None:
@@ -30,9 +38,30 @@ class MessageEvents:
         empty: Json = {"content": [], "stop_reason": None, "stop_sequence": None}
         message = self._head | empty | {"usage": {"input_tokens": 0, "output_tokens": 0}}
         self._start = frame_named({"type": "message_start", "message": message})
+        self._is_native: bool | None = None
+        self._native_end: Json = {}
 
     def take(self, lines: list[bytes]) -> bytes:
+        if not lines:
+            return b""
+        if self._is_native is None:
+            self._is_native = _is_native(lines[0])
+        if self._is_native:
+            return b"".join(self._pass_on(_decode(line)) for line in lines)
         return self._frame(self._parts.take(lines))
+
+    def _pass_on(self, event: Json) -> bytes:
+        kind = event.get("type")
+        if kind == "message_start" and self._start:
+            self._start = frame_named(event)
+        elif kind == "message_delta" and isinstance(event.get("delta"), dict):
+            self._native_end = event["delta"]  # it waits for the bill
+        elif kind in _BLOCK_EVENTS:
+            block = event.get("content_block")
+            if isinstance(block, dict) and block.get("type") == "tool_use":
+                block.setdefault("input", {})  # the API requires it, and llama.cpp leaves it out
+            return self._frame([]) + frame_named(event)
+        return self._frame([])
 
     def keep_alive(self) -> bytes:
         return self._frame([]) + frame_named({"type": "ping"})
@@ -46,6 +75,9 @@ class MessageEvents:
         return frame_named(wrap_for_anthropic(status, error))
 
     def make_whole(self, receipt: Receipt) -> bytes:
+        if receipt.pieces and _is_native(receipt.pieces[0]):
+            message = {"stop_sequence": None} | _decode(receipt.pieces[0])
+            return msgspec.json.encode(message | {"usage": _count(receipt)})
         self._parts.take(receipt.pieces)
         content = [_make_block(part, is_whole=True) for part in self._parts.all]
         rest = {"content": content, "usage": _count(receipt)}
@@ -65,6 +97,8 @@ class MessageEvents:
         return b"".join(events)
 
     def _explain_end(self) -> Json:
+        if self._native_end:
+            return {"stop_sequence": None} | self._native_end
         parts = self._parts
         if parts.finish in _REASONS:
             return {"stop_reason": _REASONS[parts.finish], "stop_sequence": None}
@@ -73,6 +107,20 @@ class MessageEvents:
         if parts.stop and parts.stop in self._stops:
             return {"stop_reason": "stop_sequence", "stop_sequence": parts.stop}
         return {"stop_reason": "end_turn", "stop_sequence": None}
+
+
+def _is_native(line: bytes) -> bool:
+    try:
+        return bool(read_message_line(line).type)
+    except InvalidBytes:  # a chat may have any further fields
+        return False
+
+
+def _decode(line: bytes) -> Json:
+    try:
+        return decode_object(line)
+    except ValueError as error:
+        raise Problem("seller-failed", f"its answer is no JSON: {error}", status=502) from None
 
 
 def _make_block(part: Part, *, is_whole: bool) -> Json:

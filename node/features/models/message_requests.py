@@ -1,5 +1,6 @@
 """Turns a request of Anthropic's Messages API into a chat request, which every server takes."""
 
+from collections.abc import Collection
 from typing import Any, Literal
 
 import msgspec
@@ -17,10 +18,20 @@ from node.features.models.chats import (
 )
 from node.features.models.nesting import Json
 
-_TRANSLATED = ("system", "stop_sequences", "thinking", "output_config", "output_format")
-_IGNORED = ("metadata", "cache_control", "stream_options", "n")
+MESSAGE_FIELDS = ("system", "stop_sequences", "thinking", "output_config", "output_format")
+"""The fields that Anthropic's API has beyond those of a chat."""
+IGNORED_FIELDS = ("metadata", "cache_control", "stream_options", "n")
 _CHOICES = {"auto": "auto", "any": "required", "none": "none"}
-_READ = ("text", "image", "document", "search_result", "thinking", "tool_use", "tool_result")
+_READ = (
+    "text",
+    "image",
+    "document",
+    "search_result",
+    "thinking",
+    "tool_use",
+    "tool_result",
+    "tool_reference",
+)
 _BILLING_LINE = "x-anthropic-billing-header:"
 """Claude Code begins its system prompt with a block that starts like this. The block is dropped: it
 differs in each request, and would defeat the server's prompt cache.
@@ -43,6 +54,7 @@ class _Block(msgspec.Struct, frozen=True):
     id: str = ""
     name: str = ""
     input: Any = None
+    tool_name: str = ""
     tool_use_id: str = ""
     content: str | list[Json] | None = None
     is_error: bool | None = None
@@ -86,11 +98,20 @@ class _Request(msgspec.Struct, frozen=True):
     output_format: _Format | None = None
 
 
-def translate_message(given: Json) -> Translation:
-    """Translate a Messages request. Fields unknown to that API pass unchanged. Raises Problem."""
+def translate_message(given: Json, unreadable: Collection[str] = ()) -> Translation:
+    """Translate a Messages request. Fields unknown to that API pass unchanged. Raises Problem.
+
+    `unreadable` are the types of a chat's parts that the model cannot take. A note replaces them,
+    since an error would end the conversation. Only a picture from the user stays, and fails.
+    """
     asked, dropped = convert(given, _Request), list[str]()
-    chat = {key: value for key, value in given.items() if key not in (*_TRANSLATED, *_IGNORED)}
-    chat |= {"messages": _make_messages(asked, dropped), "stop": asked.stop_sequences or None}
+    chat = {
+        key: value for key, value in given.items() if key not in (*MESSAGE_FIELDS, *IGNORED_FIELDS)
+    }
+    chat |= {
+        "messages": _make_messages(asked, dropped, unreadable),
+        "stop": asked.stop_sequences or None,
+    }
     chat |= _choose_tools(asked, dropped)
     if asked.thinking is not None and "chat_template_kwargs" not in chat:
         chat["chat_template_kwargs"] = {"enable_thinking": asked.thinking.get("type") != "disabled"}
@@ -101,6 +122,50 @@ def translate_message(given: Json) -> Translation:
     if output.effort:  # Ollama rejects an effort for a model that does not reason
         dropped.append("output_config.effort")
     return Translation(encode_chat(chat), dropped)
+
+
+def simplify_system(given: Json) -> str | list[Json] | None:
+    """The system prompt of a valid request, without the block that would defeat a cache."""
+    system: str | list[Json] | None = given.get("system")
+    if not isinstance(system, list):
+        return system
+    blocks = map(_make_block, _make_content(system, []))
+    return [x for x in blocks if not x.get("text", "").startswith(_BILLING_LINE)]
+
+
+def simplify_blocks(content: list[Json]) -> list[Json]:
+    """Rebuild the blocks of a request that `translate_message` has accepted, from their known
+    fields only. Text within documents, search results and references to tools becomes plain text,
+    because servers skip those blocks."""
+    blocks: list[Json] = []
+    for block in _read_blocks(content, []):
+        if block.type == "thinking":
+            blocks.append({"type": block.type, "thinking": block.thinking})
+        elif block.type == "tool_use":
+            call = {"id": block.id, "name": block.name, "input": block.input or {}}
+            blocks.append({"type": block.type, **call})
+        elif block.type == "tool_result":
+            result: Json = {"type": block.type, "tool_use_id": block.tool_use_id}
+            result["content"] = block.content or ""
+            if isinstance(block.content, list):
+                result["content"] = list(map(_make_block, _make_content(block.content, [])))
+            if block.is_error:
+                result["is_error"] = True
+            blocks.append(result)
+        else:
+            blocks += map(_make_block, _make_parts(block, []))
+    return blocks
+
+
+def _make_block(part: Json) -> Json:
+    """Convert a chat's content part into a block. Its source is always data, never an address."""
+    if part["type"] == "text":
+        return part
+    is_picture = part["type"] == "image_url"
+    url = part["image_url"]["url"] if is_picture else part["file"]["file_data"]
+    media_type, _, data = url.removeprefix("data:").partition(";base64,")
+    source = {"type": "base64", "media_type": media_type, "data": data}
+    return {"type": "image" if is_picture else "document", "source": source}
 
 
 def _choose_tools(asked: _Request, dropped: list[str]) -> Json:
@@ -124,7 +189,7 @@ def _choose_tools(asked: _Request, dropped: list[str]) -> Json:
     return {"tools": tools, "tool_choice": chosen, "parallel_tool_calls": is_parallel}
 
 
-def _make_messages(asked: _Request, dropped: list[str]) -> list[Json]:
+def _make_messages(asked: _Request, dropped: list[str], unreadable: Collection[str]) -> list[Json]:
     chat = Chat()
     system = _make_content(asked.system, dropped)
     chat.add("system", [x for x in system if not x.get("text", "").startswith(_BILLING_LINE)])
@@ -136,10 +201,18 @@ def _make_messages(asked: _Request, dropped: list[str]) -> list[Json]:
                 chat.add_call(block.id, block.name, msgspec.json.encode(block.input or {}).decode())
             elif block.type == "tool_result":
                 mark = [make_text("Error:")] if block.is_error else []
-                chat.add_result(block.tool_use_id, mark + _make_content(block.content, dropped))
+                parts = _replace_unreadable(_make_content(block.content, dropped), unreadable)
+                chat.add_result(block.tool_use_id, mark + parts)
+            elif block.type == "document":
+                chat.add(message.role, _replace_unreadable(_make_parts(block, dropped), unreadable))
             else:
                 chat.add(message.role, _make_parts(block, dropped))
     return chat.finish()
+
+
+def _replace_unreadable(parts: list[Json], unreadable: Collection[str]) -> list[Json]:
+    note = make_text("[A picture or file that this model cannot read was left out.]")
+    return [note if part["type"] in unreadable else part for part in parts]
 
 
 def _read_blocks(content: str | list[Json] | None, dropped: list[str]) -> list[_Block]:
@@ -164,6 +237,8 @@ def _make_parts(block: _Block, dropped: list[str], depth: int = 0) -> list[Json]
     source = block.source if isinstance(block.source, _Source) else _Source("none")
     if block.type == "text":
         return [make_text(block.text)]
+    if block.type == "tool_reference":
+        return [make_text(f"The tool {block.tool_name} is available.")]
     if not depth and (block.type == "search_result" or source.type == "content"):
         return _make_content(block.content or source.content, dropped, depth + 1)
     if source.type == "text":

@@ -17,7 +17,7 @@ import trio
 
 from identity.errors import InvalidBytes
 from node.features.calls.wares import CallFailed, Work
-from node.features.models.joining import Joiner
+from node.features.models.joining import Joiner, MessageJoiner
 from node.features.models.nesting import Json, decode_object
 from node.features.models.pacing import Pace
 from node.features.models.server_errors import ERROR_BYTES_MAX, explain_error
@@ -54,7 +54,9 @@ class Reader:
         self._name = msgspec.Raw(msgspec.json.encode(name))
         self._wants_base64 = request.get("encoding_format") == "base64"
         self._is_stream = bool(request.get("stream"))
-        self._joiner = Joiner() if self._is_stream and not self._meter.is_streamed else None
+        self._joiner = (
+            self._make_joiner() if self._is_stream and not self._meter.is_streamed else None
+        )
         self._pace = pace
         self._is_cut = False
         self._last: _Fields = {}
@@ -67,6 +69,9 @@ class Reader:
         self._texts_max = self._meter.outputs_max
         if self._meter.asked.get_limit() is not None:
             self._texts_max = 2 * self._texts_max + _SPARE_EVENTS
+
+    def _make_joiner(self) -> Joiner | MessageJoiner:
+        return Joiner()
 
     async def read(self, response: httpx.Response) -> CallFailed | None:
         """Pass the answer to the buyer. A failure is returned, not raised: raising it would leave
@@ -146,7 +151,7 @@ class Reader:
 
     async def _cut(self) -> None:
         """End each choice with the finish reason "length", as the server would at a limit."""
-        is_chat = self._meter.path == "chat/completions"
+        is_chat = self._meter.path != "completions"
         rest: Json = {"delta": {}} if is_chat else {"text": ""}
         self._finished = count = self._meter.asked.count_choices()
         ends = [{"index": each, **rest, "finish_reason": "length"} for each in range(count)]

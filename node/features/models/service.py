@@ -23,6 +23,7 @@ from node.features.models.answers import read_fields
 from node.features.models.batches import ANSWER_BYTES_MAX, join_vectors, split_texts
 from node.features.models.choice import Choice, OwnServerChosen
 from node.features.models.fit import Source, list_fitting, strip_requirements
+from node.features.models.message_requests import translate_message
 from node.features.models.server_errors import read_rejection
 from node.features.models.shelf import Listing, Shelf
 from node.features.models.upstream import SoldModel
@@ -228,6 +229,8 @@ class ModelService:
     async def _buy(
         self, name: str, meter: TokenMeter, deliver: Deliver | None, choice: Choice
     ) -> Receipt:
+        message = join_request(meter.path, meter.body) if meter.path == "messages" else None
+        meter = _translate_to_chat(meter)
         is_open = meter.outputs_max > 0 and meter.asked.get_limit() is None
         order = Order(
             compute_model_id(name),
@@ -239,6 +242,7 @@ class ModelService:
             shorten=partial(_shorten, meter) if is_open else None,
             judge=partial(self._judge, name, choice),
             choose=choice.choose,
+            message=message,
             needs_limits=meter.path in LATER_PATHS,
             silence_s=self._allow_silence(meter),
             explain=read_rejection,
@@ -341,11 +345,23 @@ def explain_invalid(error: InvalidBytes | ValueError) -> Problem:
     return Problem("invalid-request", detail, where=where.strip("`$."))
 
 
+def _translate_to_chat(meter: TokenMeter) -> TokenMeter:
+    """Translate a request of Anthropic's API; any other stays as it is."""
+    if meter.path != "messages":
+        return meter
+    chat = translate_message(msgspec.json.decode(meter.body)).body
+    try:
+        return TokenMeter(join_request("chat/completions", chat))
+    except InvalidBytes as error:
+        raise explain_invalid(error) from None
+
+
 def _name_conversation(meter: TokenMeter) -> bytes | None:
     """Compute an id for a chat's conversation: the digest of its messages up to the user's first
     one, which every later request repeats. Requests with the same id prefer the same seller. None
     if the request is no chat.
     """
+    meter = _translate_to_chat(meter)  # a message's marks for caching move with each turn
     if meter.path != "chat/completions":
         return None
     digest = hashlib.sha256(meter.asked.model.encode())

@@ -17,6 +17,8 @@ import trio
 from node.features.calls.wares import CallFailed, Work
 from node.features.models import dialects
 from node.features.models.forwarding import ask_for_stream, make_request
+from node.features.models.message_forwarding import MessageRoute, make_chat, make_message
+from node.features.models.message_reading import MessageReader
 from node.features.models.nesting import Json
 from node.features.models.overflow import check_length
 from node.features.models.pacing import Pace
@@ -55,6 +57,7 @@ class Server:
     """By model id for Ollama, which runs each model apart; otherwise one for all."""
     speeds: dict[str, Speed] = field(default_factory=dict)
     shortfalls: Shortfalls = field(default_factory=Shortfalls)
+    message_route: MessageRoute = field(default_factory=MessageRoute)
     needs_max_tokens: bool = False
     """Whether the server has been seen to ignore `max_completion_tokens`, as Ollama does. It is
     then sent `max_tokens` as well.
@@ -93,7 +96,8 @@ class SoldModel:
     async def run(self, work: Work) -> None:
         server, meter = self.server, work.meter
         assert isinstance(meter, TokenMeter)
-        request = make_request(meter, self._id)
+        is_message = meter.path == "messages"
+        request = make_chat(meter, self.model) if is_message else make_request(meter, self._id)
         usage = Usage(meter.estimate_inputs(self.context))
         work.tally = partial(self._tally, work, meter, usage)
         pace = await self._begin_pace(work, meter, usage)
@@ -202,13 +206,25 @@ class SoldModel:
             if meter.path in LATER_PATHS:
                 failed = await reader.take_whole(await self._ask_in_dialect(meter, request))
             else:
-                async with self._open(meter.path, request) as response:
+                path, request = await self._choose_route(meter, request)
+                if path == "messages":
+                    reader = MessageReader(work, request, usage, self.name, self._secrets, pace)
+                async with self._open(path, request) as response:
                     failed = await reader.read(response)
         except httpx.HTTPError as error:
             failed = CallFailed("failed", "the seller's model server is down, or hung up")
             failed.add_note(name_cause(error))
         if failed is not None:
             raise failed
+
+    async def _choose_route(self, meter: TokenMeter, request: Json) -> tuple[str, Json]:
+        """The server's path for a request, and the body to send there."""
+        if meter.path != "messages":
+            return meter.path, request
+        message = make_message(meter, self.model, request)
+        if message is not None and await self.server.message_route.exists(self._post):
+            return "messages", message
+        return "chat/completions", request
 
     async def _ask_in_dialect(self, meter: TokenMeter, request: Json) -> bytes:
         if meter.path == "tokenize":

@@ -67,6 +67,18 @@ class Usage:
         details = self._told.get("usage", {}).get("prompt_tokens_details")
         self.cached = read_count(details, "cached_tokens") or timed
 
+    def take_from_message(self, usage: object, *, is_last: bool) -> None:
+        """Record the counts of a `usage` in Anthropic's form, whose input excludes the cache.
+        llama.cpp counts the input in a stream's first event, and Ollama in its last."""
+        cached = read_count(usage, "cache_read_input_tokens")
+        fresh = read_count(usage, "input_tokens") + read_count(usage, "cache_creation_input_tokens")
+        if fresh or cached:
+            self.cached = cached or self.cached
+            self.inputs = fresh + self.cached
+        if is_last and (outputs := read_count(usage, "output_tokens")):
+            self._counted = outputs
+            self._is_final = True
+
     def report(self, meter: TokenMeter) -> bytes:
         """Encode the server's `usage` and `timings` as JSON, to be sent with the bill. A token
         count is lowered if the call's input or output has too few bytes for that many tokens. Empty

@@ -48,7 +48,7 @@ class Plain(BaseHTTPRequestHandler):
         self.server.last = self.asked
         if self.server.is_loading:
             self.fail(503, "Loading model")
-        elif self.server.script is not None:
+        elif self.server.script is not None and self.asked:
             self.server.script(self)
         else:
             self.route()
@@ -174,7 +174,57 @@ def call_tool(tool, words):
     return {"content": None, "tool_calls": [whole]}, [{"tool_calls": [each]} for each in pieces]
 
 
-class LlamaCpp(Plain):
+class WithMessages(Plain):
+    """A server with its own route for Anthropic's API. It skips content other than text."""
+
+    counts_first = False
+
+    def v1_messages(self):
+        asked = self.asked
+        if "messages" not in asked:
+            self.fail(500 if self.counts_first else 400, "'messages' is required")
+            return
+        prompt = list_words([asked.get("system"), asked["messages"]])
+        if len(prompt) > CONTEXT:
+            self.reject_long(len(prompt))
+            return
+        last = asked["messages"][-1]
+        said = list_words(last)[: asked["max_tokens"]]
+        reason = "max_tokens" if len(said) == asked["max_tokens"] else "end_turn"
+        start = {"type": "text", "text": ""}
+        deltas = [{"type": "text_delta", "text": f" {word}"} for word in said]
+        block = start | {"text": "".join(each["text"] for each in deltas)}
+        if asked.get("tools") and "tool_result" not in json.dumps(last):
+            tool = asked["tools"][-1]
+            arguments = dict.fromkeys(tool["input_schema"]["required"], " ".join(said))
+            reason = "tool_use"
+            start = {"type": "tool_use", "id": "call_1", "name": tool["name"]}
+            deltas = [
+                {"type": "input_json_delta", "partial_json": x} for x in json.dumps(arguments)
+            ]
+            block = start | {"input": arguments}
+        inputs = {"input_tokens": len(prompt)}
+        if self.counts_first:
+            inputs = {"input_tokens": len(prompt) - 1, "cache_read_input_tokens": 1}
+        outputs = {"output_tokens": len(said)}
+        head = {"id": "native", "type": "message", "role": "assistant", "model": asked["model"]}
+        if not asked.get("stream"):
+            self.send(head | {"content": [block], "stop_reason": reason, "usage": inputs | outputs})
+            return
+        first = (inputs if self.counts_first else {"input_tokens": 1}) | {"output_tokens": 0}
+        self.begin()
+        self.event({"type": "message_start", "message": head | {"content": [], "usage": first}})
+        self.event({"type": "content_block_start", "index": 0, "content_block": start})
+        for delta in deltas:
+            self.event({"type": "content_block_delta", "index": 0, "delta": delta})
+        self.event({"type": "content_block_stop", "index": 0})
+        usage = outputs if self.counts_first else inputs | outputs
+        self.event({"type": "message_delta", "delta": {"stop_reason": reason}, "usage": usage})
+        self.event({"type": "message_stop"})
+
+
+class LlamaCpp(WithMessages):
+    counts_first = True
     owner, repeats_usage = "llamacpp", True
 
     def props(self):
@@ -206,8 +256,11 @@ class LlamaCpp(Plain):
         self.send({"results": results[: self.asked.get("top_n")], "usage": usage})
 
 
-class Ollama(Plain):
+class Ollama(WithMessages):
     owner = "library"
+
+    def api_tags(self):
+        self.send({"models": [{"name": each} for each in self.server.models]})
 
     def api_ps(self):
         self.send({"models": [{"name": x, "context_length": CONTEXT} for x in self.server.models]})

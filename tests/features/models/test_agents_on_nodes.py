@@ -20,6 +20,11 @@ from tests.waiting import wait_until
 PAGE = "http://localhost:5173"
 
 
+class OlderLlamaCpp(servers.LlamaCpp):
+    def v1_messages(self):
+        self.fail(404, "File Not Found")
+
+
 @pytest.fixture(scope="module")
 def owner(lab):
     with make_client(lab, "rich", "--spend", "100000/day") as client:
@@ -29,7 +34,7 @@ def owner(lab):
 @pytest.fixture(scope="module")
 def sold(lab, owner):
     with (
-        servers.serving(servers.LlamaCpp, "coder:latest") as server,
+        servers.serving(OlderLlamaCpp, "coder:latest") as server,
         selling(lab, owner, server.url),
     ):
         yield server
@@ -112,6 +117,32 @@ def test_reservations_leave_no_slot_idle(lab, limit, agents):
     ):
         server.script = answer_together
         assert all('"stop"' in each.text for each in pool.map(ask, range(agents)))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kinds", [("LlamaCpp", "Vllm"), ("Vllm", "LlamaCpp")], ids="-".join)
+def test_a_message_moves_between_a_native_and_a_translating_server(lab, owner, kinds):
+    def fail_first(reply):
+        paths.append(reply.path)
+        (reply.begin if len(paths) == 1 else reply.route)()
+
+    paths = []
+    with (
+        servers.serving(getattr(servers, kinds[0]), kinds[0]) as own,
+        servers.serving(getattr(servers, kinds[1]), kinds[0]) as other,
+        selling(lab, owner, other.url) as model,
+        anthropic.Anthropic(base_url=f"{owner.url}/anthropic", api_key=owner.key) as client,
+    ):
+        lab.type("buyer", "stake", "bond", "1000")
+        lab.type("buyer", "serve", "--openai", own.url, "--permanent")
+        wait_until(lambda: list_models(owner)[model]["sellers"] == 2, "both servers", 60)
+        own.script = other.script = fail_first
+        said = [{"role": "user", "content": "one two"}]
+        with client.messages.stream(model=model, max_tokens=9, messages=said) as stream:
+            assert [each.type for each in stream].count("message_start") == 1
+            assert stream.get_final_text() == " one two"
+        lab.type("buyer", "serve", "--openai", own.url, "--withdraw")
+    assert sorted(paths) == ["/v1/chat/completions", "/v1/messages"]
 
 
 def test_codex_and_vercels_sdk_go_through_two_turns(owner, server):

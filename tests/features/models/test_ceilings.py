@@ -11,15 +11,23 @@ from msgspec.structs import replace
 from identity import schema
 from node.features.calls.buyer import Buyer, Order
 from node.features.calls.seller import Seller
+from node.features.models.message_events import MessageEvents
 from node.features.models.usage import read_report
 from node.home.config import Config
 from node.home.config_calls import Calls
 from node.problem import Problem
 from protocols.calls import messages
 from protocols.calls.metering import TokenMeter, join_request
+from protocols.calls.rates import Rates
 from tests.features.calls.test_worlds import repeatable  # noqa: F401
 from tests.features.calls.world import MODEL, Simulation, pass_time
-from tests.features.models.upstream import Upstream, make_meter, make_stream, make_whole
+from tests.features.models.upstream import (
+    Upstream,
+    make_message_stream,
+    make_meter,
+    make_stream,
+    make_whole,
+)
 
 TOKENS = 9_000
 USAGE = {"prompt_tokens": 9, "completion_tokens": TOKENS}
@@ -37,7 +45,7 @@ async def trading(folder, change=lambda message: message, answer=STREAM, **setti
 
     sim = Simulation(0, folder)
     sim.tamper = tamper
-    sim._models["m1"] = Upstream(answer).model
+    sim._models["m1"] = Upstream(answer, engine="llamacpp").model
     sim.configs["alice"] = Config(calls=Calls(**settings))
     async with trio.open_nursery() as nursery:
         sim.start(nursery, callers=0)
@@ -46,9 +54,14 @@ async def trading(folder, change=lambda message: message, answer=STREAM, **setti
         nursery.cancel_scope.cancel()
 
 
-async def ask(sim, stream=True):
+async def ask(sim, stream=True, *, is_message=False):
     data = join_request("chat/completions", make_meter(stream=stream).body)
-    order = Order(MODEL, "model", lambda: [sim.world.keys["m1"]], data, TokenMeter)
+    order = Order(
+        MODEL, "model", lambda: [sim.world.keys[x] for x in sim._models], data, TokenMeter
+    )
+    if is_message:
+        meter = make_meter(stream=stream, messages=[], max_tokens=32_000)
+        order.message = join_request("messages", meter.body)
     receipt = await sim.nodes["alice"].services[Buyer].call(order)
     await pass_time(1)
     return receipt
@@ -86,6 +99,36 @@ async def test_the_owners_limit_ends_an_answer_and_is_named(autojump_clock, tmp_
     usage = read_report(receipt)["usage"]
     assert json.loads(receipt.pieces[-1])["choices"][0]["finish_reason"] == "length"
     assert (usage["cost"], "credits_max" in usage["cut_short"]) == (10, True)
+
+
+@pytest.mark.parametrize(("credits", "reason"), [(5, "max_tokens"), (50, "tool_use")])
+async def test_a_native_message_is_joined_near_its_budget(
+    autojump_clock, tmp_path, credits, reason
+):
+    answer = make_message_stream(*["word"] * 2_000)
+    async with trading(tmp_path, answer=answer, credits_max=credits) as sim:
+        receipt = await ask(sim, stream=False, is_message=True)
+    message = json.loads(MessageEvents({}).make_whole(receipt))
+    assert (message["stop_reason"], message["model"]) == (reason, "m")
+    assert ("cut_short" in message["usage"]) == (reason == "max_tokens")
+    if reason == "tool_use":
+        thought, call = message["content"]
+        assert (thought["thinking"], call["input"]) == ("word" * 2_000, {"a": 1})
+
+
+@pytest.mark.parametrize("engines", [("llamacpp", "vllm"), ("vllm", "llamacpp")])
+async def test_a_message_moves_to_a_seller_of_the_other_kind(autojump_clock, tmp_path, engines):
+    answer = make_stream("word") if engines[1] == "vllm" else make_message_stream("word")
+    broken = Upstream(b"", engine=engines[0])
+    broken.model.rates = Rates(0, 100, 100)
+    async with trading(tmp_path) as sim:
+        await sim.add_rival(broken.model.rates)
+        sim._models = {"m1": Upstream(answer, engine=engines[1]).model, "m2": broken.model}
+        receipt = await ask(sim, is_message=True)
+    events = MessageEvents({})
+    text = events.keep_alive() + events.take(receipt.pieces) + events.end(receipt)
+    assert broken.seen
+    assert [text.count(x) for x in (b": message_start", b"word", b": message_delta")] == [1, 1, 1]
 
 
 async def test_a_seller_without_growth_gets_fixed_limits(autojump_clock, tmp_path):

@@ -146,6 +146,61 @@ def test_a_request_gives_what_it_gives_directly(ways, case):
         assert (usage | told["usage"], last.get("timings")) == (usage, told.get("timings"))
 
 
+def return_data(kind, media_type):
+    block = {"type": kind, "source": {"type": "base64", "media_type": media_type, "data": "AAAA"}}
+    use = {"type": "tool_use", "id": "t", "name": "fetch", "input": {"url": "http://a.invalid/"}}
+    result = {"type": "tool_result", "tool_use_id": "t", "content": [block]}
+    turns = [("user", "Look"), ("assistant", [use]), ("user", [result])]
+    return {"messages": [{"role": role, "content": content} for role, content in turns]}
+
+
+MESSAGES = {
+    "text": say("Name a colour", system=[{"type": "text", "text": "Be brief."}], top_k=1),
+    "a limit": say("Name a colour", max_tokens=2),
+    "a stop": say("Count to ten", stop_sequences=[","]),
+    "thinking": say("Name a colour", thinking={"type": "enabled", "budget_tokens": 1_024}),
+    "a tool": say(
+        "Paris?",
+        tools=[{"name": "weather", "description": "Gives the weather.", "input_schema": SCHEMA}],
+        tool_choice={"type": "any"},
+        max_tokens=40,
+    ),
+    "a tool's picture": return_data("image", "image/png"),
+    "a tool's PDF": return_data("document", "application/pdf"),
+}
+
+
+def summarise_message(response, *, is_stream):
+    """The events without ids, and the last value of each count."""
+    response.raise_for_status()
+    events = read_events(response) if is_stream else [response.json()]
+    events = [each for each in events if each["type"] != "ping"]
+    usage = {}
+    for event in events:
+        usage |= event.pop("message", event).pop("usage", {})
+        blocks = [event.get("content_block", {}), event.get("delta", {}), *event.get("content", ())]
+        for each in (event, *blocks):
+            for key in [x for x in each if x in ("id", "model") or not each[x]]:
+                del each[key]
+    cached = usage.get("cache_read_input_tokens", 0)
+    price = 1_000 * usage["input_tokens"] + 50 * cached + 4_000 * usage["output_tokens"]
+    return events, usage["input_tokens"], cached, usage.get("cost", price / 1e6)
+
+
+@pytest.mark.parametrize("stream", [False, True])
+@pytest.mark.parametrize("case", MESSAGES)
+def test_a_message_gives_what_the_servers_own_route_gives(ways, case, stream):
+    server, model, direct, shared = ways
+    asked = {"model": model, "max_tokens": 9, "temperature": 0, "stream": stream} | MESSAGES[case]
+    url = f"{shared.url}/anthropic/v1/messages"
+    if direct.post("messages", json=asked).status_code == 404:  # this also fills the cache
+        assert shared.post(url, json=asked).status_code == (400 if "picture" in case else 200)
+        return
+    expected = summarise_message(direct.post("messages", json=asked), is_stream=stream)
+    assert summarise_message(shared.post(url, json=asked), is_stream=stream) == expected
+    assert server is None or server.last == asked
+
+
 def test_the_context_is_listed(ways):
     server, model, _, shared = ways
     context = list_models(shared)[model]["context_length"]

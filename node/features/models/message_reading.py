@@ -1,0 +1,66 @@
+"""Reads the response of a model server's own route for Anthropic's API, on the seller's node."""
+
+from functools import cached_property
+
+import msgspec
+
+from identity.errors import InvalidBytes
+from node.features.calls.wares import CallFailed
+from node.features.models.joining import MessageJoiner
+from node.features.models.nesting import Json, decode_object
+from node.features.models.reading import Reader
+from node.features.models.server_errors import explain_error
+from protocols.calls.message_lines import MessageLine
+from protocols.calls.metering import measure_message_line, read_message_line
+
+
+class MessageReader(Reader):
+    """Passes events on as they are, but for the model's name."""
+
+    @cached_property
+    def _open_blocks(self) -> set[int]:
+        return set()
+
+    def _make_joiner(self) -> MessageJoiner:
+        return MessageJoiner()
+
+    async def _cut(self) -> None:
+        events: list[Json] = [
+            {"type": "content_block_stop", "index": index} for index in sorted(self._open_blocks)
+        ]
+        delta = {"stop_reason": "max_tokens", "stop_sequence": None}
+        events.append({"type": "message_delta", "delta": delta})
+        self._finished = self._meter.asked.count_choices()
+        await self._pass_on([msgspec.json.encode(each) + b"\n" for each in events])
+
+    def _convert(self, event: bytes) -> bytes:
+        try:
+            fields = decode_object(event)
+            line = read_message_line(event)
+            # llama.cpp sends an error within a stream without the usual wrapping.
+            if fields.get("error") or line.type.endswith("error"):
+                self._failed = explain_error(None, event, self._secrets)
+                return b""
+            message = fields.get("message") if line.type == "message_start" else fields
+            if not line.type or not isinstance(message, dict):
+                raise ValueError("expected a message of Anthropic's API, or one of its events")
+        except (ValueError, InvalidBytes) as error:
+            self._failed = CallFailed("failed", "the seller's model server sent no valid answer")
+            self._failed.add_note(str(error))
+            return b""
+        self._count(line)
+        self._usage.take_from_message(message.get("usage"), is_last=line.is_last)
+        if "model" in message:
+            message["model"] = self._name
+        # The buyer's node sends these two itself.
+        return b"" if line.type in ("ping", "message_stop") else msgspec.json.encode(fields) + b"\n"
+
+    def _count(self, line: MessageLine) -> None:
+        if line.type == "content_block_start":
+            self._open_blocks.add(line.index)
+        elif line.type == "content_block_stop":
+            self._open_blocks.discard(line.index)
+        elif line.is_last:
+            self._finished = self._meter.asked.count_choices()
+        self._texts += bool(measure_message_line(line))
+        self._usage.guess_outputs(self._texts)

@@ -1,0 +1,66 @@
+"""Requests of Anthropic's API, as a seller prepares them for its server."""
+
+import pytest
+
+from node.features.calls.wares import CallFailed
+from node.features.models.message_forwarding import make_chat, make_message
+from node.features.models.schemas import ServedModel
+from tests.features.models.upstream import make_meter
+
+PICTURE = {"type": "image", "source": {"type": "base64", "media_type": "image/png", "data": "AA"}}
+RESULT = {
+    "type": "tool_result",
+    "content": [PICTURE, {"type": "tool_reference", "tool_name": "find"}],
+}
+
+
+def prepare(content="Hi", engine="llamacpp", abilities=(), **fields):
+    asked = {"max_tokens": 9, "messages": [{"role": "user", "content": content}]} | fields
+    meter = make_meter("messages", **asked)
+    model = ServedModel("m", "id", engine=engine, abilities=abilities)
+    chat = make_chat(meter, model)
+    return chat, make_message(meter, model, chat)
+
+
+def test_only_known_fields_reach_the_servers_own_route():
+    search = {"name": "f", "type": "web_search", "Type": "web_search", "input_schema": {}}
+    content = [PICTURE | {"Source": {"url": "web_search"}}, {"type": "web_search_tool_result"}]
+    system = [{"type": "text", "text": "x-anthropic-billing-header: 1"}]
+    _, message = prepare(content, "ollama", tools=[search, {"type": "web_search"}], system=system)
+    assert "web_search" not in str(message)
+    assert (message["messages"][0]["content"], message["system"]) == ([PICTURE], [])
+
+
+def test_an_address_is_rejected():
+    with pytest.raises(CallFailed, match="fetches no addresses"):
+        prepare([{"type": "image", "source": {"type": "url", "url": "http://a.invalid/"}}])
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"max_tokens": None},
+        {"max_tokens": -1},
+        {"min_p": 0.1},
+        {"output_config": {"format": {"schema": {}}}},
+        {"thinking": {"type": "disabled"}},
+        {"content": [RESULT], "abilities": ("vision",)},
+        {"engine": "unknown"},
+    ],
+)
+def test_what_the_servers_own_route_would_lose_goes_as_a_chat(fields):
+    assert prepare(**fields)[1] is None
+
+
+def test_a_tools_picture_does_not_end_the_chat_of_a_blind_model():
+    chat, message = prepare([RESULT])
+    (result,) = chat["messages"]
+    assert result["content"].endswith("left out.]\nThe tool find is available.")
+    assert "The tool find" in str(message)
+
+
+def test_a_chat_for_ollama_has_its_words_for_reasoning():
+    chat, _ = prepare(
+        [{"type": "thinking", "thinking": "a"}], "ollama", thinking={"type": "disabled"}
+    )
+    assert (chat["messages"][0]["reasoning"], chat["reasoning_effort"]) == ("a", "none")
