@@ -240,5 +240,7 @@ class SoldModel:
         offer = self.server.offer
         headers = {"content-type": "application/json", "accept-encoding": "identity"}
         headers |= {"authorization": f"Bearer {offer.key}"} if offer.key else {}
+        if request.get("stream") and self.model.engine == "llamacpp":
+            headers["connection"] = "close"  # it hangs up after a stream, and a reuse would fail
         url, body = f"{offer.url.rstrip('/')}/{path}", msgspec.json.encode(request)
         return self.server.client.stream("POST", url, content=body, headers=headers)

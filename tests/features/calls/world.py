@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import trio
 import trio.testing
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt.facts import Rejected
@@ -65,6 +66,10 @@ class Model:
 
     def __post_init__(self):
         self.turns = trio.CapacityLimiter(self.jobs)
+
+    @staticmethod
+    def describe_load(buyer):
+        return UNSET
 
     def serves(self, buyer):
         return True

@@ -97,7 +97,9 @@ def test_answers_share_a_token_until_it_is_spent_and_then_say_so(lab, server):
     assert read_spent(lab, "short") == (15, 0)
 
 
-@pytest.mark.parametrize(("limit", "agents"), [(500, 9), (5_000, 64)])
+@pytest.mark.parametrize(
+    ("limit", "agents"), [pytest.param(500, 10, marks=pytest.mark.full), (3_000, 64)]
+)
 def test_reservations_leave_no_slot_idle(lab, limit, agents):
     def ask(_):
         return chat(client, "abc " * 30_000, model, stream=True, max_tokens=32_000)

@@ -30,6 +30,7 @@ CHAT, USAGE = "chat/completions", {"stream": True, "stream_options": {"include_u
 SCHEMA = {"type": "object", "properties": {"city": {"enum": ["Paris"]}}, "required": ["city"]}
 TOOLS = [{"type": "function", "function": {"name": "weather", "parameters": SCHEMA}}]
 PICTURE = {"type": "image_url", "image_url": {"url": "data:image/png;base64,AAAA"}}
+NO_REUSE = {"connection": "close"}  # llama.cpp hangs up after a stream, without notice
 HARMLESS = {
     "top_k": 1,
     "mirostat": 0,
@@ -77,7 +78,7 @@ def ways(request, lab):
     with nullcontext() if is_real else servers.serving(kind, kind.owner) as server:
         url, name = kind if is_real else server.url, f"way-{request.param_index}"
         with (
-            httpx.Client(base_url=url, timeout=600, trust_env=False) as direct,
+            httpx.Client(base_url=url, timeout=600, headers=NO_REUSE, trust_env=False) as direct,
             make_client(lab, name, "--spend", "5000/day") as shared,
             selling(lab, shared, url) as model,
         ):
