@@ -7,7 +7,7 @@ running total. Prices and totals are in millionths of a credit.
 from identity.errors import InvalidSchema
 from identity.keys import PrivateKey
 from protocols.calls.messages import Bill, Charge
-from protocols.calls.metering import ByteMeter
+from protocols.calls.metering import OUTPUT_TOKENS_USUAL, ByteMeter, TokenMeter
 from protocols.calls.rates import MICRO, Rates, round_up
 from protocols.calls.tabs import UNSPENT_MAX, Cover, Terms
 
@@ -136,9 +136,21 @@ def check_charge(charge: Charge, rates: Rates, meter: ByteMeter, paid: int) -> N
 def check_answer_charge(charge: Charge, rates: Rates, meter: ByteMeter, paid: int) -> None:
     """Raise InvalidBytes if a charge bills more of a model's output than has arrived."""
     _check_not_twice(charge.charged, paid)
-    outputs = meter.limit(0, meter.outputs_max)[1]
+    outputs = meter.limit(0, meter.outputs_max)[1] if _is_streamed(meter) else 0
     if paid + charge.price > rates.per_output * outputs:
         raise InvalidSchema(f"it billed more than the price of {outputs} tokens")
+
+
+def bound_ceiling(rates: Rates, meter: ByteMeter) -> int:
+    """The highest ceiling that an honest seller may need for an answer now."""
+    outputs = meter.outputs_max
+    if _is_streamed(meter):
+        outputs = min(outputs, meter.outputs_seen + OUTPUT_TOKENS_USUAL)
+    return rates.compute_price(meter.inputs_max, outputs)
+
+
+def _is_streamed(meter: ByteMeter) -> bool:
+    return isinstance(meter, TokenMeter) and meter.is_streamed
 
 
 def _check_not_twice(charged: int, paid: int) -> None:

@@ -58,9 +58,14 @@ def read_load(record: Record, inputs: int, now_ms: int) -> ModelLoad:
     return ModelLoad(max(1, record.window // 2), 0, 0, input_us, 0)
 
 
+def list_unpaused(candidates: Sequence[Candidate], now_ms: int) -> list[Candidate]:
+    """Those that have not failed lately; all, if all have."""
+    return [x for x in candidates if x.record.paused_until_ms <= now_ms] or list(candidates)
+
+
 def choose_server(candidates: Sequence[Candidate], demand: Demand, now_ms: int) -> Record | None:
     """The server that gets the request now; None if it should wait for a change of load."""
-    able = [each for each in candidates if each.record.paused_until_ms <= now_ms] or candidates
+    able = list_unpaused(candidates, now_ms)
     if not able:
         return None
     best = min(able, key=lambda each: _rank(each, able, demand, now_ms))

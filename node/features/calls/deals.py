@@ -26,7 +26,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from protocols.calls import messages
 from protocols.calls.accounts import ACCOUNT_TAB
-from protocols.calls.buying import Tab, check_answer_charge, check_bill, check_charge
+from protocols.calls.buying import Tab, bound_ceiling, check_answer_charge, check_bill, check_charge
 from protocols.calls.timed import TimeMeter
 
 logger = logging.getLogger("econode.calls")
@@ -376,7 +376,7 @@ class Deals:
         self, deal: Deal, exchange: Exchange, ceiling: BoughtCeiling, charge: messages.Charge
     ) -> None:
         check_answer_charge(charge, exchange.rates, exchange.meter, ceiling.paid)
-        ceiling.wanted = charge.wanted or 0
+        ceiling.wanted = min(charge.wanted or 0, bound_ceiling(exchange.rates, exchange.meter))
         is_frozen = charge.frozen is not None and ceiling.wanted > ceiling.amount
         ceiling.frozen_at = trio.current_time() if is_frozen else None
         if charge.price:

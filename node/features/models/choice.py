@@ -8,7 +8,7 @@ from node.machine.beat import read_trio_ms
 from protocols.calls import routing
 from protocols.calls.messages import WATCH_MS
 from protocols.calls.metering import TokenMeter
-from protocols.calls.model_routing import Candidate, Demand, choose_server, read_load
+from protocols.calls.model_routing import Candidate, Demand, choose_server, list_unpaused, read_load
 from protocols.calls.routing import Record
 
 _USUAL_OUTPUTS = 256
@@ -35,6 +35,9 @@ class Choice:
         self._me = me
         self._is_asking = is_asking
         self._grades = grade_sources(meter, sources)
+        if self.own is not None and not self.own.context:
+            # Ollama tells a context only once the model is loaded, and a rejection fails over.
+            self._grades[me] = self._grades[me][0], 0
         self._inputs = meter.estimate_inputs()
         self._outputs = min(meter.outputs_max, _USUAL_OUTPUTS)
         self._needs_slot = meter.path != "tokenize"
@@ -66,6 +69,7 @@ class Choice:
         ]
         if (own := self._describe_own()) is not None:
             candidates.append(own)
+        candidates = list_unpaused(candidates, now_ms)
         grade = min(self._grades[each.record.seller] for each in candidates)
         suited = [each for each in candidates if self._grades[each.record.seller] == grade]
         demand = Demand(self._inputs, self._outputs, now_ms - self._began_ms, familiar)

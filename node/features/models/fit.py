@@ -23,7 +23,6 @@ _NEEDED_BY = {
     "audio": re.compile(rb'"type":\s*"input_audio"'),
     "tools": re.compile(rb'"tools":\s*\[\s*\{'),
 }
-_MARGIN = 1.5
 _ANSWER_TOKENS = 1_024
 
 
@@ -79,7 +78,7 @@ def grade_sources(
         return dict.fromkeys(sources, (0, 0))
     needed = {name for name, pattern in _NEEDED_BY.items() if pattern.search(meter.body)}
     tokens = estimate_prompt(meter)
-    ample = round(tokens * _MARGIN) + min(meter.outputs_max, _ANSWER_TOKENS)
+    ample = tokens + min(meter.outputs_max, _ANSWER_TOKENS)
     grades = {}
     for key, source in sources.items():
         abilities = source.traits.abilities if source.traits else None

@@ -163,6 +163,8 @@ def _make_block(part: Json) -> Json:
         return part
     is_picture = part["type"] == "image_url"
     url = part["image_url"]["url"] if is_picture else part["file"]["file_data"]
+    if not url.startswith("data:"):
+        return {"type": "text", "text": "[a file given by its address, which is not fetched]"}
     media_type, _, data = url.removeprefix("data:").partition(";base64,")
     source = {"type": "base64", "media_type": media_type, "data": data}
     return {"type": "image" if is_picture else "document", "source": source}

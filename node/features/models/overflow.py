@@ -48,6 +48,8 @@ async def check_length(model: ServedModel, meter: TokenMeter, request: Json, pos
     if model.engine == "ollama":
         is_short = tokens * _UNDERESTIMATE < (model.context or _OLLAMAS_SHORTEST)
         fits = is_short or await _try_at_ollama(request, post)
+        if not may_fit(tokens // 2, model.context):  # an old Ollama accepts any trial
+            fits = False
     elif model.engine != "unknown":
         fits = True
     if not (may_fit(tokens, model.context) if fits is None else fits):

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from node.features.calls.sold_ceiling import SoldCeiling
 from node.features.calls.wares import CallFailed
 from node.features.models.usage import Usage
-from protocols.calls.limits import plan_ahead
+from protocols.calls.limits import SHORTFALL_TOKENS_MAX, plan_ahead
 from protocols.calls.metering import OUTPUT_TOKENS_USUAL, TokenMeter
 from protocols.calls.rates import Rates
 
@@ -33,6 +33,8 @@ class Pace:
     def may_outrun_budget(self) -> bool:
         asked = self.meter.asked
         outputs = asked.count_choices() * (asked.get_limit() or OUTPUT_TOKENS_USUAL)
+        if outputs > SHORTFALL_TOKENS_MAX:  # the budget is only the buyer's word
+            return True
         return self.rates.compute_price(self.usage.inputs, outputs) > self.ceiling.budget
 
     def is_covered(self) -> bool:
@@ -47,5 +49,7 @@ class Pace:
     def _compute_price(self) -> int:
         inputs = min(self.usage.inputs, self.meter.inputs_max)
         outputs = min(self.usage.outputs, self.meter.outputs_max)
+        if self.meter.is_streamed:
+            outputs = min(outputs, self.meter.outputs_seen)
         cached = min(self.usage.cached, inputs)
         return self.rates.compute_price(inputs - cached, outputs) + cached * self.per_cached

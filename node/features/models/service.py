@@ -6,6 +6,7 @@ one request and counts its tokens; a `Receipt` holds the answer and the bill.
 """
 
 import hashlib
+import math
 from functools import partial
 from typing import Any
 
@@ -47,7 +48,6 @@ from protocols.calls.model_list import ModelTraits
 from protocols.calls.rates import Rates, round_up
 
 _NAMED_MAX = 12
-_FINAL = ("seller-failed", "input-rejected", "too-slow")
 _READ_TOKENS, _WRITTEN_TOKENS = 6_000, 1_200
 """The numbers of input and of output tokens that the slowest honest server is assumed to process
 within `[calls] silence_s`. The timeout of a long request is extended accordingly.
@@ -183,13 +183,21 @@ class ModelService:
             meter = TokenMeter(_change_request(meter, model=name))
         own = self._shelf.own.get(name)
         choice = Choice(meter, sources, self._node.key.public, own, partial(self._is_asking, name))
+        has_delivered = False
+
+        async def pass_on(lines: list[bytes]) -> None:
+            nonlocal has_delivered
+            assert deliver is not None
+            has_delivered = has_delivered or bool(lines)
+            await deliver(lines)
+
         if not choice.is_own_best():
             try:
-                return await self._buy(name, meter, deliver, choice)
+                return await self._buy(name, meter, pass_on if deliver else None, choice)
             except OwnServerChosen:
                 pass
             except Problem as problem:
-                if choice.own is None or problem.type in _FINAL or problem.status == 401:
+                if choice.own is None or has_delivered or problem.status == 401:
                     raise
                 choice.sellers.clear()
         return await self._call_own_first(name, meter, deliver, choice)
@@ -199,10 +207,11 @@ class ModelService:
     ) -> Receipt:
         """Ask the own server, and the sellers if it fails before its first output."""
         assert choice.own is not None
+        silence_s = self._allow_silence(meter) if choice.sellers else math.inf
         try:
-            receipt = await self._call_own(choice.own, meter, deliver)
+            receipt = await self._call_own(choice.own, meter, deliver, silence_s)
         except Problem as problem:
-            if not choice.sellers or (deliver and meter.size) or problem.type not in _FINAL:
+            if not choice.sellers or (deliver and meter.size) or problem.status == 401:
                 raise
             choice.own = None
             unused = TokenMeter(join_request(meter.path, meter.body))
@@ -280,12 +289,14 @@ class ModelService:
         return "" if seller in self._shelf.list_unconfirmed(name) else ABOVE_POSTED
 
     async def _call_own(
-        self, own: SoldModel, meter: TokenMeter, deliver: Deliver | None
+        self, own: SoldModel, meter: TokenMeter, deliver: Deliver | None, silence_s: float
     ) -> Receipt:
         me, collected, scope = self._node.key.public, list[bytes](), trio.CancelScope()
+        scope.deadline = trio.current_time() + silence_s
         problems: list[Problem] = []
 
         async def emit(data: bytes) -> None:
+            scope.deadline = trio.current_time() + silence_s
             try:
                 lines = meter.feed(data)
             except InvalidBytes:
@@ -306,7 +317,7 @@ class ModelService:
                     problems.append(problem)
                     scope.cancel()
 
-        work, detail = Work(me, meter.body, meter, emit), "its answer cannot be read"
+        work, detail = Work(me, meter.body, meter, emit), "its answer is unreadable or overdue"
         work.announce = partial(pass_on, [])
         # The call is free, so its output is not capped.
         if meter.outputs_max and meter.asked.get_limit() is None:

@@ -163,3 +163,17 @@ async def test_a_seller_cannot_bill_more_than_is_due(
         with pytest.raises(Problem, match=reason):
             await ask(sim)
         assert sim.read_tab("alice")[0] < PRICE
+
+
+async def test_a_seller_cannot_reserve_far_more_than_it_has_written(autojump_clock, tmp_path):
+    def watch(message):
+        if isinstance(message, messages.Charge):
+            return replace(message, wanted=1 << 60)
+        if isinstance(message, messages.Follow):
+            ceilings.append(message.ceiling)
+        return message
+
+    ceilings = []
+    async with trading(tmp_path, watch) as sim:
+        await ask(sim)
+    assert 0 < max(ceilings) < 6 * PRICE

@@ -7,6 +7,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from node.features.calls.wares import CallFailed
+from node.features.models.choice import Choice
 from node.features.models.fit import Source, grade_sources, list_fitting
 from node.features.models.slots import SlotRules, Slots
 from node.problem import Problem
@@ -15,6 +16,7 @@ from protocols.calls.metering import TokenMeter, join_request
 from protocols.calls.model_list import ModelTraits
 from protocols.calls.model_routing import Candidate, Demand, choose_server
 from protocols.calls.routing import Record
+from tests.features.models.upstream import Upstream
 
 
 @pytest.mark.parametrize(("paused", "expected"), [("", "aobcaba"), ("abc", "ao")])
@@ -92,6 +94,15 @@ def test_a_request_goes_where_it_fits():
     assert list_best(content='"type": "image_url"') == ["short", "long", "old"]
     with pytest.raises(Problem, match="context length of 8192"):
         list_best(content="and " * 15_000, sources={"old": SOURCES["old"]})
+
+
+async def test_room_outweighs_neither_a_pause_nor_an_own_model_that_is_not_loaded():
+    body = json.dumps({"model": "m", "messages": [{"role": "user", "content": "and " * 3_500}]})
+    meter = TokenMeter(join_request("chat/completions", body.encode()))
+    sources = SOURCES | {"me": Source(0, None)}
+    assert Choice(meter, sources, "me", Upstream(b"").model, bool).is_own_best()
+    priced = [(Record("short"), 1), (Record("long", paused_until_ms=2), 100)]
+    assert Choice(meter, SOURCES, "me", None, bool).choose(priced, 1, None).seller == "short"
 
 
 def test_a_buyer_can_require_traits():
