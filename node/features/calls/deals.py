@@ -383,6 +383,9 @@ class Deals:
             self._count_payment(exchange, charge.price, 0)
             deal.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
             self._wire.send(deal.seller, self._sign(deal, charge, charge.price, calls=0))
+        if charge.frozen and ceiling.wanted <= ceiling.amount < (charge.wanted or 0):
+            ceiling.refusal = "the seller counts more tokens than it has sent"
+            self.follow(deal, exchange)
         self.on_wanted(deal, exchange)
 
     def _take_bill(self, deal: Deal, exchange: Exchange, bill: messages.Bill) -> None:

@@ -49,7 +49,5 @@ class Pace:
     def _compute_price(self) -> int:
         inputs = min(self.usage.inputs, self.meter.inputs_max)
         outputs = min(self.usage.outputs, self.meter.outputs_max)
-        if self.meter.is_streamed:
-            outputs = min(outputs, self.meter.outputs_seen)
         cached = min(self.usage.cached, inputs)
         return self.rates.compute_price(inputs - cached, outputs) + cached * self.per_cached
