@@ -21,7 +21,7 @@ from typing import Any
 
 from econode.client import memory_wikis as wikis
 from econode.client.memory_paragraphs import match_paragraphs
-from econode.client.notes import IMPORTED_TAG, Note
+from econode.client.notes import IMPORTED_TAG, Note, to_ms
 from econode.errors import Error, Refused
 from econode.node import BlockingMemory
 from econode.plain_text import NotText, decode
@@ -32,7 +32,7 @@ _NAME_CHARS_MAX = 400
 _WORD_CHARS_MAX = 64
 _LINKS_MAX = 64
 _HEADINGS_CHARS_MAX, _TAGS_MAX = 512, 32
-_COMPARED = ("key", "text", "value", "links", "tags")
+_COMPARED = ("key", "text", "value", "links", "tags", "valid_from")
 """A note is written again only if one of these fields changes. A change of the headings above its
 paragraph is ignored."""
 
@@ -95,7 +95,7 @@ def import_notes(
     """
     held, corrected = _list_imported(memory, source.prefix)
     drafts = _place_paragraphs(source, held, corrected) if source.is_markdown else source.drafts
-    same = {_identify(x.key, x.text, x.value, x.links, x.tags) for x in held}
+    same = {_identify(x.key, x.text, x.value, x.links, x.tags, x.valid_from_ms) for x in held}
     closed = {note.key for note in corrected}
     changed = [x for x in drafts if _identify(*map(x.get, _COMPARED)) not in same]
     new = {each["key"]: each for each in changed if each["key"] not in closed}
@@ -189,9 +189,10 @@ def _refuse_mixing(source: Source, note: Note, own: str) -> Error:
     )
 
 
-def _identify(key: Any, text: Any, value: Any, links: Any, tags: Any) -> str:
+def _identify(key: Any, text: Any, value: Any, links: Any, tags: Any, since: Any) -> str:
     """A comparison key for a draft or a note, from the fields in `_COMPARED`."""
-    return json.dumps([key, text, value, sorted(links), sorted(tags)], sort_keys=True)
+    since_ms = since if isinstance(since, int) else to_ms("date", since)
+    return json.dumps([key, text, value, sorted(links), sorted(tags), since_ms], sort_keys=True)
 
 
 def _refuse(where: str, detail: str) -> Error:
@@ -256,12 +257,14 @@ def _read_markdown(folder: Path, files: list[Path], title: str | None) -> Source
         source.parts.add(names[file])
         named = (x for key in ("tags", "tag") for x in properties[thread].get(key, ()))
         tags = list(dict.fromkeys([IMPORTED_TAG, *(x[:_WORD_CHARS_MAX] for x in named)]))
+        date = wikis.read_date(properties[thread])
         paragraphs = wikis.list_paragraphs(texts[file])
         pieces = ((x, headings) for each, headings in paragraphs for x in _cut_long(each))
         for number, (text, headings) in enumerate(pieces, 1):
             targets = [x for x in links.list_targets(thread, text) if 0 < len(x) <= _NAME_CHARS_MAX]
             more: Draft = {"links": [("related", to) for to in targets[:_LINKS_MAX]]}
             more["speaker"] = " > ".join(headings)[-_HEADINGS_CHARS_MAX:] or None
+            more["valid_from"] = date
             key = f"{source.prefix}{names[file]}#{number}"
             source.drafts.append(_make_draft(key, thread, text, tags=tags[:_TAGS_MAX], **more))
     return source

@@ -9,6 +9,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -18,7 +19,7 @@ _PAGE_LINK = re.compile(r"\]\(<?([^()<>#:\n]{1,400}\.md)(?:#[^()\n]*)?>?\)")
 _CODE = re.compile(r"`[^`\n]*`")
 _FENCE = re.compile(r"\s*(`{3,}(?!.*`)|~{3,})")
 _HEADING = re.compile(r" {0,3}(#{1,6})\s")
-_FRONT_MATTER = re.compile(r"---\n(.*?)\n---(?:\n|\Z)", re.DOTALL)
+_FRONT_MATTER = re.compile(r"---[ \t]*\n(.*?)\n---[ \t]*(?:\n|\Z)", re.DOTALL)
 _FIELD = re.compile(r"^([A-Za-z]+):(.*(?:\n *- .*)*)", re.MULTILINE)
 _PROPERTY = re.compile(r"^(?:- )?([A-Za-z]+)::(.*)", re.MULTILINE)
 _LOGSEQ_HIDDEN = re.compile(r"^[ \t{]*:hidden\s*\[([^\]]*)\]", re.MULTILINE)
@@ -69,6 +70,18 @@ def read_properties(text: str) -> dict[str, list[str]]:
         values = [value] if name == "title" else re.split(r",|\n *- ", value)
         properties[name.lower()] = [x for each in values if (x := each.strip(" \t\"'[]#"))]
     return properties
+
+
+def read_date(properties: Mapping[str, list[str]]) -> datetime | None:
+    """A page's `date`, or else `created`, if that is in ISO 8601 and from 1970 on. A time without
+    a zone is in UTC, as the days in the search index are."""
+    for text in (*properties.get("date", ()), *properties.get("created", ())):
+        with suppress(ValueError, OverflowError):
+            written = datetime.fromisoformat(text)
+            moment = written.replace(tzinfo=written.tzinfo or UTC).astimezone(UTC)
+            if moment.timestamp() >= 0:
+                return moment
+    return None
 
 
 def list_paragraphs(text: str) -> Iterator[tuple[str, list[str]]]:

@@ -89,6 +89,10 @@ class Note:
         score: How well it fits the question, in a search.
         steps: How many links away it is, in `related`.
         agent: The author's word on which program wrote it, or None.
+        coverage: In a search, the share of the question's words that it has, from 0 to 1. Rare
+            words weigh more.
+        similarity: In a search by meaning, its cosine similarity to the question, if it is among
+            the nearest notes.
     """
 
     id: str
@@ -116,6 +120,8 @@ class Note:
     score: float | None
     steps: int | None
     agent: str | None = None
+    coverage: float | None = None
+    similarity: float | None = None
 
 
 def read_note(shown: Mapping[str, Any]) -> Note:

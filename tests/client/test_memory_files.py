@@ -218,3 +218,19 @@ def test_a_changed_lossless_export_is_imported_or_refused(tmp_path_factory, chan
     memory = Mock(notes=lambda **_: [], remember_all=lambda drafts: ["new" for _ in drafts])
     with suppress(Error):
         assert import_archive(memory, file, 0, print).written <= 1
+
+
+@pytest.mark.parametrize(
+    ("line", "moment"),
+    [
+        ("date: 2023-05-08 ", "2023-05-08 00:00:00+00:00"),
+        ('created: "2023-05-08T10:00+02:00"', "2023-05-08 08:00:00+00:00"),
+        ("date: {{today}}", "None"),
+        ("date: 1969-07-20", "None"),
+        ("date: 9999-12-31T23:59-10:00", "None"),
+    ],
+)
+def test_front_matter_with_trailing_spaces_gives_tags_and_a_date(tmp_path, line, moment):
+    draft = read(tmp_path, "a.md", f"--- \ntags: \n - pump \n{line}\n---\t\n\nIt leaks.")[-1]
+    assert "pump" in draft["tags"]
+    assert str(draft["valid_from"]) == moment

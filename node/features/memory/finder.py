@@ -227,8 +227,12 @@ def search(
     others.sort(key=lambda key: -scores.get(key, 0))
     found = tables.index.search(space.id, question, limit, others, keep, near)
     notes = describe(tables, space, [each.row for each in found])
+    similarities = dict(near)
     return schemas.Notes(
-        tuple(replace(x, score=y.score) for x, y in zip(notes, found, strict=True))
+        tuple(
+            replace(x, score=y.score, coverage=y.coverage, similarity=similarities.get(y.row))
+            for x, y in zip(notes, found, strict=True)
+        )
     )
 
 

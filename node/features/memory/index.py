@@ -16,18 +16,19 @@ words (`terms.py`), and a row is its number in the database.
 """
 
 import json
-import math
 import sqlite3
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import date, timedelta
+from functools import partial
 from itertools import islice
 from operator import itemgetter
 from typing import NamedTuple
 
 from node.features.memory import terms
-from node.features.memory.ranking import Candidate, Found, rank, share_places, take_turns
+from node.features.memory.coverage import Coverage, count_matches
+from node.features.memory.ranking import Candidate, Found, Measure, rank, share_places, take_turns
 
 CANDIDATES_MAX = 100
 """The most candidate notes that a search ranks for all insiders together, and for each outsider. A
@@ -235,41 +236,28 @@ class Index:
         turns = [numbers[author] for author in others if author in numbers]
         alike, used = self._group_near(space, near), list[str]()
         insiders, outsiders = list[Candidate](), list[Candidate]()
-        for table, is_insider, notes in self._list_tables(space):
+        tables = self._list_tables(space)
+        coverage = Coverage(self._db, tables, SCORED_MAX + 1)
+        for table, is_insider, notes in tables:
             groups = [0] if is_insider else turns
             if not notes or not groups:
                 continue
             used += (words := self._choose_telling(table, asked))
+            measure = partial(coverage.measure, words)
             for matches in self._match(table, is_insider, notes, words):
-                lists = list(islice(self._rank(groups, matches, alike, said, k, keep), k))
+                lists = list(islice(self._rank(groups, matches, alike, said, k, keep, measure), k))
                 if sum(map(len, lists)) >= k:
                     break
             if is_insider:
                 insiders = lists[0][:k] if lists else []
             else:
                 outsiders = take_turns(lists, k)
-        rows = [each.row for each in (*insiders, *outsiders)] if outsiders else []
-        return share_places(insiders, outsiders, self._measure_fits(space, set(used), rows), k)
-
-    def _measure_fits(self, space: bytes, words: set[str], rows: list[int]) -> dict[int, float]:
-        """For each note, the total weight of the question's words that it contains. Only insiders'
-        notes decide a word's weight, and repeating a word adds nothing."""
-        fits, tables = dict.fromkeys(rows, 0.0), self._list_tables(space)
-        for word in sorted(words) if rows else ():
-            own, weight = f"{{own labels}}: {terms.match_any([word])}", 1.0
-            for table, _, notes in (each for each in tables if each[1]):
-                weight = math.log(1 + (notes + 1) / (self._count(table, own) + 0.5))
-            for table, _, _ in tables:
-                name = f"search_words_{table}"
-                select = f"SELECT rowid FROM {name} WHERE {name} MATCH ? AND rowid {_IN_LIST}"
-                for (row,) in self._db.execute(select, (own, json.dumps(rows))):
-                    fits[row] += weight
-        return fits
+        overlaps = coverage.measure(used, [each.row for each in (*insiders, *outsiders)])
+        fits = {row: each.coverage for row, each in overlaps.items()}
+        return share_places(insiders, outsiders, fits, k)
 
     def _count(self, table: int, expression: str, most: int = SCORED_MAX + 1) -> int:
-        name = f"search_words_{table}"
-        select = f"SELECT count(*) FROM (SELECT 1 FROM {name} WHERE {name} MATCH ? LIMIT ?)"
-        return int(self._db.execute(select, (expression, most)).fetchone()[0])
+        return count_matches(self._db, table, expression, most)
 
     def _choose_telling(self, table: int, words: list[str]) -> list[str]:
         """Choose which of a question's words to search for. A question of up to SEARCHED_MAX words
@@ -288,6 +276,7 @@ class Index:
         said: set[str],
         k: int,
         keep: Keep | None,
+        measure: Measure,
     ) -> Iterator[list[Candidate]]:
         """Yield the ranked candidates of each group of authors that has a match. A group is
         identified by an outsider's number, or by 0 for all insiders together.
@@ -297,7 +286,7 @@ class Index:
             by_words = self._take_best(matches.get(group, []), count, keep)
             by_meaning = self._take_best(alike.get(group, []), count, keep)
             if by_words or by_meaning:
-                yield rank(by_words, by_meaning, said)
+                yield rank(by_words, by_meaning, said, measure)
 
     def _match(
         self, table: int, is_insider: bool, notes: int, words: list[str]

@@ -6,7 +6,7 @@ related notes, such as a conversation, and a note's speaker is who said it. A ro
 in the database.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain, zip_longest
 from math import inf
@@ -14,6 +14,21 @@ from typing import NamedTuple
 
 _THREAD_WEIGHT = _SPEAKER_WEIGHT = _MEANING_WEIGHT = 0.5
 _PLACES_FOR_ONE_OUTSIDER = 5
+_JUDGED_MATCHES = 10
+_KEPT_MATCHES = 3
+_KEPT_WEIGHT = 0.9 * _MEANING_WEIGHT
+"""The best few matches by words stay close behind the nearest note by meaning: the model may not
+know their word or their language, or may not have embedded them yet."""
+
+
+class Overlap(NamedTuple):
+    """How many of a question's words a note has, and their share of the weight of all its words."""
+
+    words: int
+    coverage: float
+
+
+Measure = Callable[[list[int]], Mapping[int, Overlap]]
 
 
 class Candidate(NamedTuple):
@@ -36,21 +51,28 @@ class Found:
 
     row: int
     score: float
+    coverage: float = 0.0
 
 
 def rank(
-    by_words: Sequence[Candidate], by_meaning: Sequence[Candidate], words: set[str]
+    by_words: Sequence[Candidate],
+    by_meaning: Sequence[Candidate],
+    words: set[str],
+    measure: Measure | None = None,
 ) -> list[Candidate]:
     """Merge the matches by words and by meaning, each given best first, into one ranking.
 
     A note gets a bonus from the best note of its thread, and another if the question's `words` name
     its speaker.
     """
-    scores = {each.row: each.score / by_words[0].score for each in by_words}
+    weight = _weigh_words(by_words, measure) if measure and by_words and by_meaning else 1.0
+    scores = {each.row: weight * each.score / by_words[0].score for each in by_words}
     for each in by_meaning:
         low, high = by_meaning[-1].score, by_meaning[0].score
         nearness = (each.score - low) / (high - low) if high > low else 1.0
         scores[each.row] = scores.get(each.row, 0.0) + _MEANING_WEIGHT * nearness
+    for each in by_words[:_KEPT_MATCHES]:
+        scores[each.row] = max(scores[each.row], _KEPT_WEIGHT * each.score / by_words[0].score)
     notes = {each.row: each for each in chain(by_words, by_meaning)}.values()
     best: dict[object, float] = {}
     for each in notes:
@@ -62,6 +84,18 @@ def rank(
             score *= 1 + _SPEAKER_WEIGHT
         ranked.append(each._replace(score=score))
     return sorted(ranked, key=lambda each: (-each.score, each.row))
+
+
+def _weigh_words(by_words: Sequence[Candidate], measure: Measure) -> float:
+    """The weight of the matches by words, beside those by meaning.
+
+    Their scores are relative to the best one, however poor that is. If none shares more than one
+    word with the question, that may be chance, unless the word is most of the question.
+    """
+    overlaps = measure([each.row for each in by_words[:_JUDGED_MATCHES]]).values()
+    if any(each.words > 1 for each in overlaps):
+        return 1.0
+    return max(each.coverage for each in overlaps) ** 2
 
 
 def take_turns(outsiders: Iterable[Sequence[Candidate]], k: int) -> list[Candidate]:
@@ -78,7 +112,7 @@ def share_places(
 
     The scores of the two lists cannot be compared. So an outsider's note is placed behind as many
     insiders' notes as match the question at least as well, according to `fits`, which gives by row
-    the weight of the question's words in a note.
+    the weighted share of the question's words in a note.
     """
     share = 0 if k == 1 else -(-k // _PLACES_FOR_ONE_OUTSIDER)
     placed = [(place, 1, 0.0, each) for place, each in enumerate(insiders)]
@@ -88,7 +122,7 @@ def share_places(
     found, score = [], inf
     for place, _, _, note in sorted(placed, key=lambda each: each[:3])[:k]:
         score = min(score, insiders[place].score if place < len(insiders) else note.score)
-        found.append(Found(note.row, score))
+        found.append(Found(note.row, score, fits.get(note.row, 0.0)))
     return found
 
 

@@ -121,6 +121,8 @@ class NoteShown(Answer, frozen=True):
     checked result of `task`. `conflicts` are other live notes with the same key or first version.
     `cites_closed`: it links to or replaces a note of a closed account. `useful` counts the accounts
     that marked it. `score` orders the hits of one search; `steps` counts links from the start.
+    Two scores of a hit do not depend on the other hits: `coverage` is the weighted share of the
+    question's words that it has, and `similarity` its cosine to the question, by the node's model.
     """
 
     id: str
@@ -148,6 +150,8 @@ class NoteShown(Answer, frozen=True):
     score: float | None = None
     steps: int | None = None
     agent: str | None = None
+    coverage: float | None = None
+    similarity: float | None = None
 
 
 class Notes(Answer, frozen=True):

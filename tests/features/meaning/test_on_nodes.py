@@ -70,6 +70,9 @@ def test_a_model_finds_notes_by_meaning_and_its_failures_are_told(folder, alone,
         model(folder)
         wait_embedded(4)
         assert (find()[0], len(find())) == (NOTES[2], 3)
+        assert (
+            memory.recall(QUESTION)[0].similarity > 0.3 > memory.recall("shoe size")[0].similarity
+        )
 
         for name in FILES[:3]:
             (tmp_path / name).write_text("{}")

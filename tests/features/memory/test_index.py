@@ -206,3 +206,22 @@ def test_two_notes_far_apart_in_a_thread_do_not_have_all_of_it_read(index):
     assert sorted(find(index, "pump")) == [0, 1, 2, 1_998, 1_999, 2_000]
     index.remove(LAB, [0, 2_000])
     assert find(index, "pump") == []
+
+
+def test_one_common_word_does_not_outrank_the_nearest_note(index):
+    fill(index, "The flat costs 900", *(f"Tom likes {x} very much" for x in range(12)))
+    near = [(0, 0.8), *((row, 0.7 + row / 1000) for row in range(1, 13))]
+    assert find(index, "how much is the rent?", near=near)[0] == 0
+    assert 0 not in find(index, "what does Tom like?", near=near)
+
+
+def test_a_rare_word_is_found_though_the_model_misses_it(index):
+    fill(index, "Zork is down", *["something else"] * 50)
+    near = [(row, 1 / row) for row in range(1, 51)]
+    assert 0 in find(index, "tell me everything known about Zork", 3, near=near)
+
+
+def test_coverage_tells_an_answer_from_a_chance_match(index):
+    fill(index, "The pump leaks very much", "The valve is new")
+    assert index.search(LAB, "which pump leaks?", 1)[0].coverage == 1
+    assert 0 < index.search(LAB, "how much is the rent?", 1)[0].coverage < 0.4

@@ -598,3 +598,29 @@ def test_agents_list_recent_notes_and_repeat_none(four, clients):
         memory.remember_all([{"text": "Yes", "thread": "talk", "speaker": "Ann"}] * 2)
     assert len(run(node, "memory", "forget", "--history", "--space", "days")["ids"]) == 2
     assert [x.text for x in memory.notes(newest=True)] == ["x", "c", "b", "a"]
+
+
+def test_mcp_recalls_from_all_spaces_of_its_token(four, clients):
+    node = four.nodes[0]
+    for name, text in {"barn": "A quokka", "yard": "A quokka digs", "shut": "quokka"}.items():
+        clients[0].memory(name).create()
+        clients[0].memory(name).remember(text)
+    token = run(node, "token", "new", "farmer", "--space", "barn", "--space", "yard")["secret"]
+
+    async def recall(**more):
+        async with open_http(node, token) as client:
+            return await call(client, "recall", question="which quokka digs?", **more)
+
+    found = asyncio.run(recall())
+    assert found["searched"] == ["barn", "yard"]
+    assert [each["space"] for each in found["notes"]] == ["yard", "barn"]
+    assert found["notes"][0]["coverage"] == 1
+    assert asyncio.run(recall(space="barn"))["searched"] == ["barn"]
+
+
+def test_an_imported_page_is_found_by_its_date(four, clients, tmp_path):
+    for year in (2011, 2012):
+        (tmp_path / "trip.md").write_text(f"--- \ndate: {year}-02-08\n--- \n\nWe sailed.")
+        written = [run(four.nodes[0], "memory", "import", tmp_path)["written"] for _ in range(2)]
+        assert written == [2, 0]
+    assert "We sailed." in [each.text for each in clients[0].memory().recall("February")]

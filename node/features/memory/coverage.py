@@ -1,0 +1,61 @@
+"""Measures how much of a question a note contains, by the FTS5 tables of the search index."""
+
+import json
+import math
+import sqlite3
+from collections.abc import Iterable, Sequence
+
+from node.features.memory import terms
+from node.features.memory.ranking import Overlap
+
+
+class Coverage:
+    """Compares notes with one question. Only insiders' notes decide a word's weight, and repeating
+    a word adds nothing.
+
+    `tables` has each word table's number, whether it is the insiders', and its count of notes. A
+    word's notes are counted up to `most`.
+    """
+
+    def __init__(
+        self, db: sqlite3.Connection, tables: Sequence[tuple[int, bool, int]], most: int
+    ) -> None:
+        self._db = db
+        self._tables = tables
+        self._most = most
+        self._weights: dict[str, float] = {}
+
+    def measure(self, words: Iterable[str], rows: list[int]) -> dict[int, Overlap]:
+        """For each row, the overlap of its note's own words and labels with `words`."""
+        shared: dict[int, list[float]] = {row: [] for row in rows}
+        weights = []
+        for word in sorted(set(words)) if rows else ():
+            expression = f"{{own labels}}: {terms.match_any([word])}"
+            if word not in self._weights:
+                self._weights[word] = self._weigh(expression)
+            weights.append(self._weights[word])
+            for row in self._list_matching(expression, rows):
+                shared[row].append(self._weights[word])
+        total = sum(weights) or 1.0
+        return {row: Overlap(len(each), sum(each) / total) for row, each in shared.items()}
+
+    def _weigh(self, expression: str) -> float:
+        for table, is_insider, notes in self._tables:
+            if is_insider:
+                count = count_matches(self._db, table, expression, self._most)
+                return math.log(1 + (notes + 1) / (count + 0.5))
+        return 1.0
+
+    def _list_matching(self, expression: str, rows: list[int]) -> Iterable[int]:
+        for table, _, _ in self._tables:
+            name = f"search_words_{table}"
+            among = "rowid IN (SELECT value FROM json_each(?))"
+            select = f"SELECT rowid FROM {name} WHERE {name} MATCH ? AND {among}"
+            yield from (row for (row,) in self._db.execute(select, (expression, json.dumps(rows))))
+
+
+def count_matches(db: sqlite3.Connection, table: int, expression: str, most: int) -> int:
+    """Count the notes of a word table that match an FTS5 query, up to `most`."""
+    name = f"search_words_{table}"
+    select = f"SELECT count(*) FROM (SELECT 1 FROM {name} WHERE {name} MATCH ? LIMIT ?)"
+    return int(db.execute(select, (expression, most)).fetchone()[0])
