@@ -79,6 +79,7 @@ nav:
           - reference/environments.md
           - reference/container.md
           - reference/offers.md
+          - reference/agents.md
       - Memory:
           - reference/memory.md
           - reference/memory-search.md

@@ -11,6 +11,7 @@ from functools import partial
 
 import trio
 
+from econode.client.address import make_url
 from identity.errors import EconodeError
 from identity.keys import PrivateKey, compute_peer_id
 from node.agents.lone_seller import add_accepted_native
@@ -63,15 +64,18 @@ async def _run(home: Home, config: Config, key: PrivateKey, genesis: Genesis) ->
     # Bind the API's socket first, so that a node whose API cannot start never votes.
     listener = _listen(home, config)
     watched = _listen_watchers(config)
+    models = _listen_for_models(config)
     open_files.raise_limit()
     accepting.install(listener)
+    if models:
+        accepting.install(models)
     try:
         async with trio.open_nursery() as nursery:
             await nursery.start(stop.watch)
             with stop.start:
                 async with open_node(home, config, key, genesis) as node:
                     stop.has_started = True
-                    await _serve(home, config, node, stop, listener, watched)
+                    await _serve(home, config, node, stop, listener, watched, models)
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:
         raise pick_error(group) from None
@@ -79,6 +83,8 @@ async def _run(home: Home, config: Config, key: PrivateKey, genesis: Genesis) ->
         listener.close()
         if watched:
             watched.close()
+        if models:
+            models.close()
     return 0 if stop.has_started else INTERRUPTED
 
 
@@ -95,6 +101,12 @@ def _listen_watchers(config: Config) -> socket.socket | None:
     """Bind the socket for monitoring tools, if `[api] watch_port` is set. Raises Problem."""
     api_ = config.api
     return api.bind(api_.watch_address, api_.watch_port, "watch_port") if api_.watch_port else None
+
+
+def _listen_for_models(config: Config) -> socket.socket | None:
+    """Bind the socket for clients of models, if `[api] models_port` is set. Raises Problem."""
+    port = config.api.models_port
+    return api.bind(config.api.models_address, port, "models_port") if port else None
 
 
 class _Stop:
@@ -135,6 +147,7 @@ async def _serve(
     stop: _Stop,
     listener: socket.socket,
     watched: socket.socket | None,
+    models: socket.socket | None,
 ) -> None:
     service = NodeService(node, stop.asked)
     hosts = Hosts(config.api.remote, frozenset(config.api.hosts))
@@ -145,12 +158,17 @@ async def _serve(
         port = await nursery.start(server.serve, listener)
         if watched:
             await nursery.start(server.serve_watchers, watched)
+        if models:
+            await nursery.start(server.serve_models, models)
         info = NodeInfo(
             pid=os.getpid(),
             peer_id=compute_peer_id(node.key.public),
             network_id=node.network.hex(),
             api_address=config.api.address,
             api_port=port,
+            models_url=make_url(config.api.models_address, config.api.models_port)
+            if models
+            else None,
             listen=tuple(node.transport.listen_addresses()),
             started_ms=time.time_ns() // 1_000_000,
         )

@@ -18,7 +18,7 @@ from node.grants.purse import ASKER, Asker
 from node.grants.records import Grant
 from node.grants.words import explain_origin, unauthorised
 from node.problem import Problem
-from node.routes.route import ANTHROPIC, CALLS, MODEL_APIS
+from node.routes.route import CALLS, MODEL_APIS
 from node.schemas.answer import CHANGES
 
 OPEN_PATHS = frozenset({"/health", "/ready"})
@@ -35,6 +35,8 @@ LARGE_CALLS_MAX = 32
 Each holds its input in memory, for a retry at another seller.
 """
 RETRY_AFTER_S = 1
+ON_MODELS_PORT = "econode.on_models_port"
+"""The key that marks the scope of a request to `[api] models_port`."""
 _LOCAL_HOSTS = frozenset({"127.0.0.1", "::1", "localhost"})
 
 
@@ -142,7 +144,7 @@ class Tokens:
         Raises Problem if the request has no valid token, or its token may not use the route.
         """
         values = [value for name, value in headers if name == b"authorization"]
-        if not values and scope["path"].startswith(ANTHROPIC):
+        if not values and scope["path"].startswith(MODEL_APIS):
             values = [b"Bearer " + value for name, value in headers if name == b"x-api-key"]
         scheme, _, token = values[0].partition(b" ") if len(values) == 1 else (b"", b"", b"")
         if scheme.lower() != b"bearer":
@@ -150,6 +152,13 @@ class Tokens:
         grant = None if hmac.compare_digest(token, self._owner) else self.book.find(token)
         if grant is not None:
             self._gate.check(scope, grant)
+        elif ON_MODELS_PORT in scope:
+            raise Problem(
+                "not-allowed",
+                "the owner's token is not accepted on the port for models",
+                remedy="make another: econode token new NAME --may trade --spend 500/day",
+                status=403,
+            )
         if scope["path"].startswith(MODEL_APIS):
             self._check_origin(dict(headers).get(b"origin", b"").decode("latin-1"), grant)
         return grant
@@ -286,7 +295,11 @@ class Guard:
         """
         headers = [(bytes(name).lower(), bytes(value)) for name, value in scope["headers"]]
         hosts = [value for name, value in headers if name == b"host"]
-        if len(hosts) != 1 or not self._hosts.has(_parse_host(hosts[0])):
+        # Containers call their host by many names. Every route on the port for models needs a
+        # token, so DNS rebinding gains nothing there.
+        if len(hosts) != 1 or not (
+            ON_MODELS_PORT in scope or self._hosts.has(_parse_host(hosts[0]))
+        ):
             raise Problem(
                 "foreign-host",
                 "the Host header does not name this node's API",

@@ -1,7 +1,6 @@
 """Adapts the node's OpenAI-compatible and Anthropic-compatible routes to those APIs' clients.
 
-Errors are rewritten into each API's own format. The `/v1` that some Anthropic clients expect in
-their base address is added to the path if it is missing.
+Errors are rewritten into each API's own format.
 """
 
 import json
@@ -10,7 +9,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from node.features.models.errors import describe_error, wrap_error
 from node.problem import Problem
-from node.routes.route import ANTHROPIC, MODEL_APIS
+from node.routes.route import MODEL_APIS
 
 _PROBLEM = (b"content-type", b"application/problem+json")
 
@@ -28,8 +27,6 @@ class ModelErrors:
         if scope["type"] != "http" or not scope["path"].startswith(MODEL_APIS):
             await self._app(scope, receive, send)
             return
-        if scope["path"].startswith(f"{ANTHROPIC}messages"):  # Vercel's SDK leaves out /v1
-            scope = {**scope, "path": scope["path"].replace(ANTHROPIC, f"{ANTHROPIC}v1/", 1)}
         held: Message | None = None
 
         async def rewrite(message: Message) -> None:

@@ -39,6 +39,8 @@ from node.api.handlers.views import ViewHandlers
 from node.api.http import HttpRules
 from node.api.idempotency import Idempotent
 from node.api.model_errors import ModelErrors
+from node.api.model_paths import ModelPaths
+from node.api.model_port import ModelPort
 from node.api.node_service import NodeService
 from node.api.origins import Origins
 from node.api.problems import answer_problems
@@ -163,7 +165,9 @@ class Api:
         guard = Guard(keyed, tokens, compute_body_bytes_max, hosts, limits)
         self._guard, self._node = guard, node
         self._sockets = {x.route.path: x for feature in load_features() for x in feature.sockets}
-        requests = HttpRules(Origins(ModelErrors(guard), node.grants))
+        guarded = Origins(ModelErrors(guard), node.grants)
+        self._models = HttpRules(ModelPort(guarded))
+        requests = HttpRules(ModelPaths(guarded))
         self._requests = CallSockets(requests, guard.admit, IDLE_S_MAX)
 
     async def _guarded(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -196,6 +200,15 @@ class Api:
     ) -> None:
         """Serve the monitoring routes on `listener`, the socket of `[api] watch_port`."""
         await self._run(self._watching, listener, task_status=task_status)
+
+    async def serve_models(
+        self,
+        listener: socket.socket,
+        *,
+        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+    ) -> None:
+        """Serve the model routes on `listener`, the socket of `[api] models_port`."""
+        await self._run(self._models, listener, task_status=task_status)
 
     async def _run(
         self, app: ASGIApp, listener: socket.socket, *, task_status: trio.TaskStatus[None]

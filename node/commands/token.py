@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 import typer
 
+from node.commands.agent_settings import AGENTS, Access, AgentName
 from node.commands.common import (
     HomeOption,
     JsonOption,
@@ -22,7 +23,9 @@ from node.text.quantities import DAY_MS, Unclear, read_whole, tidy
 from node.text.shell import find_name
 
 if TYPE_CHECKING:
-    from node.schemas.tokens import Token
+    from node.features.models.schemas import Model
+    from node.home.folder import NodeInfo
+    from node.schemas.tokens import Token, TokenMade
 
 app = make_app("""Create and revoke API tokens.
 
@@ -39,6 +42,17 @@ OriginOption = Annotated[
         help="A web page's origin, such as http://localhost:5173, that may call models with it;"
         " repeatable. [none]",
     ),
+]
+_AgentOption = Annotated[
+    AgentName | None,
+    typer.Option(
+        "--for",
+        metavar="CLIENT",
+        help="Print the settings for codex, claude-code, opencode or open-webui.",
+    ),
+]
+_ModelOption = Annotated[
+    str | None, typer.Option(metavar="NAME", help="The model in those settings. [the only one]")
 ]
 May = Literal["read", "trade", "operate"]
 PERIODS = ("hour", "day", "week")
@@ -75,6 +89,8 @@ def make_token(
         typer.Option(metavar="NAME", help="A space whose notes it may use; repeatable. [none]"),
     ] = None,
     origin: OriginOption = None,
+    agent: _AgentOption = None,
+    model: _ModelOption = None,
 ) -> None:
     """Create an access token for this node's API and print it; it cannot be shown again.
 
@@ -86,23 +102,72 @@ def make_token(
     \b
     Example:
       econode token new shop --may trade --spend 500/day --expires 30d
+      econode token new coder --may trade --spend 500/day --for codex
     """
     limit, period = (None, None) if spend is None else _read_spending(spend)
     duration_ms = None if expires is None else parse_duration(expires, most_ms=EXPIRES_MS_MAX)
     lists = (tuple(space or ()), tuple(map(_read_origin, origin or ())))
+    if agent and may == "read":
+        raise typer.BadParameter("calling models needs --may trade, got read", param_hint="--for")
+    if model and not agent:
+        raise typer.BadParameter("expected --for with it, got none", param_hint="--model")
+    chosen = _choose_model(home, model) if model or (agent and AGENTS[agent].needs_model) else None
     with open_client(home) as client:
         made = client.tokens.make(name, may, limit, period, duration_ms, *lists)
-        url = client.info.api_url
+        info = client.info
+    if agent:
+        _show_settings(agent, made, chosen, info, json)
+    else:
+        show(made, json, lambda: _render_usage(made, info.api_url))
+    hint("anyone who has the token has these rights; it is not shown again", json)
+
+
+def _choose_model(home: HomeOption, name: str | None) -> "Model":
+    from node.features.models import routes
+
+    with open_client(home) as client:
+        if name:
+            return client.call(routes.SHOW, name=name)
+        listed = client.call(routes.LIST).data
+    models = [each for each in listed if each.alias_of is None] or listed
+    if len(models) == 1:
+        return models[0]
+    if not models:
+        detail = "no model is offered yet; a seller runs: econode serve --openai URL"
+        raise typer.BadParameter(detail, param_hint="--for")
+    names = ", ".join(each.id for each in models)
+    raise typer.BadParameter(f"expected one of {names}; got none", param_hint="--model")
+
+
+def _show_settings(
+    name: AgentName, made: "TokenMade", model: "Model | None", info: "NodeInfo", json: bool
+) -> None:
+    agent = AGENTS[name]
+    context = model.context_length if model else None
+    url = info.models_url or info.api_url
+    settings = agent.render(Access(url, made.secret, model.id if model else "", context))
+    document = {"secret": made.secret, "token": made.token, "settings": settings}
+    show(document, json, settings.splitlines)
+    hint(agent.advice, json)
+    if agent.needs_model and context is None:
+        hint("the model's server names no context length, so the client will assume one", json)
+    if info.models_url:
+        hint("in a container or on another machine, put this machine's address in the URL", json)
+    else:
+        hint("for a container or another machine, set [api] models_port in config.toml", json)
+    hint(f"the token may {made.token.may}, and spend {_render_limit(made.token)}", json)
+
+
+def _render_usage(made: "TokenMade", url: str) -> list[str]:
     pairs = [("token", made.secret), *_describe(made.token)]
     use = f'curl -H "Authorization: Bearer {made.secret}" {url}/v1/status'
     lines = list(render_pairs([*pairs, ("use it", use)]))
-    if may != "read":
+    if made.token.may != "read":
         lines += ["", "For Anthropic's clients:", f"ANTHROPIC_BASE_URL={url}/anthropic"]
         lines.append(f"ANTHROPIC_API_KEY={made.secret}")
         lines += ["", "For OpenAI's clients:", f"OPENAI_BASE_URL={url}/openai/v1"]
         lines.append(f"OPENAI_API_KEY={made.secret}")
-    show(made, json, lambda: lines)
-    hint("anyone who has the token has these rights; it is not shown again", json)
+    return lines
 
 
 @app.command("list")

@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from node.home.config_calls import SERVERS_MAX, ModelServer
+from node.home.config_calls import SERVERS_MAX, AliasName, AliasTarget, ModelServer
 from node.home.config_calls import Calls as Calls
 from node.home.config_network import ADDRESSES_MAX as ADDRESSES_MAX
 from node.home.config_network import PEERS_MAX as PEERS_MAX
@@ -104,6 +104,29 @@ class ApiSection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
             " disables it."
         ),
     ] = 0
+    models_address: Annotated[
+        str,
+        Meta(
+            max_length=45,
+            description="The IP address that models_port listens on. 0.0.0.0 is every IPv4 address"
+            " of this machine, also a public one.",
+        ),
+    ] = "0.0.0.0"
+    models_port: Annotated[
+        PortNumber,
+        Meta(
+            description="A separate port that serves only models, for containers and the LAN. It"
+            " needs a token from `econode token new`, and is not encrypted. 0 disables it."
+        ),
+    ] = 0
+    model_aliases: Annotated[
+        dict[AliasName, AliasTarget],
+        Meta(
+            max_length=64,
+            description='Other names for models, such as "claude-*" = "qwen3:8b". A * stands for'
+            " any text. An exact name wins, and then the longest pattern.",
+        ),
+    ] = msgspec.field(default_factory=dict)
     requests_per_s: Annotated[
         int,
         Meta(

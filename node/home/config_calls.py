@@ -14,6 +14,8 @@ PRICE_IN, PRICE_OUT = 1_000, 4_000
 CACHED_PARTS = 20
 """By default a cached token costs the input price divided by this."""
 NAME_PATTERN = r"^[A-Za-z0-9][A-Za-z0-9._:/@+-]{0,127}$"
+AliasName = Annotated[str, Meta(pattern=r"^[A-Za-z0-9._:/@+*-]{1,128}$")]
+AliasTarget = Annotated[str, Meta(pattern=NAME_PATTERN.removesuffix("$") + r"(\?[!-~]{1,200})?$")]
 _NAMED_MAX = 1_000
 Price = Annotated[int, Meta(ge=0, le=10**12)]
 

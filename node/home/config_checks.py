@@ -120,7 +120,7 @@ def _check_light(config: Config, place: Place) -> None:
 
 
 def _check_api(api: ApiSection, place: Place) -> None:
-    for key in ("address", "watch_address"):
+    for key in ("address", "watch_address", "models_address"):
         try:
             ipaddress.ip_address(getattr(api, key))
         except ValueError:

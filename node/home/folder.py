@@ -56,6 +56,8 @@ class NodeInfo(msgspec.Struct, frozen=True, kw_only=True):
     listen: tuple[str, ...]
     """Full multiaddrs with the ports that were bound, without /p2p/PEERID."""
     started_ms: int
+    models_url: str | None = None
+    """Where a program on this machine finds `[api] models_port`, if that is set."""
 
     @property
     def api_url(self) -> str:

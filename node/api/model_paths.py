@@ -1,0 +1,41 @@
+"""Finds the model route that a path means, whichever usual base URL its client was given.
+
+Some clients add `/v1` to the base URL, and others expect it there. So it may be missing or doubled.
+"""
+
+import re
+
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from node.routes.route import ANTHROPIC, MODEL_APIS, OPENAI
+from node.routes.table import ROUTES, find_route
+
+_PATH = re.compile(f"({OPENAI}|{ANTHROPIC}|/(?=v1/))(?:v1/){{0,2}}(.+)")
+_MODEL_PATHS = frozenset(path for _, path in ROUTES if path.startswith(MODEL_APIS))
+
+
+def find_model_path(scope: Scope) -> str | None:
+    """The full path of the model route that an HTTP request means, or None if it means none."""
+    if (found := _PATH.fullmatch(scope["path"])) is None:
+        return None
+    prefix, rest = found.groups()
+    apis = (OPENAI, ANTHROPIC) if prefix == "/" else (prefix,)
+    paths = [f"{api}v1/{rest}" for api in apis]
+    known = [x for x in paths if x in _MODEL_PATHS or x.startswith(f"{OPENAI}v1/models/")]
+    # POST /v1/models is the node's own route, by which its owner offers models.
+    if not known or (prefix == "/" and find_route(scope["method"], scope["path"])):
+        return None
+    is_anthropic = any(name == b"anthropic-version" for name, _ in scope["headers"])
+    return known[-1] if is_anthropic else known[0]
+
+
+class ModelPaths:
+    """ASGI middleware that completes these paths, before any rights or limits are looked up."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] == "http" and (path := find_model_path(scope)):
+            scope = {**scope, "path": path}
+        await self._app(scope, receive, send)
