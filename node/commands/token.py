@@ -124,19 +124,21 @@ def make_token(
 
 def _choose_model(home: HomeOption, name: str | None) -> "Model":
     from node.features.models import routes
+    from node.features.models.aliases import find_model
 
     with open_client(home) as client:
-        if name:
-            return client.call(routes.SHOW, name=name)
         listed = client.call(routes.LIST).data
+    # The list has the node's aliases, so a name may also match a listed pattern.
+    if name and (found := find_model({each.id: each.id for each in listed}, listed, name)):
+        return found
     models = [each for each in listed if each.alias_of is None] or listed
-    if len(models) == 1:
+    if len(models) == 1 and not name:
         return models[0]
     if not models:
         detail = "no model is offered yet; a seller runs: econode serve --openai URL"
         raise typer.BadParameter(detail, param_hint="--for")
     names = ", ".join(each.id for each in models)
-    raise typer.BadParameter(f"expected one of {names}; got none", param_hint="--model")
+    raise typer.BadParameter(f"expected one of {names}; got {name or 'none'}", param_hint="--model")
 
 
 def _show_settings(

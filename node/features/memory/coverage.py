@@ -8,21 +8,20 @@ from collections.abc import Iterable, Sequence
 from node.features.memory import terms
 from node.features.memory.ranking import Overlap
 
+_COMMON_NOTES = 10_000
+"""Words in this many notes or more all weigh the same, since counting further takes time."""
+
 
 class Coverage:
     """Compares notes with one question. Only insiders' notes decide a word's weight, and repeating
     a word adds nothing.
 
-    `tables` has each word table's number, whether it is the insiders', and its count of notes. A
-    word's notes are counted up to `most`.
+    `tables` has each word table's number, whether it is the insiders', and its count of notes.
     """
 
-    def __init__(
-        self, db: sqlite3.Connection, tables: Sequence[tuple[int, bool, int]], most: int
-    ) -> None:
+    def __init__(self, db: sqlite3.Connection, tables: Sequence[tuple[int, bool, int]]) -> None:
         self._db = db
         self._tables = tables
-        self._most = most
         self._weights: dict[str, float] = {}
 
     def measure(self, words: Iterable[str], rows: list[int]) -> dict[int, Overlap]:
@@ -42,7 +41,7 @@ class Coverage:
     def _weigh(self, expression: str) -> float:
         for table, is_insider, notes in self._tables:
             if is_insider:
-                count = count_matches(self._db, table, expression, self._most)
+                count = count_matches(self._db, table, expression, _COMMON_NOTES)
                 return math.log(1 + (notes + 1) / (count + 0.5))
         return 1.0
 

@@ -237,7 +237,7 @@ class Index:
         alike, used = self._group_near(space, near), list[str]()
         insiders, outsiders = list[Candidate](), list[Candidate]()
         tables = self._list_tables(space)
-        coverage = Coverage(self._db, tables, SCORED_MAX + 1)
+        coverage = Coverage(self._db, tables)
         for table, is_insider, notes in tables:
             groups = [0] if is_insider else turns
             if not notes or not groups:

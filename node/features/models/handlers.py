@@ -196,11 +196,7 @@ class ModelHandlers(Handlers):
         self, name: Annotated[str, InPath(description="The model's name.")]
     ) -> Response:
         """Describe one model, as in the OpenAI API."""
-        models = self._node.services[ModelService]
-        for model in models.list_models():
-            if model.id == name:
-                return answer(model)
-        raise models.explain_absence(name)
+        return answer(self._node.services[ModelService].show_model(name))
 
     @handles(routes.OFFER)
     async def _offer(self, request: Request) -> Response:

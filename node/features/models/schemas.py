@@ -76,7 +76,8 @@ class ModelSource(Answer, frozen=True):
 class Model(Answer, frozen=True):
     """A model that this node can call. `sellers` offer it, this node included. The prices are the
     lowest that they post, in credits for a million tokens. `context_length` is the longest that
-    their servers name; `max_model_len` is vLLM's name for it."""
+    their servers name; `max_model_len` is vLLM's name for it. An alias has its target in
+    `alias_of`."""
 
     id: str
     object: Literal["model"]
@@ -89,6 +90,7 @@ class Model(Answer, frozen=True):
     context_length: int | None = None
     max_model_len: int | None = None
     sources: tuple[ModelSource, ...] = ()
+    alias_of: str | None = None
 
 
 class Models(Answer, frozen=True):

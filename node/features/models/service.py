@@ -20,6 +20,7 @@ from node.features.calls.exchanges import Paid, Unpaid
 from node.features.calls.market import ABOVE_POSTED
 from node.features.calls.wares import CallFailed, Work
 from node.features.models import schemas
+from node.features.models.aliases import add_aliases, find_model, resolve_alias
 from node.features.models.answers import read_fields
 from node.features.models.batches import ANSWER_BYTES_MAX, join_vectors, split_texts
 from node.features.models.choice import Choice, OwnServerChosen
@@ -66,6 +67,15 @@ class ModelService:
         self._node, self._buyer, self._shelf = node, node.services[Buyer], node.services[Shelf]
 
     def list_models(self) -> tuple[schemas.Model, ...]:
+        return add_aliases(self._node.config.api.model_aliases, self._list_offered())
+
+    def show_model(self, asked: str) -> schemas.Model:
+        aliases = self._node.config.api.model_aliases
+        if (model := find_model(aliases, self._list_offered(), asked)) is None:
+            raise self.explain_absence(strip_requirements(resolve_alias(aliases, asked)))
+        return model
+
+    def _list_offered(self) -> tuple[schemas.Model, ...]:
         others = self._shelf.list_others(afresh=True)
         names = sorted({*others, *self._shelf.own})
         return tuple(self._describe(name, others.get(name, [])) for name in names)
@@ -119,11 +129,12 @@ class ModelService:
             meter = TokenMeter(join_request(path, body))
         except InvalidBytes as error:
             raise explain_invalid(error) from None
-        name = strip_requirements(meter.asked.model)
-        offered = await self._find_offered(name)
-        if offered == name:
+        target = resolve_alias(self._node.config.api.model_aliases, meter.asked.model)
+        name = strip_requirements(target)
+        offered = await self._find_offered(name) + target[len(name) :]
+        if offered == meter.asked.model:
             return meter
-        return TokenMeter(_change_request(meter, model=offered + meter.asked.model[len(name) :]))
+        return TokenMeter(_change_request(meter, model=offered))
 
     async def _find_offered(self, name: str) -> str:
         is_known = name in self._shelf.own or name in self._shelf.list_others()

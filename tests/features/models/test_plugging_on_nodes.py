@@ -88,7 +88,7 @@ def test_a_token_comes_with_an_agents_settings(lab, client):
         return lab.type("buyer", *words, *more)["settings"]
 
     context = list_models(client)["coder:latest"]["context_length"]
-    with pytest.raises(Problem, match="no seller offers"):
+    with pytest.raises(Problem, match="one of coder:latest; got absent"):
         make("codex", "--model", "absent")
     codex = tomllib.loads(make("codex", "--model", "coder?context=16"))
     assert (codex["model"], codex["model_context_window"]) == ("coder?context=16", context)
