@@ -10,8 +10,8 @@ def unauthorised() -> Problem:
     return Problem(
         "unauthorised",
         "the bearer token is missing or wrong",
-        remedy="send 'Authorization: Bearer TOKEN' with the content of api.token, or with a token "
-        "of `econode token new`",
+        remedy="send 'Authorization: Bearer TOKEN' with a token of `econode token new`; only the"
+        " node's own API port also takes the content of api.token",
         status=401,
     )
 

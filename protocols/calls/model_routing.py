@@ -18,6 +18,7 @@ _FLOOR_MS = 1_000
 _WAIT_WEIGHT = 2
 """A user can read while an answer is written, but not while it waits."""
 _UNCACHED_PARTS = 10
+_USUAL_OUTPUTS = 256
 _PREFERENCE = 2
 """The owner's server, and one that has the conversation cached, may be so many times slower."""
 
@@ -29,10 +30,12 @@ class Candidate:
     record: Record
     load: ModelLoad
     price: int | None
+    earlier: int = 0
+    """The older requests that wait for this server at the same buyer."""
 
     def count_ahead(self) -> int:
         """The calls that must end before this one can begin."""
-        return max(0, self.load.others + self.record.under_way + 1 - self.load.slots)
+        return max(0, self.load.others + self.record.under_way + self.earlier + 1 - self.load.slots)
 
     def estimate_wait_ms(self) -> int:
         return self.count_ahead() * self.load.call_ms // self.load.slots
@@ -40,7 +43,7 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class Demand:
-    """A request's likely tokens, its wait so far, and the server of its conversation."""
+    """A request's likely input and longest output, its wait, and its conversation's server."""
 
     inputs: int
     outputs: int
@@ -63,19 +66,20 @@ def list_unpaused(candidates: Sequence[Candidate], now_ms: int) -> list[Candidat
     return [x for x in candidates if x.record.paused_until_ms <= now_ms] or list(candidates)
 
 
-def choose_server(candidates: Sequence[Candidate], demand: Demand, now_ms: int) -> Record | None:
-    """The server that gets the request now; None if it should wait for a change of load."""
+def choose_server(
+    candidates: Sequence[Candidate], demand: Demand, now_ms: int
+) -> tuple[Record, bool]:
+    """The best server, and whether the request goes there now or waits for a change of load."""
     able = list_unpaused(candidates, now_ms)
-    if not able:
-        return None
     best = min(able, key=lambda each: _rank(each, able, demand, now_ms))
     if best.record.under_way >= best.record.window:
-        return None
+        return best.record, False
     # Others who queue at the server would otherwise take each free slot.
     patience_ms = _FLOOR_MS + 2 * best.load.call_ms // best.load.slots
     is_overdue = demand.waited_ms >= patience_ms and all(x.count_ahead() for x in able)
     is_unrivalled = all(x is best or _is_far_dearer(x, best) for x in able)
-    return best.record if not best.count_ahead() or is_overdue or is_unrivalled else None
+    may_queue = (is_overdue or is_unrivalled) and not best.earlier
+    return best.record, may_queue or not best.count_ahead()
 
 
 def _is_far_dearer(one: Candidate, other: Candidate) -> bool:
@@ -92,12 +96,19 @@ def _rank(candidate: Candidate, rivals: Sequence[Candidate], demand: Demand, now
     # An unmeasured server counts as the fastest, so that it gets measured.
     input_us = candidate.load.input_us or _find_least([x.load.input_us for x in rivals])
     output_us = candidate.load.output_us or _find_least([x.load.output_us for x in rivals])
-    work_ms = ((inputs + OVERHEAD_TOKENS) * input_us + demand.outputs * output_us) // 1000
+    outputs = min(demand.outputs, _estimate_outputs(rivals))
+    work_ms = ((inputs + OVERHEAD_TOKENS) * input_us + outputs * output_us) // 1000
     wait_ms = 0
     if candidate.count_ahead():
         # The longer a wait has lasted, the less the average says about its end.
         wait_ms = candidate.estimate_wait_ms() + demand.waited_ms + candidate.count_ahead()
     return markup_ppm * (_FLOOR_MS + work_ms) + PPM * _WAIT_WEIGHT * wait_ms
+
+
+def _estimate_outputs(servers: Sequence[Candidate]) -> int:
+    """The length of recent answers. Agents name limits far above it."""
+    loads = (each.load for each in servers if each.load.output_us)
+    return min([_USUAL_OUTPUTS, *(1000 * load.call_ms // load.output_us for load in loads)])
 
 
 def _compute_markup(candidate: Candidate, rivals: Sequence[Candidate], now_ms: int) -> int:

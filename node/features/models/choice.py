@@ -1,6 +1,10 @@
 """One request's choice between the owner's server and the sellers, each time their load changes."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from itertools import takewhile
 
 from node.features.models.fit import Source, grade_sources
 from node.features.models.upstream import SoldModel
@@ -10,8 +14,6 @@ from protocols.calls.messages import WATCH_MS
 from protocols.calls.metering import TokenMeter
 from protocols.calls.model_routing import Candidate, Demand, choose_server, list_unpaused, read_load
 from protocols.calls.routing import Record
-
-_USUAL_OUTPUTS = 256
 
 
 class OwnServerChosen(Exception):
@@ -33,15 +35,28 @@ class Choice:
         self.sellers = sources.keys() - {me}
         self.own = own if me in sources else None
         self._me = me
+        self._model = meter.asked.model
         self._is_asking = is_asking
         self._grades = grade_sources(meter, sources)
         if self.own is not None and not self.own.context:
             # Ollama tells a context only once the model is loaded, and a rejection fails over.
             self._grades[me] = self._grades[me][0], 0
         self._inputs = meter.estimate_inputs()
-        self._outputs = min(meter.outputs_max, _USUAL_OUTPUTS)
+        self._outputs = meter.outputs_max
         self._needs_slot = meter.path != "tokenize"
         self._began_ms = read_trio_ms()
+        self._queue: list[Choice] = []
+        self._awaited: bytes | None = None
+
+    @contextmanager
+    def join_queue(self, queue: "list[Choice]") -> Iterator[None]:
+        """During the block, let the older requests in `queue` go first."""
+        self._queue = queue
+        queue.append(self)
+        try:
+            yield
+        finally:
+            queue.remove(self)
 
     def is_own_best(self) -> bool:
         """Whether no seller need be asked: the owner's server suits as well as any, and is free."""
@@ -56,6 +71,7 @@ class Choice:
         self, priced: Sequence[tuple[Record, int]], now_ms: int, familiar: bytes | None
     ) -> Record | None:
         """See `Order.choose`. Raises OwnServerChosen."""
+        self._awaited = None
         if not self._needs_slot:
             return routing.choose(priced, now_ms)
         if not priced:
@@ -73,8 +89,15 @@ class Choice:
         grade = min(self._grades[each.record.seller] for each in candidates)
         suited = [each for each in candidates if self._grades[each.record.seller] == grade]
         demand = Demand(self._inputs, self._outputs, now_ms - self._began_ms, familiar)
-        record = choose_server(suited, demand, now_ms)
-        if record is not None and record.seller == self._me:
+        older = takewhile(lambda each: each is not self, self._queue)
+        awaited = Counter(each._awaited for each in older if each._model == self._model)
+        suited = [replace(each, earlier=awaited[each.record.seller]) for each in suited]
+        record, is_due = choose_server(suited, demand, now_ms)
+        if not is_due:
+            # With one server there is nothing to choose.
+            self._awaited = record.seller if len(suited) > 1 else None
+            return None
+        if record.seller == self._me:
             raise OwnServerChosen
         return record
 

@@ -65,6 +65,7 @@ class ModelService:
 
     def __init__(self, node: NodeContext) -> None:
         self._node, self._buyer, self._shelf = node, node.services[Buyer], node.services[Shelf]
+        self._queue: list[Choice] = []
 
     def list_models(self) -> tuple[schemas.Model, ...]:
         return add_aliases(self._node.config.api.model_aliases, self._list_offered())
@@ -268,7 +269,8 @@ class ModelService:
             explain=read_rejection,
         )
         try:
-            return await self._buyer.call(order, deliver)
+            with choice.join_queue(self._queue):
+                return await self._buyer.call(order, deliver)
         except Problem as problem:
             if problem.type == "no-seller":  # the model is listed, so it is likely to come back
                 problem.status = 503

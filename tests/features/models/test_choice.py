@@ -16,7 +16,7 @@ from protocols.calls.metering import TokenMeter, join_request
 from protocols.calls.model_list import ModelTraits
 from protocols.calls.model_routing import Candidate, Demand, choose_server
 from protocols.calls.routing import Record
-from tests.features.models.upstream import Upstream
+from tests.features.models.upstream import Upstream, make_meter
 
 
 @pytest.mark.parametrize(("paused", "expected"), [("", "aobcaba"), ("abc", "ao")])
@@ -57,6 +57,11 @@ def server(name, others=0, price=100, call_ms=5_000, output_us=20_000):
         ([server("slow", output_us=90_000), server("fast", price=150)], {}, "fast"),
         ([server("own", 1, None), server("idle")], {}, "idle"),
         ([server("a", 1), server("b", 2)], {}, None),
+        (
+            [server("fast", 1, call_ms=500), server("slow", output_us=150_000)],
+            {"waited_ms": 2_000},
+            "slow",
+        ),
         ([server("a", 1), server("b", 2)], {"waited_ms": 20_000}, "a"),
         ([server("busy", 1), server("usurer", price=10_000)], {}, "busy"),
         ([server("cached", 1), server("idle")], {}, "idle"),
@@ -68,8 +73,8 @@ def server(name, others=0, price=100, call_ms=5_000, output_us=20_000):
 def test_the_wait_is_weighed_against_price_speed_and_cache(servers, demand, chosen):
     demand = Demand(**{"inputs": 100, "outputs": 256, "familiar": "cached"} | demand)
     for order in (servers, servers[::-1]):
-        record = choose_server(order, demand, 1)
-        assert (record and record.seller) == chosen
+        record, is_due = choose_server(order, demand, 1)
+        assert (record.seller if is_due else None) == chosen
 
 
 SOURCES = {
@@ -96,13 +101,24 @@ def test_a_request_goes_where_it_fits():
         list_best(content="and " * 15_000, sources={"old": SOURCES["old"]})
 
 
-async def test_room_outweighs_neither_a_pause_nor_an_own_model_that_is_not_loaded():
+async def test_room_outweighs_neither_a_pause_nor_an_own_model_that_is_not_loaded(autojump_clock):
     body = json.dumps({"model": "m", "messages": [{"role": "user", "content": "and " * 3_500}]})
     meter = TokenMeter(join_request("chat/completions", body.encode()))
     sources = SOURCES | {"me": Source(0, None)}
     assert Choice(meter, sources, "me", Upstream(b"").model, bool).is_own_best()
     priced = [(Record("short"), 1), (Record("long", paused_until_ms=2), 100)]
     assert Choice(meter, SOURCES, "me", None, bool).choose(priced, 1, None).seller == "short"
+
+
+async def test_the_oldest_request_takes_a_freed_slot(autojump_clock):
+    priced = [(Record(name, window=2, under_way=1), 1) for name in ("short", "long")]
+    old, new = (Choice(make_meter(), SOURCES, "me", None, bool) for _ in range(2))
+    queue = []
+    with old.join_queue(queue), new.join_queue(queue):
+        assert old.choose(priced, 1, None) is None
+        priced[0][0].under_way = 0
+        assert new.choose(priced, 1, None) is None
+        assert old.choose(priced, 1, None).seller == "short"
 
 
 def test_a_buyer_can_require_traits():
