@@ -42,7 +42,7 @@ OUTSIDE_THE_SCHEMA = {
         "protocols.growth.",
         "protocols.memory.documents",
     ),
-    "JSON of models' servers": ("protocols.calls.metering.",),
+    "JSON of models' servers": ("protocols.calls.metering.", "protocols.calls.message_lines."),
     "MessagePack, which is never signed": ("protocols.programs.",),
     "kept by one node, never sent": (
         "protocols.calls.accounts.Account",
