@@ -54,6 +54,8 @@ async def test_a_wrong_method_is_told_which_are_right(served):
     assert there["/v1/data"] == {"GET", "HEAD", "PUT", "DELETE"}
     for path, methods in there.items():
         for wrong in {"GET", "POST", "PUT", "DELETE", "PATCH", "OPTIONS"} - methods:
+            if (wrong, path) == ("GET", "/v1/models"):  # short for /openai/v1/models
+                continue
             answer = await served.client.request(wrong, path)
             assert answer.status_code == 405, (wrong, path)
             assert set(answer.headers["allow"].split(", ")) == methods, path

@@ -143,7 +143,9 @@ class StakeHandlers(Handlers):
 
     @handles(routes.LEAVE)
     async def _leave(
-        self, committee: CommitteeName = MAIN_COMMITTEE, to: str | None = None
+        self,
+        committee: CommitteeName = MAIN_COMMITTEE,
+        to: Annotated[str | None, Query(min_length=1)] = None,
     ) -> Response:
         """End this node's membership of the committee; responds once the committee has executed the
         request.
