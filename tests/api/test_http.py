@@ -51,11 +51,10 @@ async def test_a_wrong_method_is_told_which_are_right(served):
     async for method, path in list_operations(served):
         there.setdefault(path, set()).update({method, "HEAD"} if method == "GET" else {method})
     del there["/v1/tasks/plan"]  # GET there asks for a task by that name
+    del there["/v1/models"]  # but for POST, it is short for /openai/v1/models
     assert there["/v1/data"] == {"GET", "HEAD", "PUT", "DELETE"}
     for path, methods in there.items():
         for wrong in {"GET", "POST", "PUT", "DELETE", "PATCH", "OPTIONS"} - methods:
-            if (wrong, path) == ("GET", "/v1/models"):  # short for /openai/v1/models
-                continue
             answer = await served.client.request(wrong, path)
             assert answer.status_code == 405, (wrong, path)
             assert set(answer.headers["allow"].split(", ")) == methods, path

@@ -383,10 +383,10 @@ class Deals:
             self._count_payment(exchange, charge.price, 0)
             deal.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
             self._wire.send(deal.seller, self._sign(deal, charge, charge.price, calls=0))
-        if charge.frozen and ceiling.wanted <= ceiling.amount < (charge.wanted or 0):
+        self.on_wanted(deal, exchange)
+        if charge.frozen and (charge.wanted or 0) > max(ceiling.wanted, ceiling.amount):
             ceiling.refusal = "the seller counts more tokens than it has sent"
             self.follow(deal, exchange)
-        self.on_wanted(deal, exchange)
 
     def _take_bill(self, deal: Deal, exchange: Exchange, bill: messages.Bill) -> None:
         if exchange.cancelled_at is None and not exchange.meter.is_answer:

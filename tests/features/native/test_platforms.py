@@ -20,6 +20,8 @@ def make_node(offers):
     connected."""
 
     async def ask_json(method, path, params=None, body=None):
+        if path == "/v1/machines":
+            return {"machines": []}
         if path == "/v1/capabilities":
             listed = [{"name": "native", "version": x, "agents": y} for x, y in offers.items()]
             return {"capabilities": listed}

@@ -19,6 +19,8 @@ async def count_sellers(caller):
 
 def make_caller(plan, version=f"{PLATFORM}-1"):
     async def ask_json(method, path, params=None, body=None):
+        if path == "/v1/machines":
+            return {"machines": []}
         if path == "/v1/capabilities":
             offered, agent, after = (version, "bob", None) if params else ("3.9-s390-1", "eve", "1")
             item = {"name": "native", "version": offered, "agents": [agent]}

@@ -63,7 +63,7 @@ def settle_sharing(home: "Home", share: bool | None, buyers: str | None, *, may_
             return False
         if asks:
             share = _ask(home)
-    if share and buyers is None and serves_only_own(home):
+    if share and buyers is None and _was_shared_by_mine(home):
         buyers = "all"
     if share is not None:
         record_sharing(home, share, buyers)
@@ -115,6 +115,12 @@ def serves_only_own(home: "Home") -> bool:
 
     offers = load_config(home.config_path).capability
     return {each.buyers for each in offers} == {(home.load_peer_id(),)}
+
+
+def _was_shared_by_mine(home: "Home") -> bool:
+    from node.features.machines.file import FILE
+
+    return (home.path / FILE).exists() and serves_only_own(home)
 
 
 def require_fitness(home: "Home") -> None:
