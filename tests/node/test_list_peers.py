@@ -24,6 +24,7 @@ def test_members_of_the_genesis_come_first_and_the_rest_by_room():
         partners={},
         addresses={},
         contacts={},
+        replies={},
         neighbours=SimpleNamespace(list_addresses=lambda _: []),
         logs=SimpleNamespace(directory=Directory()),
     )
@@ -48,6 +49,7 @@ def test_a_member_that_moved_is_found_by_its_card():
         partners={},
         addresses={},
         contacts={},
+        replies={},
         neighbours=SimpleNamespace(list_addresses=lambda _: []),
         logs=SimpleNamespace(directory=SimpleNamespace(get_card=cards.get)),
     )
