@@ -28,7 +28,7 @@ class Outside(NamedTuple):
 
 
 def compare_places(local: Place, seen: Place) -> Outside | None:
-    """What a socket's own and observed addresses show; None if the observer is not outside."""
+    """The outside address and the kind of NAT; None unless `seen` is a public IPv4 address."""
     if find_host_distance(seen[0]) is not Distance.IPV4:
         return None
     if seen == local:

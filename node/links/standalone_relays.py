@@ -1,4 +1,4 @@
-"""Keeps a reservation at each relay that is no node of the network: see `econode relay`."""
+"""Keeps a reservation at each standalone relay: a server that runs `econode relay`."""
 
 from collections.abc import Mapping
 from typing import Any

@@ -227,7 +227,7 @@ class Wares:
         return _Free(ware) if is_free else ware
 
     def find_refusal(self, buyer: bytes) -> str:
-        """Why the owner lets no call of this buyer begin now; empty if there is no such reason."""
+        """The reason to refuse this buyer's calls (a block or a pause); empty if there is none."""
         if buyer == self._node.key.public:
             return ""
         if self._offers.is_blocked(buyer):

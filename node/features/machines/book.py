@@ -54,7 +54,7 @@ class MachineBook:
         if self.roster and self._me in self.roster.former.keys() - self.roster.removed:
             return [
                 (
-                    "this is no longer one of your machines, since it joined while another was"
+                    "this machine was dropped from yours: it joined while another machine was"
                     " removed; join by a new line from `econode invite --mine`"
                 )
             ]

@@ -70,7 +70,7 @@ class Discovery:
         self._may_be_ollama = True
         self._has_tags = False
         self._capabilities: dict[str, Any] = {}
-        """What Ollama says that a model can do, by its digest."""
+        """Ollama's list of capabilities for each model, by the model's digest."""
         try:
             self._client = httpx.Client(
                 headers={"authorization": f"Bearer {key}"} if key else {},

@@ -28,7 +28,7 @@ def describe_at_ollama(model: ServedModel, tag: Any, capabilities: Any) -> Serve
 
 
 def describe_at_llamacpp(model: ServedModel, properties: Any) -> ServedModel:
-    """It tells no digest, and the quantisation only by the name of the file."""
+    """llama.cpp reports no digest. The quantisation is read from the model's file name."""
     file_name = str(_get(properties, "model_path") or model.id).rpartition("/")[2]
     named = _IN_FILE_NAME.findall(file_name)
     abilities = None

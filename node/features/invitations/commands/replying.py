@@ -84,7 +84,7 @@ def _read(line: str, home: "Home") -> "JoinReply":
             raise InvalidReply("this is your own reply")
         for host in reply.list_hosts():
             if find_host_distance(host) not in (Distance.IPV4, Distance.IPV6):
-                raise InvalidReply(f"the reply names {host}, which is no address on the internet")
+                raise InvalidReply(f"the reply names {host}, which is not a public IP address")
     except InvalidReply as error:
         raise Problem(
             "invalid-invitation",
