@@ -237,7 +237,8 @@ class AntiEntropy:
             is_equal = peer.heard == peer.told == heads.root
             peer.equal_ticks = peer.equal_ticks + 1 if is_equal else 0
             if not is_equal or self._ticks >= peer.told_tick + self._choose_interval(peer):
-                peer.told, peer.told_tick = heads.root, self._ticks
+                peer.told = heads.root
+                peer.told_tick = self._ticks
                 sends.append((key, heads))
             sends += self._advance(key, peer)
         return sends
@@ -245,7 +246,9 @@ class AntiEntropy:
     def _choose_interval(self, peer: _Peer) -> int:
         # A silent peer may have given our slot away, and drops waiting peers after TURN_TICKS.
         is_heard = self._ticks <= peer.heard_tick + IDLE_TICKS + EQUAL_TICKS
-        return IDLE_TICKS if is_heard and peer.equal_ticks > IDLE_AFTER_TICKS else EQUAL_TICKS
+        if is_heard and peer.equal_ticks > IDLE_AFTER_TICKS:
+            return IDLE_TICKS
+        return EQUAL_TICKS
 
     def wake(self, peer: bytes) -> None:
         """End the long pauses between the roots that are sent to `peer`."""
@@ -283,9 +286,12 @@ class AntiEntropy:
         root = self._replica.get_root()
         if message.root == root:
             state.stop()
-            state.again, state.pause, state.has_given = self._ticks, 0, False
+            state.again = self._ticks
+            state.pause = 0
+            state.has_given = False
         elif not state.is_busy():
-            ours, theirs = self._replica.get_weight(), message.weight
+            ours = self._replica.get_weight()
+            theirs = message.weight
             is_lighter = ours < theirs or (ours == theirs and root < message.root)
             if self._ticks >= state.again + (0 if is_lighter else PATIENCE_TICKS):
                 self._begin(state)
@@ -301,7 +307,8 @@ class AntiEntropy:
         state.stack, state.salt = [""], self._make_salt()
 
     def _handle_ranges(self, peer: bytes, state: _Peer, message: LogRanges) -> Sends:
-        asked, sends = set(state.asked), Sends()
+        asked = set(state.asked)
+        sends = Sends()
         for told in message.ranges:
             if told.prefix not in asked:
                 continue
@@ -340,7 +347,9 @@ class AntiEntropy:
             pull = self._find_pull(line, conflict)
             if pull is not None and (line.author in state.pulls or len(state.pulls) < PULLS_MAX):
                 state.pulls[line.author] = pull
-        return [(peer, self._make_heads(tuple(contradicted)))] if contradicted else []
+        if contradicted:
+            return [(peer, self._make_heads(tuple(contradicted)))]
+        return []
 
     def _find_conflict(self, line: HeadLine) -> int | None:
         """The lowest position among the line's marks at which our entry differs, or None."""
@@ -357,7 +366,8 @@ class AntiEntropy:
         length is `_ANYWAY` if the request is for evidence of a fork or for a later generation, and
         must be sent even if our log is as long.
         """
-        count, fork = self._replica.get_count(line.author), self._replica.get_fork(line.author)
+        count = self._replica.get_count(line.author)
+        fork = self._replica.get_fork(line.author)
         lead = find_generation(line.count, line.fork) - self._replica.get_generation(line.author)
         if lead:
             return (count, _ANYWAY) if lead > 0 else None
@@ -433,7 +443,9 @@ class AntiEntropy:
         return hashlib.sha256(self._seed + self._salts.to_bytes(8, "big")).digest()[:SALT_BYTES]
 
     def _answer_ask(self, state: _Peer, message: LogAsk) -> list[LogRanges]:
-        ranges, told, size = self._replica.get_ranges(), list[Range](), 0
+        ranges = self._replica.get_ranges()
+        told = list[Range]()
+        size = 0
         for ask in message.ranges:
             if size > ANSWER_BYTES_MAX or state.bytes_sent > PEER_BYTES_TICK_MAX:
                 break
@@ -465,7 +477,7 @@ class AntiEntropy:
             # entry that says where the log now begins. A peer of an older release cannot use that,
             # so only one further entry is sent with it.
             entries = self._replica.entries_since(
-                *(want.author, want.start), count_max=1 if begin else ENTRIES_MAX, bytes_max=room
+                want.author, want.start, count_max=1 if begin else ENTRIES_MAX, bytes_max=room
             )
             fork = self._replica.get_fork(want.author)
             proof = fork.encode() if fork else None
@@ -481,7 +493,8 @@ class AntiEntropy:
         return answers
 
     def _handle_entries(self, peer: bytes, state: _Peer, message: LogEntries) -> Sends:
-        author, replica = message.author, self._replica
+        author = message.author
+        replica = self._replica
         if author in self._open and self._open[author][0] == peer:
             self._close(author)
         before = replica.get_count(author)
@@ -507,7 +520,8 @@ class AntiEntropy:
         We held `before` entries before this message.
         """
         author = message.author
-        count, fork = self._replica.get_count(author), self._replica.get_fork(author)
+        count = self._replica.get_count(author)
+        fork = self._replica.get_fork(author)
         if fork is not None and fork.position <= count:
             return None
         if message.entries and message.entries[0].entry.header.position == count > 0:
@@ -523,7 +537,8 @@ class AntiEntropy:
 
     def _announce(self, change: Change, state: _Peer) -> None:
         if change != Change():
-            state.has_given, state.given_tick = True, self._ticks
+            state.has_given = True
+            state.given_tick = self._ticks
             self._on_change(change)
 
     def _make_heads(self, lines: tuple[HeadLine, ...]) -> LogHeads:

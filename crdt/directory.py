@@ -156,7 +156,8 @@ class Directory:
         if header.position != author.count:
             raise ValueError(f"entry {header.position} comes after {author.count} entries")
         author.count += 1
-        card, places = False, set()
+        card = False
+        places = set()
         for data in entry.items:
             try:
                 item = decode_item(data)
@@ -169,7 +170,8 @@ class Directory:
         begin = read_begin(entry)
         if begin is not None:
             had_card, gone = _forget(author, begin)
-            card, places = card or had_card, places | gone
+            card = card or had_card
+            places = places | gone
         return Touched(header.author, card, frozenset(places))
 
     def begin(self, author: bytes, position: int) -> Touched:
@@ -248,7 +250,9 @@ class Directory:
     def list_namespace(self, author: bytes, namespace: str) -> Mapping[str, Register]:
         """The author's data in one namespace by key, ascending."""
         found = self._authors.get(author)
-        return dict(sorted(found.data.get(namespace, {}).items())) if found else {}
+        if found:
+            return dict(sorted(found.data.get(namespace, {}).items()))
+        return {}
 
     def count_data_bytes(self, author: bytes) -> int:
         """Bytes of the author's values."""

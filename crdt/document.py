@@ -93,7 +93,8 @@ class Document:
         `tasks`.
         """
         with self._doc.transaction():
-            former, balances = set(self._stake.balances()), tuple(balances)
+            former = set(self._stake.balances())
+            balances = tuple(balances)
             self._stake = StakeView()
             self._stake.restore(balances, ())
             given = {(account, bucket): None for account, bucket, _ in balances}

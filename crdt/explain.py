@@ -101,7 +101,9 @@ class Explanation:
         if told != (period.after.good, period.after.bad, period.score_ppm):
             raise InvalidSnapshot(f"snapshot {fact.number} says {told} of {self._agent.hex()[:8]}")
         self._periods.append(period)
-        self._masses, self._reasons, self._ratings = period.after, [], []
+        self._masses = period.after
+        self._reasons = []
+        self._ratings = []
 
     def _make_period(self, number: int | None, position: int | None) -> Period:
         handed = compute_handed(self._ratings)

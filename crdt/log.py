@@ -108,7 +108,8 @@ def compute_paths(items: Sequence[bytes], indexes: Sequence[int]) -> list[tuple[
             sibling = index >> height ^ 1
             if sibling < len(level):
                 path.append(level[sibling])
-        level, height = hash_pairs(level), height + 1
+        level = hash_pairs(level)
+        height = height + 1
     return [tuple(path) for path in paths]
 
 
@@ -116,7 +117,9 @@ def verify_path(item: bytes, index: int, count: int, path: Sequence[bytes], root
     """True when `path` proves `item` at `index` among `count` items under `root`."""
     if not 0 <= index < count:
         return False
-    node, width, rest = hashlib.sha256(b"\x00" + item).digest(), count, list(path)
+    node = hashlib.sha256(b"\x00" + item).digest()
+    width = count
+    rest = list(path)
     while width > 1:
         if index ^ 1 < width:
             if not rest:
@@ -124,5 +127,6 @@ def verify_path(item: bytes, index: int, count: int, path: Sequence[bytes], root
             sibling = rest.pop(0)
             pair = sibling + node if index % 2 else node + sibling
             node = hashlib.sha256(b"\x01" + pair).digest()
-        index, width = index // 2, (width + 1) // 2
+        index = index // 2
+        width = (width + 1) // 2
     return not rest and node == root

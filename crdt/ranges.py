@@ -84,7 +84,9 @@ class Ranges:
     def put(self, author: bytes, digest: bytes) -> None:
         """Set the line of `author`. `digest` must be a SHA-256 of its log's whole state."""
         digits = locate(author)
-        node, path, depth = self._root, [self._root], 0
+        node = self._root
+        path = [self._root]
+        depth = 0
         while node.children:
             node = node.children[int(digits[depth], 16)]
             path.append(node)

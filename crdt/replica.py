@@ -267,7 +267,9 @@ class Replica:
         self._check_entry(proven, head)
         if find_generation(header.position) > author.generation:
             # Any entry but a `Begin` is dropped, and is fetched again after that.
-            return self.merge_begin(proven) if header.position <= BEGIN_POSITION_MAX else Change()
+            if header.position <= BEGIN_POSITION_MAX:
+                return self.merge_begin(proven)
+            return Change()
         if known is not None:
             proof = author.get_proof(header.position)
             return self._freeze(
@@ -300,7 +302,8 @@ class Replica:
             if find_generation(begin) > author.generation:
                 self._end_generation(author)
             author.let_go(begin)
-            author.begin, author.begin_bytes = proven, size
+            author.begin = proven
+            author.begin_bytes = size
         for position in [each for each in author.orphans if each < begin]:
             self._drop_orphan(author, position)
         if author.get_hash(header.position) is None:
@@ -413,7 +416,9 @@ class Replica:
     def get_head(self, author: bytes) -> bytes:
         """The hash that the author's next entry links to."""
         found = self._authors.get(author)
-        return found.hashes[-1] if found and found.hashes else log.GENESIS_PREVIOUS
+        if found and found.hashes:
+            return found.hashes[-1]
+        return log.GENESIS_PREVIOUS
 
     def get_fork(self, author: bytes) -> ForkProof | None:
         found = self._authors.get(author)
@@ -462,7 +467,8 @@ class Replica:
         return (proven.entry for proven in (found.chain if found else ()))
 
     def _check_entry(self, proven: ProvenEntry, head: log.Head) -> None:
-        header, items = proven.entry.header, proven.entry.items
+        header = proven.entry.header
+        items = proven.entry.items
         if len(header.author) not in (16, 32) or len(items) > log.ITEMS_MAX:
             raise InvalidSchema(
                 "an author has 16 or 32 bytes and an entry a bounded number of items"
@@ -526,7 +532,8 @@ class Replica:
     @contextmanager
     def _changing(self, key: bytes, author: _Author) -> Iterator[None]:
         """Update the replica's total weight and size around a change to `author`'s chain."""
-        weight, size = author.weigh(), author.chain_bytes
+        weight = author.weigh()
+        size = author.chain_bytes
         yield
         self._weight += author.weigh() - weight
         self._bytes += author.chain_bytes - size
@@ -538,13 +545,15 @@ class Replica:
             author.add(proven, digest)
             if begin > author.start:
                 author.let_go(begin)
-                author.begin, author.begin_bytes = proven, 0
+                author.begin = proven
+                author.begin_bytes = 0
             elif author.begin is not None and author.begin.entry == proven.entry:
                 author.begin_bytes = 0
 
     def _buffer(self, author: _Author, proven: ProvenEntry, digest: bytes) -> None:
         """Buffer an entry that cannot join the chain yet. If full, drop the one farthest ahead."""
-        header, size = proven.entry.header, proven.count_bytes()
+        header = proven.entry.header
+        size = proven.count_bytes()
         while author.orphans and (
             len(author.orphans) >= ORPHANS_AUTHOR_MAX
             or author.orphan_bytes + size > ORPHANS_BYTES_AUTHOR_MAX

@@ -185,7 +185,8 @@ def make_rating(fact: Fact) -> tuple[bytes, Rating] | None:
     """
     match fact:
         case Settled(grade=grade):
-            good, bad = GOOD.get(grade, 0), BAD_POOR if grade == "poor" else 0
+            good = GOOD.get(grade, 0)
+            bad = BAD_POOR if grade == "poor" else 0
             # The grade "byzantine" has no mass here. It is followed by a `Slashed` fact, which adds
             # the mass of the offence.
             if (good or bad) and fact.rater != fact.executor:
@@ -227,7 +228,8 @@ def compute_allowance(bond: int, bond_unit: int) -> int:
 
 def split_snapshot(snapshot: Snapshot) -> list[Snapshot]:
     """Split a snapshot into facts that each stay within the size limit."""
-    scores, size = snapshot.scores, SNAPSHOT_SCORES_MAX
+    scores = snapshot.scores
+    size = SNAPSHOT_SCORES_MAX
     return [
         msgspec.structs.replace(
             snapshot,
@@ -349,8 +351,10 @@ class ReputationView:
     @classmethod
     def load(cls, plain: Any) -> "ReputationView":
         """The inverse of `dump`. Raises InvalidSchema."""
-        view, told = cls(), schema.convert(plain, ReputationRow)
-        view.number, view.settled_since = told.number, told.settled_since
+        view = cls()
+        told = schema.convert(plain, ReputationRow)
+        view.number = told.number
+        view.settled_since = told.settled_since
         for row in told.records:
             record = _Record(*row.masses)
             ratings = row.ratings[-RATINGS_MAX:]
@@ -363,7 +367,8 @@ class ReputationView:
         """`scores` as columns: agents, good masses, bad masses and scores."""
         agents = self._ascending.list_keys(self._records)
         records = [self._records[agent] for agent in agents]
-        good, bad = [each.good for each in records], [each.bad for each in records]
+        good = [each.good for each in records]
+        bad = [each.bad for each in records]
         return agents, good, bad, [each.score_ppm for each in records]
 
     def pack_uncounted(self) -> bytes:
@@ -408,12 +413,15 @@ class ReputationView:
         if self._parts:
             return
         handed = self._compute_handed()
-        self.number, self.settled_since = fact.number, 0
+        self.number = fact.number
+        self.settled_since = 0
         self._uncounted.clear()
         self._next = None
         for score in whole.scores:
             record = self._records[score.agent]
-            record.good, record.bad, record.score_ppm = score.good, score.bad, score.score_ppm
+            record.good = score.good
+            record.bad = score.bad
+            record.score_ppm = score.score_ppm
             if self._keeps_counted:
                 counted = (count_rating(rating, handed) for rating in record.since)
                 record.ratings = (*record.ratings, *counted)[-RATINGS_MAX:]

@@ -100,7 +100,8 @@ class StakeView:
         return sum(totals.values()) == minted
 
     def _apply(self, move: Move) -> None:
-        source, target = (move.source, move.source_bucket), (move.target, move.target_bucket)
+        source = (move.source, move.source_bucket)
+        target = (move.target, move.target_bucket)
         balances = self._balances
         if source not in balances:  # a known bucket was checked before
             _check_bucket(*source)

@@ -163,7 +163,7 @@ def fold_task(row: TaskRow | None, fact: Fact, time_ms: int) -> TaskRow | None:
     return None if row is None else _change_row(row, fact, time_ms)
 
 
-def _change_row(row: TaskRow, fact: Fact, time_ms: int) -> TaskRow:
+def _change_row(row: TaskRow, fact: Fact, time_ms: int) -> TaskRow:  # noqa: C901 (one branch for each type)
     replace = msgspec.structs.replace
     match fact:
         case facts.BiddingOpened(round=number):
@@ -281,4 +281,6 @@ def drop_repeated_scores(row: TaskRow) -> TaskRow:
     scores = row.scores if isinstance(row.scores, bytes) else b""  # a damaged file holds anything
     entries = (scores[at : at + _SCORE_BYTES] for at in range(0, len(scores), _SCORE_BYTES))
     kept = b"".join(dict.fromkeys(entries))
-    return row if kept == scores else msgspec.structs.replace(row, scores=kept)
+    if kept == scores:
+        return row
+    return msgspec.structs.replace(row, scores=kept)

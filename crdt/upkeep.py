@@ -33,7 +33,8 @@ def plan_begin(
     items to repeat. Empty while the log is short enough. If the replica `is_full`, the plan tries
     to discard all existing entries, and not only the older half.
     """
-    count, start = replica.get_count(author), replica.get_start(author)
+    count = replica.get_count(author)
+    start = replica.get_start(author)
     bytes_max = BYTES_KEPT_MAX + 3 * directory.count_data_bytes(author)
     if is_full:
         begin = count

@@ -160,7 +160,9 @@ def devnet(
     roles += cast("list[Byzantine]", role or [])
     chaos = _find_chaos(plan_file, storm)
     if chaos is not None:
-        nodes, roles, seed = chaos.nodes, list(chaos.roles), chaos.seed
+        nodes = chaos.nodes
+        roles = list(chaos.roles)
+        seed = chaos.seed
     _check_size(nodes, len(roles) if byzantine >= 0 else byzantine)
     if live and chaos is None:
         chaos = _make_calm(nodes, roles, seed)
@@ -334,7 +336,9 @@ def _make_reporter(interactive: bool) -> Any:
 
     from devnet.reporter import LiveReporter, PlainReporter
 
-    return LiveReporter(Console(stderr=True)) if interactive else PlainReporter(sys.stderr)
+    if interactive:
+        return LiveReporter(Console(stderr=True))
+    return PlainReporter(sys.stderr)
 
 
 def _hold(network: "Devnet") -> None:
@@ -369,7 +373,8 @@ def list_commands(network: "Devnet") -> list[str]:
     from devnet.manifest import MANIFEST_NAME, get_home
 
     plans = network.plan.nodes
-    first, last = get_home(network.folder, plans[0]), get_home(network.folder, plans[-1])
+    first = get_home(network.folder, plans[0])
+    last = get_home(network.folder, plans[-1])
     sample = network.folder / MANIFEST_NAME  # any file will do
     program = "econode" if shutil.which("econode") else quote(os.path.abspath(sys.argv[0]))
     lines = [

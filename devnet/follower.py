@@ -79,7 +79,8 @@ class Follower(threading.Thread):
             self._stopping.wait(RETRY_S)
 
     def _follow(self, node: NodeClient) -> None:
-        self._frames_before, self._frames = self.frames_sent, 0
+        self._frames_before = self.frames_sent
+        self._frames = 0
         self._look(node)
         self.processes_seen += 1
         next_status_s = time.monotonic() + STATUS_EVERY_S
@@ -96,7 +97,8 @@ class Follower(threading.Thread):
                 self._stopping.wait(FACTS_EVERY_S)
 
     def _look(self, node: NodeClient) -> None:
-        status, peers = node.status(), node.peers()
+        status = node.status()
+        peers = node.peers()
         self.roots[status.position] = bytes.fromhex(status.state_root)
         self._frames = sum(peer.frames_out for peer in peers.peers)
         seen = replace(

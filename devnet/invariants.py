@@ -60,7 +60,8 @@ def check_agreement(histories: Sequence[History]) -> Iterator[Violation]:
         for entry in history.entries:
             name, known = first.setdefault(entry.position, (history.node, entry))
             for what in ("digest", "hash"):
-                mine, theirs = getattr(entry, what), getattr(known, what)
+                mine = getattr(entry, what)
+                theirs = getattr(known, what)
                 if mine != theirs:
                     yield Violation(
                         "S1 one digest per position",
@@ -151,7 +152,8 @@ def check_crossing(parent: History, child: History) -> Iterator[Violation]:
     `child` is a committee that `parent` formed. Both histories must be complete up to the same
     moment.
     """
-    down, up = _Direction(parent, child), _Direction(child, parent)
+    down = _Direction(parent, child)
+    up = _Direction(child, parent)
     for direction in (down, up):
         yield from direction.check()
     if down.is_ahead() or up.is_ahead():
@@ -313,7 +315,7 @@ def _follow_task(fact: Fact, bidding: set[bytes], ended: set[bytes]) -> None:
             ended.add(auction)
 
 
-def check_auctions(history: History) -> Iterator[Violation]:
+def check_auctions(history: History) -> Iterator[Violation]:  # noqa: C901 (one branch for each type)
     """A3 and A4: every winner committed to (sealed) its bid before bidding closed, and revealed it
     afterwards. Nobody reveals a bid or a result before the commit phase is over.
     """

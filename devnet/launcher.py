@@ -25,7 +25,8 @@ def bind_to(parent: int) -> None:
 
 
 def main() -> None:
-    parent, program = int(sys.argv[1]), sys.argv[2:]
+    parent = int(sys.argv[1])
+    program = sys.argv[2:]
     bind_to(parent)
     os.execv(program[0], program)
 

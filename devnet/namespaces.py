@@ -74,7 +74,8 @@ class Internet:
     ) -> None:
         self._lines = lines or {}
         self._access = dict.fromkeys(names, Access.KEEPS_PORTS) | dict(access or {})
-        self._prefix, self._undo = f"econode{os.getpid()}", contextlib.ExitStack()
+        self._prefix = f"econode{os.getpid()}"
+        self._undo = contextlib.ExitStack()
         self._numbers = {name: number for number, name in enumerate(names, 1)}
         self._addresses_given = 0
         self.addresses: dict[str, str] = {}

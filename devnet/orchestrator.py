@@ -86,7 +86,8 @@ class Devnet:
         tell: Callable[[str], None] | None = None,
     ) -> None:
         """`tell` prints fault reports; if given, the job repeats until the user's commands end."""
-        self.folder, self.plan = folder, plan
+        self.folder = folder
+        self.plan = plan
         self.job = Job()
         self.progress = JobProgress()
         self.restarted: Restarted | None = None
@@ -173,7 +174,8 @@ class Devnet:
 
     def set_step(self, step: str, reporter: Reporter) -> None:
         """Set the current step and show it."""
-        self._step, self._reporter = step, reporter
+        self._step = step
+        self._reporter = reporter
 
     def leave_alone(self) -> None:
         """Stop polling the nodes: each request costs them time, and the responses accumulate."""
@@ -273,11 +275,13 @@ class Devnet:
         self.job.files.update(zip(done.tasks, (file.name for file in files), strict=True))
 
     def _follow_job(self, restart: Restart) -> None:
-        position, moved_s = -1, time.monotonic()
+        position = -1
+        moved_s = time.monotonic()
         while self.progress.count_ended(self.job.files) < len(self.job.files):
             self.tick()
             if self._next_position != position:
-                position, moved_s = self._next_position, time.monotonic()
+                position = self._next_position
+                moved_s = time.monotonic()
             if time.monotonic() - moved_s > STALL_S_MAX:
                 ended = self.progress.count_ended(self.job.files)
                 raise Problem(
@@ -301,7 +305,8 @@ class Devnet:
         self.restarted = Restarted(
             node=f"node-{follower.number}", was=kind, position=max(follower.heads, default=-1)
         )
-        self._victim, self._processes_before = follower, follower.processes_seen
+        self._victim = follower
+        self._processes_before = follower.processes_seen
         process = self.processes[follower.number - 1]
         process.kill()
         process.start()
@@ -383,7 +388,8 @@ class Devnet:
         )
 
     def _describe_node(self, node: NodePlan) -> NodeLine:
-        sight, details = self._followers[node.number - 1].sight, self._followers[0].sight
+        sight = self._followers[node.number - 1].sight
+        details = self._followers[0].sight
         accounts = details.stake.accounts if details.stake else ()
         account = next((item for item in accounts if item.peer_id == node.peer_id), None)
         scores = details.reputation.scores if details.reputation else ()
@@ -472,14 +478,16 @@ class Devnet:
     def _judge_chaos(self) -> list[str]:
         if self.conductor is None:
             return []
-        plan, faults = self.conductor.plan, self.conductor.deeds.faults
+        plan = self.conductor.plan
+        faults = self.conductor.deeds.faults
         return faults + self._pace.list_faults(plan.wait_s_max, plan.served_min)
 
     def _fetch_results(self) -> tuple[dict[bytes, bytes], list[str]]:
         """The outputs of settled tasks by task, and an error for each one that could not be
         fetched."""
         self._step = "fetching results"
-        results, faults = {}, []
+        results = {}
+        faults = []
         with client.connect(self._home(self.plan.nodes[0])) as requester:
             for task, name in self.job.files.items():
                 if self.progress.tasks[task].state != "settled":

@@ -48,7 +48,8 @@ class Pace:
 
     def list_faults(self, wait_s_max: float | None, served_min: float) -> list[str]:
         """A message for each measurement that exceeded its limit."""
-        faults, served = [], self.compute_served()
+        faults = []
+        served = self.compute_served()
         if wait_s_max is not None and self.longest_wait_s > wait_s_max:
             faults.append(
                 f"an operation waited {self.longest_wait_s:.1f} s, {wait_s_max:.1f} s allowed"
@@ -68,7 +69,9 @@ class Prober(threading.Thread):
 
     def __init__(self, home: Home, to: str, pace: Pace) -> None:
         super().__init__(name="prober", daemon=True)
-        self._home, self._to, self._pace = home, to, pace
+        self._home = home
+        self._to = to
+        self._pace = pace
         self._is_stopping = threading.Event()
 
     def stop(self) -> None:

@@ -75,7 +75,8 @@ def _collect_marks(history: History, tasks: Collection[bytes]) -> Iterator[dict[
                     mine.pop(name, None)
                 mine["auction"] = entry.time_ms
             case facts.Awarded(winner=winner):
-                mine["award"], executors[task] = entry.time_ms, winner
+                mine["award"] = entry.time_ms
+                executors[task] = winner
             case facts.WorkCommitted(party=party) if party == executors.get(task):
                 mine["work"] = entry.time_ms
             case facts.Accepted():

@@ -67,7 +67,9 @@ class PlainReporter:
         news = (scene.step, dict(scene.counts), [node.state for node in scene.nodes])
         if news == self._told or (scene.step == self._step and now_s < self._next_s):
             return
-        self._next_s, self._step, self._told = now_s + LINE_EVERY_S, scene.step, news
+        self._next_s = now_s + LINE_EVERY_S
+        self._step = scene.step
+        self._told = news
         print(format_line(scene), file=self._stream, flush=True)
 
     def tell(self, text: str) -> None:

@@ -65,7 +65,9 @@ class ScriptedModel(ThreadingHTTPServer):
 
     def __init__(self, script: Script, port: int = 0) -> None:
         super().__init__(("127.0.0.1", port), _Handler)
-        self.script, self.counts, self.lock = script, Counts(), threading.Lock()
+        self.script = script
+        self.counts = Counts()
+        self.lock = threading.Lock()
         self.last: Json = {}
         self.slots = threading.Semaphore(script.slots)
         self.url = f"http://127.0.0.1:{self.server_address[1]}/v1"
@@ -90,7 +92,8 @@ def _read_text(content: Any) -> str:
 def _compose(script: Script, body: Json, is_chat: bool) -> _Reply:
     messages = body["messages"] if is_chat else [{"role": "user", "content": body["prompt"]}]
     texts = [_read_text(message.get("content")) for message in messages]
-    reply, text = _Reply(sum(len(each.split()) for each in texts)), texts[-1]
+    reply = _Reply(sum(len(each.split()) for each in texts))
+    text = texts[-1]
     if messages[-1]["role"] == "tool":
         text = f"The tool says: {text}"
     elif body.get("tools") and body.get("tool_choice") != "none":
@@ -173,7 +176,8 @@ class _Handler(BaseHTTPRequestHandler):
 
     @contextmanager
     def _counting(self) -> Iterator[None]:
-        counts, is_cut = self.server.counts, False
+        counts = self.server.counts
+        is_cut = False
         with self.server.lock:
             counts.requests += 1
             counts.running += 1
@@ -190,7 +194,8 @@ class _Handler(BaseHTTPRequestHandler):
     def _embed(self, body: Json) -> None:
         inputs = body["input"]
         is_one = isinstance(inputs, str) or isinstance(inputs[0], int)
-        texts, data = [_read_text(each) for each in ([inputs] if is_one else inputs)], []
+        texts = [_read_text(each) for each in ([inputs] if is_one else inputs)]
+        data = []
         for index, text in enumerate(texts):
             digest = hashlib.sha256(text.encode()).digest()
             vector: Any = [byte / 128 - 1 for byte in digest[:DIMENSIONS]]
@@ -202,9 +207,11 @@ class _Handler(BaseHTTPRequestHandler):
         self._send(200, {"object": "list", "model": body["model"], "data": data, "usage": usage})
 
     def _complete(self, body: Json) -> None:
-        script, is_chat = self.server.script, "chat" in self.path
+        script = self.server.script
+        is_chat = "chat" in self.path
         reply = _compose(script, body, is_chat)
-        read, written = reply.prompt_tokens * script.overcount, len(reply.tokens) * script.overcount
+        read = reply.prompt_tokens * script.overcount
+        written = len(reply.tokens) * script.overcount
         usage = {"prompt_tokens": read, "completion_tokens": written}
         usage["total_tokens"] = read + written
         kind = "chat.completion" if is_chat else "text_completion"
@@ -241,7 +248,8 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _generate(self, reply: _Reply) -> Iterator[str]:
         """Yield each token after its delay. Raises ConnectionError once the client has hung up."""
-        script, poll = self.server.script, select.poll()
+        script = self.server.script
+        poll = select.poll()
         poll.register(self.connection, select.POLLIN)
         for index, token in enumerate(reply.tokens):
             if poll.poll(script.token_ms if index else script.first_ms):
@@ -291,7 +299,8 @@ def _main() -> None:
     parser.add_argument("--slots", type=int, default=Script.slots)
     parser.add_argument("--overcount", type=int, default=1)
     options = vars(parser.parse_args())
-    port, models = options.pop("port"), tuple(options.pop("models") or Script.models)
+    port = options.pop("port")
+    models = tuple(options.pop("models") or Script.models)
     with ScriptedModel(Script(models, **options), port) as server, suppress(KeyboardInterrupt):
         print(server.url, flush=True)
         server.serve_forever()

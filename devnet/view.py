@@ -102,7 +102,8 @@ class SceneView:
         self._scene = scene
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        scene, is_wide = self._scene, options.max_width >= WIDE_COLUMNS
+        scene = self._scene
+        is_wide = options.max_width >= WIDE_COLUMNS
         yield Text.assemble((scene.step, "bold"), f"  {scene.elapsed_s:.0f} s")
         yield _render_nodes(scene.nodes, is_wide)
         if scene.tasks:

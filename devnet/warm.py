@@ -90,7 +90,8 @@ class _Parent:
     """The client of the fork server: the process that has imported the program."""
 
     def __init__(self) -> None:
-        self._lock, self._asked = threading.Lock(), 0
+        self._lock = threading.Lock()
+        self._asked = 0
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             self._process = subprocess.Popen(
@@ -124,7 +125,8 @@ def _get_parent() -> _Parent:
 
 def _serve(requests: socket.socket) -> list[str]:
     """The fork server's loop. Returns only in a forked child, with the command's arguments."""
-    parent, codes = os.getpid(), dict[int, int | None]()
+    parent = os.getpid()
+    codes = dict[int, int | None]()
     while True:
         data, files, _, _ = socket.recv_fds(requests, _REQUEST_BYTES_MAX, 3)
         if not data:  # the client has ended

@@ -20,7 +20,8 @@ class ActorMethod:
     """
 
     def __init__(self, actor: "ActorRef", name: str) -> None:
-        self._actor, self._name = actor, name
+        self._actor = actor
+        self._name = name
 
     def __call__(self, /, *arguments: Any, **keywords: Any) -> Any:
         """Call the actor's method and wait for the reply.
@@ -67,7 +68,9 @@ class ActorRef:
     """
 
     def __init__(self, address: str, call: Deliver, send: Deliver) -> None:
-        self._address, self._call, self._send = address, call, send
+        self._address = address
+        self._call = call
+        self._send = send
 
     def __getattr__(self, name: str) -> ActorMethod:
         if name.startswith("_"):

@@ -693,7 +693,8 @@ class AsyncNode:
         content = value.encode() if isinstance(value, str) else value
         wanted = {"name": name, "owner": owner, "expected": expected}
         if seconds is not None and not seconds > 0:
-            detail, remedy = f"expected more than 0 seconds, got {seconds}", "pass None to keep it"
+            detail = f"expected more than 0 seconds, got {seconds}"
+            remedy = "pass None to keep it"
             raise Error("invalid-option", detail, "seconds", remedy)
         wanted["lasts_ms"] = None if seconds is None else max(1, round(seconds * 1000))
         done = await self._caller.ask_json("PUT", CELL, wanted, content=content, key=key)

@@ -42,7 +42,8 @@ class Connection(Node):
         ca_file: str | os.PathLike[str] | None = None,
     ) -> None:
         self._place = make_place(home, url, token)
-        self._committee, self._ca_file = committee, ca_file
+        self._committee = committee
+        self._ca_file = ca_file
         self._entered: list[Caller] = []
 
     @cached_property

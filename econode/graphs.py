@@ -128,7 +128,8 @@ def _list_named(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
     steps = graph.get("step")
     for name, step in steps.items() if isinstance(steps, dict) else ():
         for key, value in step.items() if isinstance(step, dict) else ():
-            where, is_apart = f"step.{name}.{key}", step.get("as_files") is True
+            where = f"step.{name}.{key}"
+            is_apart = step.get("as_files") is True
             if key in ("file", "script") and isinstance(value, str):
                 is_list = key == "file" and step.get("each") in ("line", "member")
                 yield _find(value, where, folder)._replace(is_list=is_list, is_apart=is_apart)
@@ -235,7 +236,8 @@ async def wait(caller: Caller, graph: str) -> GraphResult:
     if found["state"] != "done":
         raise GraphFailed(found["id"], found["reason"] or f"the graph ended as {found['state']}")
     taken = {source for step in found["steps"] for source in step["sources"]}
-    results, files = {}, dict[str, list[NamedFile]]()
+    results = {}
+    files = dict[str, list[NamedFile]]()
     for step in (step for step in found["steps"] if step["name"] not in taken):
         answer = await caller.send(
             "GET", f"/v1/graphs/{found['id']}/result", {"step": step["name"]}

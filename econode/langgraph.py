@@ -30,7 +30,8 @@ from econode.client.notes import Note
 from econode.node import Node
 
 _TEXT_BYTES_MAX = 16 * 1024
-_HITS_MAX, _FIRST_PAGE = 200, 16
+_HITS_MAX = 200
+_FIRST_PAGE = 16
 _ORDERS = {"$gt": operator.gt, "$gte": operator.ge, "$lt": operator.lt, "$lte": operator.le}
 
 
@@ -70,7 +71,9 @@ class EconodeStore(BaseStore):
     supports_ttl = True
 
     def __init__(self, node: Node, space: str = "private") -> None:
-        self._node, self._space, self._memory = node, space, node.memory(space)
+        self._node = node
+        self._space = space
+        self._memory = node.memory(space)
 
     def batch(self, ops: Iterable[Op]) -> list[Result]:
         """Run the operations in order. Consecutive puts are written together."""
@@ -121,7 +124,8 @@ class EconodeStore(BaseStore):
         any author could claim a later date.
         """
         prefix = f"{_join(op.namespace_prefix)}/" if op.namespace_prefix else None
-        hits, seen = list[Note](), set[str]()
+        hits = list[Note]()
+        seen = set[str]()
         if op.query:
             limit = _HITS_MAX if op.filter else min(op.offset + op.limit, _HITS_MAX)
             hits = self._memory.recall(op.query, limit, key_prefix=prefix)

@@ -53,10 +53,8 @@ def _call_until_cancelled(function: Callable[..., Any], data: bytes) -> bytes:
     block exits, and never afterwards. Do not clear a pending exception by passing NULL to
     `PyThreadState_SetAsyncExc`: Python 3.11 then hangs under debuggers and coverage tools.
     """
-    thread, raise_in = (
-        ctypes.c_ulong(threading.get_ident()),
-        ctypes.pythonapi.PyThreadState_SetAsyncExc,
-    )
+    thread = ctypes.c_ulong(threading.get_ident())
+    raise_in = ctypes.pythonapi.PyThreadState_SetAsyncExc
     with get_control().stopped_by(lambda: raise_in(thread, ctypes.py_object(RunCancelled))):
         return call(function, data)
 
@@ -100,7 +98,9 @@ class Capability(Generic[P, R]):
     """
 
     def __init__(self, function: Callable[P, R], terms: dict[str, Any], sample: bytes) -> None:
-        self._function, self._sample, self._warning = function, sample, ""
+        self._function = function
+        self._sample = sample
+        self._warning = ""
         self._terms = {
             "name": name_capability(function),
             "specification": read_specification(function),
@@ -175,7 +175,8 @@ class Capability(Generic[P, R]):
         body = {**self._terms, "port": host.port, "secret": host.secret}
         offer = node.ask("POST", "/v1/offers", body=body)
         host.adopt_limits(offer.get("limits", {}))
-        said, self._warning = self._warning, offer.get("obstacle") or offer.get("warning", "")
+        said = self._warning
+        self._warning = offer.get("obstacle") or offer.get("warning", "")
         if self._warning and self._warning != said:
             logging.getLogger("econode").warning("%s", self._warning)
         return offer

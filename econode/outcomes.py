@@ -147,7 +147,8 @@ class OpenTask:
                 self.is_checked = True
             case "answers_counted":
                 self.price = sum(seat["paid"] for seat in fact["seats"])
-                self.sure_ppm, self.is_checked = fact["sure_ppm"], True
+                self.sure_ppm = fact["sure_ppm"]
+                self.is_checked = True
                 self.checks = "votes"
 
     def note_outvoted(self, agents: Iterable[str]) -> None:
@@ -197,7 +198,8 @@ class OpenTask:
             raise self._doubt(self.task, int(self.task.partition(".")[2] or 0), dispute, output)
         if self.state != "settled":
             found = await caller.ask_json("GET", f"/v1/tasks/{self.task}")
-            code, reason = failure_codes.read_code(found), found["reason"]
+            code = failure_codes.read_code(found)
+            reason = found["reason"]
             if code == failure_codes.INPUT_REJECTED:
                 raise _explain_rejection(self.task, reason)
             detail = reason or f"the task ended as {self.state}"
@@ -235,12 +237,14 @@ class OpenTask:
         return [Done(number, given, outcome) for number, given, *_ in self.inputs], []
 
     async def _unpack(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
-        results, reasons = await self._fetch_items(caller), {}
+        results = await self._fetch_items(caller)
+        reasons = {}
         if any(status not in (OUTPUT, LEFT_OUT) for status, _ in results):
             path = f"/v1/tasks/{self.task}/rejections"
             with suppress(Refused):  # without the reasons, use the rejection codes in the result
                 reasons = (await caller.ask_json("GET", path))["reasons"]
-        outcomes, left_out = [], []
+        outcomes = []
+        left_out = []
         for at, (item, (status, payload)) in enumerate(zip(self.inputs, results, strict=True)):
             name = f"{self.task}.{at}"
             outcome: Result | TaskFailed
@@ -268,9 +272,11 @@ class OpenTask:
         results: Sequence[ItemResult | None] = [None] * len(self.inputs)
         with suppress(InvalidPack):
             results = decode_results(output or b"", len(self.inputs))
-        outcomes, left_out = [], []
+        outcomes = []
+        left_out = []
         for at, (item, result) in enumerate(zip(self.inputs, results, strict=True)):
-            name, (status, payload) = f"{self.task}.{at}", result or (None, b"")
+            name = f"{self.task}.{at}"
+            (status, payload) = result or (None, b"")
             outcome: Result | TaskFailed
             if status == LEFT_OUT:
                 left_out.append(item)
@@ -299,7 +305,8 @@ class OpenTask:
     def _doubt(
         self, task: str, number: int, dispute: dict[str, Any], output: bytes | None
     ) -> NotReproducible:
-        executor, is_disputed = dispute["executor"], number in dispute["items"]
+        executor = dispute["executor"]
+        is_disputed = number in dispute["items"]
         difference = dispute["difference"] if number == dispute["item"] else ""
         which = "this input" if is_disputed else "another input of the same pack"
         detail = (
@@ -311,8 +318,11 @@ class OpenTask:
 
     def _make_result(self, output: bytes, task: str, price: int) -> Result:
         result = Result(output)
-        result.task, result.executor, result.price = task, self.executor, price
-        result.sure_ppm, result.checked = self.sure_ppm, self.is_checked
+        result.task = task
+        result.executor = self.executor
+        result.price = price
+        result.sure_ppm = self.sure_ppm
+        result.checked = self.is_checked
         result.outvoted = self.outvoted
         result.checks = "none" if self.checks == "all" and not self.is_checked else self.checks
         return result

@@ -267,7 +267,8 @@ def _make_marker(capability: str, terms: Terms) -> Callable[[Input], bytes]:
     before it. So repeated inputs get different marks, and each has its own task.
     """
     work = capability, {**(terms.get("params") or {})}, [terms.get(*x) for x in _MEANING.items()]
-    salt, seen = json.dumps(work, sort_keys=True, default=str).encode(), Counter[bytes]()
+    salt = json.dumps(work, sort_keys=True, default=str).encode()
+    seen = Counter[bytes]()
 
     def mark(given: Input) -> bytes:
         if isinstance(given, PathLike) and Path(given).is_file():
@@ -357,4 +358,6 @@ def read_questions(given: Input) -> bytes:
     """Read a task's input that lists one question per line, converting a string or a file to UTF-8
     with LF line endings."""
     data = read_input(given)
-    return normalise_list(data) if isinstance(given, str | PathLike) else data
+    if isinstance(given, str | PathLike):
+        return normalise_list(data)
+    return data

@@ -69,14 +69,18 @@ def encode_uint(value: int) -> bytes:
         return encode(value)
     if value < 1 << 16:
         return b"\x19" + value.to_bytes(2)
-    return b"\x1a" + value.to_bytes(4) if value < 1 << 32 else b"\x1b" + value.to_bytes(8)
+    if value < 1 << 32:
+        return b"\x1a" + value.to_bytes(4)
+    return b"\x1b" + value.to_bytes(8)
 
 
 def encode_bytes(value: bytes) -> bytes:
     """`encode` for a byte string, several times faster below 64 KiB."""
     if (size := len(value)) < 256:
         return _SHORT_BYTES_HEADS[size] + value
-    return b"\x59" + size.to_bytes(2) + value if size < 1 << 16 else encode(value)
+    if size < 1 << 16:
+        return b"\x59" + size.to_bytes(2) + value
+    return encode(value)
 
 
 def order_keys(keys: Iterable[str]) -> list[str]:
@@ -123,7 +127,7 @@ def decode_wide(data: bytes, *, size_max: int, keys: Collection[str] | None = No
     return value
 
 
-def _check_plain(value: Any, *, is_ordered: bool, is_wide: bool = False) -> None:
+def _check_plain(value: Any, *, is_ordered: bool, is_wide: bool = False) -> None:  # noqa: C901 (one branch for each type)
     kind = type(value)
     if kind is bytes or kind is str or kind is bool or value is None:
         return
@@ -174,7 +178,8 @@ def _measure(head: int) -> int:
     """The number of bytes from the first byte `head` of a CBOR item to the start of the next item.
     Returns 0 for a string whose length is in the following bytes.
     """
-    major, low = head >> 5, head & 31
+    major = head >> 5
+    low = head & 31
     if major in (2, 3):
         return 1 + low if low < 24 else 0
     return 1 + (1 << low - 24 if 24 <= low < 28 else 0)
@@ -191,7 +196,9 @@ def has_more_items(data: bytes, items_max: int) -> bool:
     """
     if len(data) <= items_max:
         return False
-    at, end, sizes = 0, len(data), _SIZES
+    at = 0
+    end = len(data)
+    sizes = _SIZES
     try:
         for enough in range(end - items_max, end + 1):
             if at >= enough:  # too few bytes are left to exceed the limit

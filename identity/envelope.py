@@ -31,7 +31,8 @@ _PROTECTED_BYTES = len(_PROTECTED_PREFIX) + keys.PUBLIC_KEY_BYTES
 # Fixed pieces of a statement's encoding (RFC 8949 section 3), so that it can be written and parsed
 # without a CBOR library.
 _BYTES = 2
-_NO_HEADERS, _SIGNATURE_HEAD = b"\xa0", b"\x58\x40"
+_NO_HEADERS = b"\xa0"
+_SIGNATURE_HEAD = b"\x58\x40"
 _SIGNATURE_ITEM_BYTES = len(_SIGNATURE_HEAD) + keys.SIGNATURE_BYTES
 _PROTECTED_HEAD = bytes((0x58, _PROTECTED_BYTES))
 _COSE_PREFIX = b"\x84" + _PROTECTED_HEAD + _PROTECTED_PREFIX

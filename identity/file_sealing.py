@@ -24,7 +24,8 @@ from identity.errors import InvalidSeal
 
 LABEL = b"econode-sealed-f"
 KEYS_LABEL = b"econode/file-keys/1\n"
-_KEY_BYTES, _TAG_BYTES = 32, 16
+_KEY_BYTES = 32
+_TAG_BYTES = 16
 HEAD_BYTES = len(LABEL) + 2 * _KEY_BYTES
 SEGMENT_BYTES = 256 << 10
 SEALED_SEGMENT_BYTES = SEGMENT_BYTES + _TAG_BYTES
@@ -75,7 +76,8 @@ def seal_segments(key: bytes, size: int, segments: Iterable[bytes]) -> Iterator[
 
 def open_segments(key: bytes, sealed_size: int, segments: Iterable[bytes]) -> Iterator[bytes]:
     """Decrypt what follows the head, in pieces of SEALED_SEGMENT_BYTES. Raises InvalidSeal."""
-    cipher, size = ChaCha20Poly1305(key), compute_plain_size(sealed_size)
+    cipher = ChaCha20Poly1305(key)
+    size = compute_plain_size(sealed_size)
     for index, segment in enumerate(segments):
         try:
             yield cipher.decrypt(_make_nonce(index, size), segment, None)
@@ -88,12 +90,15 @@ def join_keys(keys: Mapping[bytes, bytes], data: bytes) -> bytes:
     Merkle root to its key.
     """
     pairs = (root + key for root, key in sorted(keys.items()))
-    return b"".join([KEYS_LABEL, len(keys).to_bytes(), *pairs, data]) if keys else data
+    if keys:
+        return b"".join([KEYS_LABEL, len(keys).to_bytes(), *pairs, data])
+    return data
 
 
 def split_keys(data: bytes) -> tuple[dict[bytes, bytes], bytes]:
     """Undo `join_keys`. Any other bytes are an input without keys."""
-    start, step = len(KEYS_LABEL) + 1, 2 * _KEY_BYTES
+    start = len(KEYS_LABEL) + 1
+    step = 2 * _KEY_BYTES
     end = start + step * int.from_bytes(data[start - 1 : start])
     if not data.startswith(KEYS_LABEL) or not start < end <= len(data):
         return {}, data

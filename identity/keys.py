@@ -151,7 +151,8 @@ def dump_private_key(key: PrivateKey, passphrase: str | None = None) -> str:
     """The key file's text; sealed when a pass phrase is given."""
     if passphrase is None:
         return _armor(_PLAIN_LABEL, key.seed)
-    salt, nonce = os.urandom(_SALT_BYTES), os.urandom(_NONCE_BYTES)
+    salt = os.urandom(_SALT_BYTES)
+    nonce = os.urandom(_NONCE_BYTES)
     box = ChaCha20Poly1305(_derive(passphrase, salt))
     sealed = box.encrypt(nonce, key.seed, key.public)
     return _armor(_SEALED_LABEL, salt + nonce + sealed + key.public)
@@ -160,7 +161,9 @@ def dump_private_key(key: PrivateKey, passphrase: str | None = None) -> str:
 def load_private_key(text: str, passphrase: str | None = None) -> PrivateKey:
     """The key of a key file's text. Raises InvalidKey, saying what to do."""
     label, data = _unarmor(text)
-    return PrivateKey(data) if label == _PLAIN_LABEL else _open_sealed(data, passphrase)
+    if label == _PLAIN_LABEL:
+        return PrivateKey(data)
+    return _open_sealed(data, passphrase)
 
 
 def load_public_key(text: str) -> bytes:
@@ -200,7 +203,8 @@ def is_sealed(text: str) -> bool:
 def _open_sealed(data: bytes, passphrase: str | None) -> PrivateKey:
     if passphrase is None:
         raise InvalidKey("the key file is sealed: give its pass phrase in ECONODE_PASSPHRASE")
-    salt, rest = data[:_SALT_BYTES], data[_SALT_BYTES:-PUBLIC_KEY_BYTES]
+    salt = data[:_SALT_BYTES]
+    rest = data[_SALT_BYTES:-PUBLIC_KEY_BYTES]
     public = data[-PUBLIC_KEY_BYTES:]
     try:
         box = ChaCha20Poly1305(_derive(passphrase, salt))

@@ -101,7 +101,8 @@ def _find_shape(kind: type[msgspec.Struct]) -> _Shape | None:
     """The fast layout of a struct class; None if it omits defaults, or holds other values than
     structs, tuples and scalars.
     """
-    config, found = kind.__struct_config__, inspect.type_info(kind)
+    config = kind.__struct_config__
+    found = inspect.type_info(kind)
     assert isinstance(found, inspect.StructType)
     always = list_always(found)
     optional = tuple(field.encode_name for field in found.fields if field not in always)

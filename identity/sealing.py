@@ -28,7 +28,9 @@ from identity.errors import InvalidSeal
 from identity.keys import PrivateKey
 
 LABEL = b"econode-sealed-1"
-_SEED_BYTES, _NONCE_BYTES, _TAG_BYTES = 32, 12, 16
+_SEED_BYTES = 32
+_NONCE_BYTES = 12
+_TAG_BYTES = 16
 HEAD_BYTES = len(LABEL) + _SEED_BYTES + _NONCE_BYTES
 OVERHEAD_BYTES = HEAD_BYTES + _TAG_BYTES
 BOX_BYTES = 80

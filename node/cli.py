@@ -28,7 +28,10 @@ from node.text.json_text import escape_json
 from node.text.shell import remember_command
 
 HELP_COLUMNS_MAX = 100
-DONE, FAILED, USAGE, INTERRUPTED = 0, 1, 2, 130
+DONE = 0
+FAILED = 1
+USAGE = 2
+INTERRUPTED = 130
 
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:

@@ -26,7 +26,8 @@ class CommitteeServices:
     """
 
     def __init__(self, place: Place) -> None:
-        self.place, self.services = place, place.services
+        self.place = place
+        self.services = place.services
         place.account.observe = self.services[Telemetry].observe_commit
         place.account.tell = self._tell_submitted
         for feature in load_features():
@@ -42,7 +43,9 @@ class CommitteeServices:
 
     async def join(self) -> None:
         """Subscribe the services to the committee's log, and begin to take part in it."""
-        place, services, node = self.place, self.services, self.place.node
+        place = self.place
+        services = self.services
+        node = self.place.node
         await services.load()
         keeper = services.share(Keeper(place.chain.state, node.blobs.store.store, node.key.public))
         meter = services[Telemetry].meter(place)

@@ -18,7 +18,8 @@ def check(home: Path) -> str | None:
     """Why the node of `home` is not healthy; None when it is."""
     try:
         info = json.loads((home / "node.json").read_bytes())
-        address, port = str(info["api_address"]), int(info["api_port"])
+        address = str(info["api_address"])
+        port = int(info["api_port"])
     except (OSError, ValueError, KeyError, TypeError):
         return "no node is running: its node.json cannot be read"
     connection = http.client.HTTPConnection(_ANY.get(address, address), port, timeout=TIMEOUT_S)
@@ -30,7 +31,9 @@ def check(home: Path) -> str | None:
         return f"the API does not answer: {error}"
     finally:
         connection.close()
-    return None if response.status == 200 and status == "ok" else f"the API answers {status!r}"
+    if response.status == 200 and status == "ok":
+        return None
+    return f"the API answers {status!r}"
 
 
 def main() -> int:

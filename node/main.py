@@ -90,7 +90,8 @@ async def _run(home: Home, config: Config, key: PrivateKey, genesis: Genesis) ->
 
 def _listen(home: Home, config: Config) -> socket.socket:
     """Bind the API's socket. With port 0, prefer the port of the last run. Raises Problem."""
-    address, port = config.api.address, config.api.port
+    address = config.api.address
+    port = config.api.port
     if port == 0:
         with contextlib.suppress(Problem):
             return api.bind(address, home.load_port())
@@ -100,13 +101,17 @@ def _listen(home: Home, config: Config) -> socket.socket:
 def _listen_watchers(config: Config) -> socket.socket | None:
     """Bind the socket for monitoring tools, if `[api] watch_port` is set. Raises Problem."""
     api_ = config.api
-    return api.bind(api_.watch_address, api_.watch_port, "watch_port") if api_.watch_port else None
+    if api_.watch_port:
+        return api.bind(api_.watch_address, api_.watch_port, "watch_port")
+    return None
 
 
 def _listen_for_models(config: Config) -> socket.socket | None:
     """Bind the socket for clients of models, if `[api] models_port` is set. Raises Problem."""
     port = config.api.models_port
-    return api.bind(config.api.models_address, port, "models_port") if port else None
+    if port:
+        return api.bind(config.api.models_address, port, "models_port")
+    return None
 
 
 class _Stop:

@@ -45,7 +45,9 @@ class Opener(Woken):
         followers: Sequence[Listener],
         docket: Docket,
     ) -> None:
-        self._node, self._hire, self._docket = node, hire, docket
+        self._node = node
+        self._hire = hire
+        self._docket = docket
         self._followers = (self, *followers)
         self.staff: dict[bytes, CommitteeServices] = {}
         """The services in each committee, by the committee's id."""
@@ -95,7 +97,8 @@ class Opener(Woken):
                     todo.append(await self._open(parent, formed))
 
     async def _is_wanted(self, parent: Place, formed: Formed) -> bool:
-        node, name = self._node, parent.name_child(formed.name)
+        node = self._node
+        name = parent.name_child(formed.name)
         if (
             node.key.public not in formed.members
             and name not in node.config.committees.follow
@@ -139,5 +142,6 @@ class Opener(Woken):
             self._node.driver.add_listener(place.id, follower)
         staff = self._hire(place)
         await staff.join()
-        self._node.places[place.id], self.staff[place.id] = place, staff
+        self._node.places[place.id] = place
+        self.staff[place.id] = staff
         self._docket.apply(place)

@@ -93,7 +93,10 @@ class NodeContext:
         vote_log: VoteLog,
         executor: Executor,
     ) -> None:
-        self.home, self.config, self.key, self.genesis = home, config, key, genesis
+        self.home = home
+        self.config = config
+        self.key = key
+        self.genesis = genesis
         self.seals = Seals(key)
         self.network = genesis.compute_network_id()
         self.main_id = compute_committee_id(self.network, MAIN_COMMITTEE)
@@ -187,7 +190,9 @@ class NodeContext:
         if not self.is_account(key):
             return Standing.UNKNOWN
         is_partner = any(key in peers for peers in self.partners.values())
-        return Standing.NEEDED if is_partner or key in self.actor_peers else Standing.ACCOUNT
+        if is_partner or key in self.actor_peers:
+            return Standing.NEEDED
+        return Standing.ACCOUNT
 
     def note_account(self, key: bytes) -> None:
         """On a light node, record that a key has an account, for example a key that the node knew
@@ -268,7 +273,8 @@ class NodeContext:
         if (members := self._list_members()) != self._dialled_members:
             self._dialled_members, self._dialled_since_ms = members, read_timer_ms()
             self.transport.reach.forget_refusals()
-        wanted, self.transport.guests = self.list_peers(), self.list_guests()
+        wanted = self.list_peers()
+        self.transport.guests = self.list_guests()
         if wanted != self._peers:
             self._peers = wanted
             self.transport.set_peers(wanted)
@@ -277,7 +283,8 @@ class NodeContext:
                 logger.warning(
                     "%d peers of [network] peers are not dialled: a node keeps at most %d"
                     " connections",
-                    *(len(named) - PEERS_MAX, PEERS_MAX),
+                    len(named) - PEERS_MAX,
+                    PEERS_MAX,
                     extra=about("too_many_peers"),
                 )
 
@@ -322,7 +329,8 @@ class NodeContext:
         log) come before those from older invitations. Without `chosen`, the genesis's address
         `told` comes last, in case all others are outdated.
         """
-        card, entry = self.logs.directory.get_card(peer), self.addresses.get(peer)
+        card = self.logs.directory.get_card(peer)
+        entry = self.addresses.get(peer)
         carded = [] if card is None else [each for each in card.addresses if not is_wildcard(each)]
         signed, signed_ms = (entry.addresses, entry.record.time_ms) if entry else ((), 0)
         replied = self.replies.get(peer, [])
@@ -441,7 +449,8 @@ class Place:
         """Wait until the ledger has stored every batch that has been executed. Raises
         LedgerError.
         """
-        ledger, position = self.node.ledger, self.chain.get_position()
+        ledger = self.node.ledger
+        position = self.chain.get_position()
         while True:
             await ledger.flush()
             last = await ledger.get_last(self.id)

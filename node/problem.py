@@ -57,7 +57,8 @@ class Problem(EconodeError):
         A response in another format, as from some other program, is turned into a Problem, too.
         """
         refused = read_refusal(status, json.dumps(document).encode())
-        where, remedy = refused.where, refused.remedy
+        where = refused.where
+        remedy = refused.remedy
         return cls(refused.type, refused.detail, where=where, remedy=remedy, status=status)
 
 

@@ -163,7 +163,8 @@ def read_records(read: Callable[[int], bytes]) -> Iterator[AnyRecord]:
     Raises InvalidBytes at the first error. The records yielded so far are then unconfirmed, since
     the digest comes last.
     """
-    digest, count = hashlib.sha256(), 0
+    digest = hashlib.sha256()
+    count = 0
     while True:
         head, size = _read_head(read)
         data = _read_exactly(read, size)
@@ -192,7 +193,9 @@ def _encode_head(size: int) -> bytes:
         return bytes((0x40 | size,))
     if size < 1 << 8:
         return bytes((0x58, size))
-    return b"\x59" + size.to_bytes(2) if size < 1 << 16 else b"\x5a" + size.to_bytes(4)
+    if size < 1 << 16:
+        return b"\x59" + size.to_bytes(2)
+    return b"\x5a" + size.to_bytes(4)
 
 
 def _read_head(read: Callable[[int], bytes]) -> tuple[bytes, int]:

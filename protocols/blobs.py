@@ -317,7 +317,8 @@ class BlobTransfers:
             return [Measure(peer, want.digest)]
         offer = self._offers.get((peer, want.digest))
         if offer is not None and want.offset > offer.furthest:  # the transfer makes progress
-            offer.furthest, offer.attempts = want.offset, 1
+            offer.furthest = want.offset
+            offer.attempts = 1
             offer.deadline_ms = now_ms + OFFER_TIMEOUT_MS
         read = (want.digest, want.offset, want.size)
         reads = self._reads.setdefault(peer, set())

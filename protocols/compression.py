@@ -14,7 +14,9 @@ _SAVED_PARTS = 32
 def compress_if_smaller(message: bytes) -> bytes:
     """Return the message compressed, or unchanged if that would save next to nothing."""
     packed = zstandard.compress(message, 1)
-    return packed if len(packed) < len(message) - len(message) // _SAVED_PARTS else message
+    if len(packed) < len(message) - len(message) // _SAVED_PARTS:
+        return packed
+    return message
 
 
 def is_compressed(frame: bytes) -> bool:

@@ -164,7 +164,8 @@ def _to_fork(evidence: Evidence) -> ForkProof:
 
 
 def _read_fork(evidence: Evidence, network: bytes) -> Claim:
-    subject, is_log = evidence.subject, evidence.kind == "log"
+    subject = evidence.subject
+    is_log = evidence.kind == "log"
     if is_peer(subject) != is_log or len(subject) not in (16, 32):
         raise InvalidSchema("a peer has a key of 32 bytes, a committee an id of 16")
     read = _read_peer_head if is_log else _read_committee_head

@@ -122,7 +122,8 @@ class Seat:
         entered the next epoch, the core resumes in the old epoch to finish it.
         """
         rows = list(rows)
-        committee, entered = self.core.committee, [row for row in rows if row.kind == "epoch"]
+        committee = self.core.committee
+        entered = [row for row in rows if row.kind == "epoch"]
         if committee.epoch and self.core.executed == committee.start:
             former = self.core.application.find_committee(committee.epoch - 1)
             if former is not None and not any(r.epoch >= committee.epoch for r in entered):
@@ -164,7 +165,9 @@ class Seat:
     def end_wait(self, now_ms: int) -> Step:
         """Stop waiting for followers' batches after a restore from a backup; see
         `Memory.end_wait`."""
-        return Step() if self.is_halted else self._go_on(self.catch_up.end_wait(now_ms), now_ms)
+        if self.is_halted:
+            return Step()
+        return self._go_on(self.catch_up.end_wait(now_ms), now_ms)
 
     def on_timer(self, now_ms: int) -> Step:
         if self.is_halted:
@@ -247,7 +250,8 @@ class Seat:
         if step.executed:
             self.catch_up.tell_followers(now_ms, step)
         while entry := find_entry(self.core, self.catch_up.transfer.skipped):
-            committee, catch_up = entry.committee, self.catch_up
+            committee = entry.committee
+            catch_up = self.catch_up
             if committee.semantics > SUPPORTED:
                 self.halt()
                 break
@@ -269,7 +273,7 @@ class Seat:
         self.catch_up.transfer_batches_min = former.transfer_batches_min
         self.catch_up.is_paused = former.is_paused
 
-    def _handle(self, peer: bytes, message: CommitteeMessage, now_ms: int) -> Step:
+    def _handle(self, peer: bytes, message: CommitteeMessage, now_ms: int) -> Step:  # noqa: C901 (one branch for each type)
         match message:
             case Votes():
                 return self._on_votes(peer, message, now_ms)
@@ -312,7 +316,9 @@ class Seat:
                 return self.core.again.on_give_body(message, self.load, now_ms)
 
     def _on_votes(self, peer: bytes, message: Votes, now_ms: int) -> Step:
-        step, other, forged = Step(), None, 0
+        step = Step()
+        other = None
+        forged = 0
         for data in message.statements:
             if forged == FORGED_MAX:
                 break

@@ -137,7 +137,8 @@ def pack_submits(committee: bytes, requests: Iterable[Request]) -> list[Submit]:
             len(operations) >= BATCH_OPERATIONS_MAX or size + len(request.data) > SUBMIT_BYTES_MAX
         ):
             packed.append(Submit(committee=committee, operations=tuple(operations)))
-            operations, size = [], 0
+            operations = []
+            size = 0
         operations.append(request.data)
         size += len(request.data)
     if operations:
@@ -151,7 +152,8 @@ def join_submits(sends: list[Send]) -> list[Send]:
     """
     joined = sends[:1]
     for send in sends[1:]:
-        first, second = joined[-1].message, send.message
+        first = joined[-1].message
+        second = send.message
         is_for_all = joined[-1].to is None and send.to is None
         is_alike = is_for_all and joined[-1].is_repeat == send.is_repeat
         if is_alike and type(first) is Submit and type(second) is Submit:

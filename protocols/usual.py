@@ -14,7 +14,9 @@ _VOTES_START = b"\xa3\x64type\x65votes\x69committee\x50"
 _STATEMENTS = b"\x6astatements"
 _COMMITTEE_END = len(_VOTES_START) + 16
 _ARRAY_AT = _COMMITTEE_END + len(_STATEMENTS)
-_ARRAY, _SHORT_BYTES, _IN_HEAD_MAX = 0x80, 0x58, 23
+_ARRAY = 0x80
+_SHORT_BYTES = 0x58
+_IN_HEAD_MAX = 23
 _SLOT_VOTE = re.compile(
     rb"(?:\xa3|(\xa4))\x63seq%b\x64view%b\x66digest\x58\x20(.{32})(?(1)\x68clock_ms%b)"
     % (USUAL_UINT, USUAL_UINT, USUAL_UINT),
@@ -39,9 +41,11 @@ def read_votes(frame: bytes) -> tuple[bytes, tuple[bytes, ...]] | None:
     if not frame.startswith(_VOTES_START) or frame[_COMMITTEE_END:_ARRAY_AT] != _STATEMENTS:
         return None
     statements: list[bytes] = []
-    at, end = _ARRAY_AT + 1, len(frame)
+    at = _ARRAY_AT + 1
+    end = len(frame)
     while at + 2 <= end and frame[at] == _SHORT_BYTES and len(statements) < _IN_HEAD_MAX:
-        start, at = at + 2, at + 2 + frame[at + 1]
+        start = at + 2
+        at = at + 2 + frame[at + 1]
         statements.append(frame[start:at])
     if at != end or frame[_ARRAY_AT] != _ARRAY + len(statements):
         return None

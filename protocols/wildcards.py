@@ -8,7 +8,8 @@ def is_match(pattern: str, name: str) -> bool:
     if "*" not in pattern:
         return pattern == name
     first, *middle, last = pattern.split("*")
-    start, end = len(first), len(name) - len(last)
+    start = len(first)
+    end = len(name) - len(last)
     if start > end or not (name.startswith(first) and name.endswith(last)):
         return False
     for part in middle:

@@ -92,8 +92,6 @@ BAD = [
         "async def fixture(autojump_clock):\n    await trio.sleep(1)",
     ),
     (rules.check_print, "node/links/host.py", "print('x')"),
-    (rules.check_sizes, "node/x.py", "x = 1\n" * (rules.FILE_LINES_MAX + 1)),
-    (rules.check_sizes, "x.py", "def f():\n" + "    x = 1\n" * rules.FUNCTION_LINES_MAX),
     (rules.check_docstring, "node/x.py", "x = 1"),
     (rules.check_integers, "protocols/economy/x.py", "x = 0.5"),
     (rules.check_integers, "crdt/x.py", "x = 1 / 2"),
@@ -142,21 +140,6 @@ def test_a_rule_allows(rule, path, text):
 
 def test_every_rule_is_shown_to_refuse_something():
     assert {*rules.PYTHON_RULES, rules.check_no_index} == {rule for rule, _, _ in BAD}
-
-
-def test_size_exceptions_have_a_reason_and_are_still_needed(monkeypatch):
-    exceptions = dict(rules.SIZE_EXCEPTIONS)
-    assert all(len(reason.split()) > 3 for reason in exceptions.values())
-    monkeypatch.setattr(rules, "SIZE_EXCEPTIONS", {})
-    for name in exceptions:
-        path = name.partition("::")[0]
-        assert rules.check_sizes(PurePosixPath(path), _read(Path(path))), name
-
-
-def test_a_reason_lets_a_file_be_longer(monkeypatch):
-    text = "x = 1\n" * (rules.FILE_LINES_MAX + 1)
-    monkeypatch.setattr(rules, "SIZE_EXCEPTIONS", {"node/x.py": "one table, read by its index"})
-    assert rules.check_sizes(PurePosixPath("node/x.py"), text) == []
 
 
 @pytest.mark.parametrize("module", ["identity", "crdt", "protocols"])

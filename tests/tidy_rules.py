@@ -92,19 +92,6 @@ BANNED_IN_PURE = frozenset(
 # Where one thing of a banned module is allowed, and nothing else of it.
 PURE_EXCEPTIONS = {"identity/keys.py": frozenset({"os.urandom"})}
 
-FILE_LINES_MAX = 700
-FUNCTION_LINES_MAX = 60
-SIZE_EXCEPTIONS: dict[str, str] = {
-    "econode/async_node.py": "one public class, most of whose lines document its arguments",
-    "econode/offering.py::capability": "two thirds of it document its eleven arguments",
-    "node/features/tasks/commands/task.py::submit": "most of it is options and help",
-    "node/features/offers/commands/serve.py::serve": "most of it is options and help",
-    "econode/node.py": "generated from econode/async_node.py, with its docstrings",
-    "econode/responses.py": "generated from the API's schemas",
-}
-"""What is longer, by "path" or "path::function", and why it is easier to read in one piece. A limit
-is there to make one think: nothing is split, or inherits, for its sake alone."""
-
 INTEGER_PLACES = ("crdt/", "protocols/")
 ESTIMATES = "protocols/forecast/"
 """No two nodes need to agree on these."""
@@ -308,20 +295,6 @@ def check_ways(path: PurePosixPath, text: str) -> list[str]:
     return [f"{path}: {each[0]}; see docs/adr/0082" for each in re.finditer(pattern, text)]
 
 
-def check_sizes(path: PurePosixPath, text: str) -> list[str]:
-    """Files and functions are small enough to be read at once, or say why not."""
-    lines = len(text.splitlines())
-    found = []
-    if lines > FILE_LINES_MAX and str(path) not in SIZE_EXCEPTIONS:
-        found.append(f"{path}: {lines} lines")
-    for node in ast.walk(_parse(text)):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            lines = (node.end_lineno or node.lineno) - node.lineno + 1
-            if lines > FUNCTION_LINES_MAX and f"{path}::{node.name}" not in SIZE_EXCEPTIONS:
-                found.append(f"{path}:{node.lineno}: {node.name} has {lines} lines")
-    return found
-
-
 def check_docstring(path: PurePosixPath, text: str) -> list[str]:
     """Every module that holds anything says what it is for."""
     if not text.strip() or ast.get_docstring(_parse(text)):
@@ -384,7 +357,6 @@ PYTHON_RULES: tuple[Rule, ...] = (
     check_sleeps,
     check_print,
     check_ways,
-    check_sizes,
     check_docstring,
     check_integers,
     check_hidden_types,

@@ -617,7 +617,9 @@ def decode_fact(data: bytes) -> AnyFact:
 
 def load_own_fact(data: bytes) -> AnyFact:
     """Decode a fact that this node encoded itself, without checking that it is canonical."""
-    return decode_fact(data) if _POSTED in data else _convert(cbor.load(data, FACT_BYTES_MAX))
+    if _POSTED in data:
+        return decode_fact(data)
+    return _convert(cbor.load(data, FACT_BYTES_MAX))
 
 
 def _convert(value: object) -> AnyFact:

@@ -13,7 +13,8 @@ from crdt.moves import Fact
 from identity.schema import Amount, Digest, Key, Name, TimeMs
 
 CHANGES_MAX = 16
-PERIOD_MS_MIN, PERIOD_MS_MAX = 3_600_000, 366 * 86_400_000
+PERIOD_MS_MIN = 3_600_000
+PERIOD_MS_MAX = 366 * 86_400_000
 
 
 class NewValue(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

@@ -15,7 +15,8 @@ from identity.schema import Amount, Digest
 LABELS_MAX = 16
 AVOIDED_MAX = 16
 SERVED_MAX = 256
-CORES_MAX, GPUS_MAX = 65_536, 1_024
+CORES_MAX = 65_536
+GPUS_MAX = 1_024
 LABEL_PATTERN = r"^[a-z0-9][a-z0-9._-]{0,31}$"
 
 Labels = Annotated[

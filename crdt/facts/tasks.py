@@ -195,7 +195,9 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
 
     @property
     def way(self) -> Way:
-        return self.verification if self.tolerance is msgspec.UNSET else "tolerance"
+        if self.tolerance is msgspec.UNSET:
+            return self.verification
+        return "tolerance"
 
 
 class OfferedQuote(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

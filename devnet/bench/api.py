@@ -64,7 +64,8 @@ def _list_reads(client: NodeClient) -> list[tuple[str, str]]:
     middle of the list.
     """
     page = client.tasks(limit=500)
-    task, peer = page.tasks[len(page.tasks) // 2].id, client.status().peer_id
+    task = page.tasks[len(page.tasks) // 2].id
+    peer = client.status().peer_id
     middle = client.status().position // 2
     return [
         ("status", "/v1/status"),

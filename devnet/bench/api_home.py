@@ -52,7 +52,8 @@ TASKS_AT_ONCE = 32
 """The number of tasks that are opened together. Each of the four members may run eight at once."""
 CAPABILITY = OfferedCapability(hashlib.sha256(b"bench api").digest(), "work", "1")
 BLOB = hashlib.sha256(b"bench blob").digest()
-BOND, FREE = 1_000_000, 1_000_000_000
+BOND = 1_000_000
+FREE = 1_000_000_000
 ROUNDS_MAX = 64
 """The most batches that it may take to settle one group of TASKS_AT_ONCE tasks."""
 
@@ -61,7 +62,8 @@ class Ledgers:
     """Simulates the committee in one process, and makes batches that a ledger can store."""
 
     def __init__(self) -> None:
-        self.keys, self.owner = generate_keys(MEMBERS), PrivateKey.generate()
+        self.keys = generate_keys(MEMBERS)
+        self.owner = PrivateKey.generate()
         (self.address,) = choose_addresses(1)
         self.genesis = found("bench", self.keys, [self.address], BOND, FREE, [self.owner])
         self.committee = self.genesis.make_committee()
@@ -97,7 +99,8 @@ class Ledgers:
 
     def _order(self, said: Sequence[tuple[PrivateKey, AnyBody]]) -> ExecutedBatch:
         """The batch of these operations, ordered, executed and proven."""
-        position, time_ms = self.chain.get_position() + 1, self.chain.get_time_ms() + 1
+        position = self.chain.get_position() + 1
+        time_ms = self.chain.get_time_ms() + 1
         operations = tuple(self._sign(key, body) for key, body in said)
         requests = [parse_request(data, self.committee)[0] for data in operations]
         digest = compute_batch_digest(time_ms, [request.digest for request in requests])
@@ -121,7 +124,8 @@ class Ledgers:
 
     def make_snapshot(self) -> Snapshot:
         """The current state, certified."""
-        state, position = self.chain.dump_state(), self.chain.get_position()
+        state = self.chain.dump_state()
+        position = self.chain.get_position()
         payload = encode(Checkpoint(position, self.chain.get_head(), digest_state(state)))
         certificate = self._collect(CHECKPOINT_KIND, payload)
         return Snapshot(self.committee.id, position, certificate, state)
@@ -137,14 +141,16 @@ class Ledgers:
 
 def make_home(folder: Path, tasks: int, progress: Callable[[str], None]) -> Home:
     """A home of the first member in `folder`, with `tasks` settled tasks in its ledger."""
-    made, home = Ledgers(), Home(folder / "home")
+    made = Ledgers()
+    home = Home(folder / "home")
     write_home(home, made.keys[0], made.genesis, made.address, {("api", "requests_per_s"): 100_000})
     trio.run(_write, home.ledger_path, made, tasks, progress)
     return home
 
 
 async def _write(path: Path, made: Ledgers, tasks: int, progress: Callable[[str], None]) -> None:
-    every, network = made.genesis.parameters.checkpoint_batches, made.committee.network
+    every = made.genesis.parameters.checkpoint_batches
+    network = made.committee.network
     async with Ledger.open(path, network) as ledger:
         for batch in made.make_batches(tasks):
             await ledger.append_wait(batch)

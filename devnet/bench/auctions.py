@@ -105,7 +105,8 @@ def measure_rate(
     progress(f"starting {nodes} nodes")
     with open_village(nodes, directory) as homes:
         clients = [wait_connected(home, nodes - 1) for home in homes]
-        opener, events = clients[-1], _listen(homes[-1])
+        opener = clients[-1]
+        events = _listen(homes[-1])
         bidders = tuple(home.load_peer_id() for home in homes[:-1])
         for _ in range(WARM_UP):
             _run_auction(opener, events, RATE_KIND, bidders)
@@ -219,7 +220,9 @@ def open_village(
     All nodes but the last bid for LOT, each with another value. All offer the `capabilities`, which
     are tables of config.toml. The `accounts` have credits but no node.
     """
-    keys, addresses, rules = generate_keys(nodes), choose_addresses(nodes), rules or Parameters()
+    keys = generate_keys(nodes)
+    addresses = choose_addresses(nodes)
+    rules = rules or Parameters()
     genesis = found("bench", keys, addresses, CREDITS, CREDITS, accounts, parameters=rules)
     with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
         homes = [Home(Path(folder, f"node{number}")) for number in range(nodes)]

@@ -32,7 +32,8 @@ from node.routes.core import METRICS
 
 _WARM_UP = 10
 _CALLERS = 8
-_ROUNDS, _TASKS = 5, 4
+_ROUNDS = 5
+_TASKS = 4
 _TOTALS_S_MAX = 10.0
 _MESSAGES = [{"role": "user", "content": "Name three colours of a rainbow."}]
 _OPERATIONS = "econode_operations_executed_total{"
@@ -51,7 +52,8 @@ def measure_calls(
 
 
 def _measure(calls: int, prompts: int, is_real: bool, directory: str) -> Report:
-    command, proxy = model_servers.choose_model_command(is_real=is_real), shutil.which("litellm")
+    command = model_servers.choose_model_command(is_real=is_real)
+    proxy = shutil.which("litellm")
     settings = {
         "model": "llama.cpp" if is_real else "a scripted server",
         "litellm": "measured" if proxy else "skipped: not on PATH",
@@ -78,7 +80,8 @@ def _compare(clients: dict[str, httpx.Client], prompts: int, recorder: Recorder)
     """Time the first token through each client. The clients take turns in a rotating order, so that
     load and caches affect them alike.
     """
-    names, times = list(clients), {name: list[float]() for name in clients}
+    names = list(clients)
+    times = {name: list[float]() for name in clients}
     for number in range(_WARM_UP + prompts):
         shift = number % len(names)
         for name in names[shift:] + names[:shift]:
@@ -95,7 +98,8 @@ def time_first_token(client: httpx.Client, messages: object = _MESSAGES, tokens:
         "max_tokens": tokens,
         "stream": True,
     }
-    began_s, times = time.perf_counter(), []
+    began_s = time.perf_counter()
+    times = []
     with client.stream("POST", "chat/completions", json=body) as response:
         for line in response.iter_lines():
             choices = json.loads(line[6:]).get("choices", ()) if line.startswith("data: {") else ()
@@ -117,7 +121,8 @@ def _count_chats(lab: Lab, client: httpx.Client, calls: int, recorder: Recorder)
         answer = client.post("chat/completions", json=body, headers=owner)
         return float(answer.raise_for_status().json()["usage"]["cost"])
 
-    operations, began_s = _count_operations(lab), time.perf_counter()
+    operations = _count_operations(lab)
+    began_s = time.perf_counter()
     with ThreadPoolExecutor(_CALLERS) as pool:
         cost = round(sum(pool.map(chat, range(calls))), 6)
     recorder.add(f"chats, {_CALLERS} at once", "calls/s", [calls / (time.perf_counter() - began_s)])
@@ -132,12 +137,16 @@ def _measure_echo(node: Node, calls: int, recorder: Recorder) -> None:
     """Time an echo as single tasks, as single calls and as calls from several threads, in turns."""
 
     def echo(way: Callable[[str, bytes], bytes], number: int) -> float:
-        data, began_s = b"%064d" % number, time.perf_counter()
+        data = b"%064d" % number
+        began_s = time.perf_counter()
         if (result := way("echo", data)) != data:
             raise Problem("bench-calls", f"expected the echo {data!r}, got {result[:64]!r}")
         return 1_000 * (time.perf_counter() - began_s)
 
-    tasks, lone, rates, numbers = [], [], [], range(calls // 2 // _ROUNDS)
+    tasks = []
+    lone = []
+    rates = []
+    numbers = range(calls // 2 // _ROUNDS)
     with ThreadPoolExecutor(_CALLERS) as pool:
         for turn in range(_ROUNDS):
             tasks += [echo(node.run, _TASKS * turn + number) for number in range(_TASKS)]

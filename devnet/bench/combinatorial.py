@@ -31,7 +31,8 @@ PATIENT_CELLS_MAX = 500_000_000
 search could not prove its result optimal.
 """
 _WORK_MAX = Parameters().auction_work_max
-_SEED, _AUCTION = bytes(32), b"econode bench combinatorial"
+_SEED = bytes(32)
+_AUCTION = b"econode bench combinatorial"
 
 
 @dataclass(frozen=True, slots=True)

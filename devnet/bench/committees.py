@@ -29,12 +29,15 @@ from node.problem import Problem
 _CAPABILITY = (
     f'\n[[capability]]\nname = "empty"\nkind = "python"\ntarget = "{others.__name__}:empty"\n'
 )
-_WORKERS, _BUYERS, _COMMITTEES = 24, 2, 4
+_WORKERS = 24
+_BUYERS = 2
+_COMMITTEES = 4
 _GROWING_S, _WARMING_S = 120, 20
 """The simulated seconds before the measurement begins: _GROWING_S if further committees may form,
 and _WARMING_S if not.
 """
-_CAUGHT_UP_S_MAX, _POLL_S = 60.0, 0.1
+_CAUGHT_UP_S_MAX = 60.0
+_POLL_S = 0.1
 
 
 def measure_committees(
@@ -88,14 +91,16 @@ def measure_costs(rounds: int, directory: Path | None) -> Costs:
         clients[MEMBERS].bond(10_000)
         wait_offered(clients[MEMBERS + 1], MEMBERS + 1)
         _run_tasks(buyer, "warm", 16, clients)
-        first, before = clients[0].status().position + 1, [read_cpu_ms([x]) for x in homes]
+        first = clients[0].status().position + 1
+        before = [read_cpu_ms([x]) for x in homes]
         for number in range(rounds):
             _run_tasks(buyer, str(number), AHEAD, clients)
         tasks = rounds * AHEAD
         spent = [(read_cpu_ms([x]) - ms) / tasks for x, ms in zip(homes, before, strict=True)]
         facts = 0
         while (page := clients[0].facts(first)).entries:
-            facts, first = facts + sum(len(entry.facts) for entry in page.entries), page.next
+            facts = facts + sum(len(entry.facts) for entry in page.entries)
+            first = page.next
         for client in clients:
             client.close()
     worker_ms, buyer_ms, follower_ms = spent[MEMBERS:]
@@ -117,7 +122,8 @@ def _run_tasks(buyer: Home, name: str, count: int, clients: Sequence[NodeClient]
     with econode.connect(buyer.path) as node:
         for done in node.map("empty", [f"{name} {number}" for number in range(count)]):
             done.result  # noqa: B018 - raises why a task failed
-    last, deadline = clients[-2].status().position, time.monotonic() + _CAUGHT_UP_S_MAX
+    last = clients[-2].status().position
+    deadline = time.monotonic() + _CAUGHT_UP_S_MAX
     while any(client.status().position < last for client in clients):
         if time.monotonic() > deadline:
             raise Problem("bench-committees", "a node did not catch up with the others")

@@ -37,7 +37,8 @@ def take_turns(
     sides: Mapping[str, Callable[[], Report]], rounds: int, progress: Callable[[str], None]
 ) -> list[list[Report]]:
     """Run the benchmarks in `sides` alternately; return each one's reports, one for each round."""
-    order, reports = list(sides), {name: list[Report]() for name in sides}
+    order = list(sides)
+    reports = {name: list[Report]() for name in sides}
     for number in range(rounds):
         for name in order:
             progress(f"round {number + 1} of {rounds}: {name}")

@@ -139,7 +139,8 @@ def evaluate(before: list[Reading], after: list[Reading]) -> dict[tuple[str, str
 
     The last reading in each list is from the member that generates the load.
     """
-    start, end = before[-1], after[-1]
+    start = before[-1]
+    end = after[-1]
     elapsed_s = end.at_s - start.at_s
     operations = max(1, end.operations - start.operations)
     batches = max(1, end.batches - start.batches)

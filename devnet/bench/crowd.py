@@ -54,7 +54,8 @@ def assign(names: Sequence[str], peers: int) -> list[Part]:
     """
     parts = []
     for number in range(peers):
-        name, turn = names[number % len(names)], number // len(names)
+        name = names[number % len(names)]
+        turn = number // len(names)
         deed = MISDEEDS[name]
         is_account = deed.accounts and (not deed.strangers or turn % 2 == 0)
         make_key = make_account_key if is_account else _make_stranger_key

@@ -73,7 +73,8 @@ class Pair:
         The replicas' timers tick after each second of CPU time, or when no message is in transit.
         Raises RuntimeError after TICKS_MAX ticks.
         """
-        traffic, began = Traffic(), time.thread_time()
+        traffic = Traffic()
+        began = time.thread_time()
         flight: list[list[bytes]] = [[], []]
         while traffic.ticks < TICKS_MAX:
             traffic.ticks += 1
@@ -110,7 +111,8 @@ class Pair:
         return frames
 
     def _answer(self, traffic: Traffic, index: int, frames: Iterable[bytes]) -> list[bytes]:
-        node, peer = self.nodes[index], bytes([1 - index])
+        node = self.nodes[index]
+        peer = bytes([1 - index])
         answers: list[bytes] = []
         for frame in frames:
             message = decode_frame(frame)
@@ -123,7 +125,8 @@ class Writer:
 
     def __init__(self, number: int) -> None:
         self.key = PrivateKey(hashlib.sha256(b"author %d" % number).digest())
-        self._position, self._previous = 0, log.GENESIS_PREVIOUS
+        self._position = 0
+        self._previous = log.GENESIS_PREVIOUS
 
     def write(self) -> ProvenEntry:
         value = hashlib.sha256(self._previous).digest() * (VALUE_BYTES // 32)
@@ -139,7 +142,8 @@ def measure_data(
 ) -> Report:
     """Sync replicas of `authors` logs with `entries` each, then measure the views."""
     recorder = Recorder("data", {"authors": authors, "entries": entries})
-    pair, writers = Pair(), [Writer(number) for number in range(authors)]
+    pair = Pair()
+    writers = [Writer(number) for number in range(authors)]
     before = read_rss_bytes()
     progress("writing")
     for writer in writers:
@@ -195,7 +199,8 @@ def _measure_views(recorder: Recorder, accounts: int) -> None:
     minted = [
         Minted(account=key, moves=(Move(COMMON, "minted", key, "free", 1_000),)) for key in keys
     ]
-    reputation, stake = ReputationView(), StakeView()
+    reputation = ReputationView()
+    stake = StakeView()
     for fact in minted:
         stake.apply(fact)
     for key in keys:
@@ -244,7 +249,8 @@ def _make_check(items: Sequence[bytes]) -> Callable[[int], float]:
 
     def check(number: int) -> float:
         index = number * 7_919 % len(items)
-        path, wire = log.compute_path(items, index), schema.encode(header)
+        path = log.compute_path(items, index)
+        wire = schema.encode(header)
         began = time.thread_time()
         told = schema.decode(wire, log.Header, size_max=HEADER_BYTES_MAX)
         prover.check(get_head(told), proof)

@@ -26,7 +26,8 @@ READINGS = 10
 WARM_UP_READINGS = 2
 STALL_SECONDS_MAX = 60.0
 POLL_SECONDS = 0.05
-_MIB, _KIB = 1 << 20, 1 << 10
+_MIB = 1 << 20
+_KIB = 1 << 10
 SLOPE_OPERATIONS = 10_000
 
 
@@ -58,7 +59,8 @@ def measure_endurance(
 
 def record(recorder: Recorder, samples: Sequence[Sample], seconds: float) -> None:
     """Record the figures. A figure that changes over time gets one repetition for each reading."""
-    first, last = samples[0], samples[-1]
+    first = samples[0]
+    last = samples[-1]
     executed = last.operations - first.operations
     recorder.add("throughput", "operations/s", [executed / seconds])
     for index in range(len(last.readings)):
@@ -85,7 +87,8 @@ def compute_slope(xs: Sequence[float], ys: Sequence[float]) -> float:
     """The slope of the least-squares line; 0 for fewer than two points."""
     if len(xs) < 2 or len(set(xs)) < 2:
         return 0.0
-    mean_x, mean_y = sum(xs) / len(xs), sum(ys) / len(ys)
+    mean_x = sum(xs) / len(xs)
+    mean_y = sum(ys) / len(ys)
     spread = sum((x - mean_x) ** 2 for x in xs)
     return sum((x - mean_x) * (y - mean_y) for x, y in zip(xs, ys, strict=True)) / spread
 
@@ -123,11 +126,13 @@ async def _measure(
 
 
 async def _wait_executed(group: Group, wanted: int) -> None:
-    executed, moved_s = -1, trio.current_time()
+    executed = -1
+    moved_s = trio.current_time()
     while executed < wanted:
         reading = await group.loaded.ask(Read())
         if reading.operations > executed:
-            executed, moved_s = reading.operations, trio.current_time()
+            executed = reading.operations
+            moved_s = trio.current_time()
         elif trio.current_time() - moved_s > STALL_SECONDS_MAX:
             detail = f"nothing was executed for {STALL_SECONDS_MAX:.0f} s after {executed}"
             raise Problem("bench-stalled", detail)

@@ -20,7 +20,8 @@ from devnet.bench.jobs.sites import Loopback, Routers, open_routers
 from devnet.bench.report import Recorder, Report
 from node.problem import Problem
 
-SMALL_FILES, CSV_BYTES = 5_000, 100_000_000
+SMALL_FILES = 5_000
+CSV_BYTES = 100_000_000
 _SSH_PORT = 2222
 _MIB = 1 << 20
 
@@ -161,7 +162,8 @@ def _compare(recorder: Recorder, top: Path, ways: dict[str, Run], rounds: int) -
     times = defaultdict[str, list[float]](list)
     for number in range(rounds):
         chance = random.Random(number)
-        small, table = top / f"small-{number}", top / f"table-{number}"
+        small = top / f"small-{number}"
+        table = top / f"table-{number}"
         cases: list[tuple[str, Path, Callable[[], None]]] = [
             ("5,000 small files", small, partial(_write_small, small, chance, SMALL_FILES)),
             ("1 % of them changed", small, partial(_write_small, small, chance, SMALL_FILES, 100)),

@@ -35,7 +35,8 @@ def measure_files(megabytes: int, mbit: int, directory: Path | None) -> Report:
 def _measure(megabytes: int, mbit: int, directory: str) -> Report:
     recorder = Recorder("files", {"megabytes": megabytes, "mbit": mbit})
     with open_lab(_NAMES, Path(directory)) as lab:
-        path, draw = lab.folder / "shared.bin", random.Random(0)
+        path = lab.folder / "shared.bin"
+        draw = random.Random(0)
         with path.open("wb") as opened:
             opened.writelines(draw.randbytes(_MB) for _ in range(megabytes))
         memory = {name: _read_peak_mb(lab, name) for name in _NAMES}
@@ -87,7 +88,8 @@ def _fetch(
 
     Returns the seconds taken, and the bytes received as a multiple of the file's size.
     """
-    body, ended = {"root": file.root.hex(), "size_bytes": file.size}, list[float]()
+    body = {"root": file.root.hex(), "size_bytes": file.size}
+    ended = list[float]()
     with lab.connect(name) as node:
 
         def fetch() -> None:
@@ -95,7 +97,8 @@ def _fetch(
                 continue
             ended.append(time.monotonic())
 
-        thread, began_s = threading.Thread(target=fetch), time.monotonic()
+        thread = threading.Thread(target=fetch)
+        began_s = time.monotonic()
         thread.start()
         while thread.is_alive() and node.ask("GET", "/v1/files")["received_bytes"] < file.size / 2:
             thread.join(0.25)
@@ -111,7 +114,8 @@ def _copy(path: Path) -> float:
             with socket.create_connection(server.getsockname()) as sender:
                 sender.sendfile(file)
 
-        thread, began_s = threading.Thread(target=send), time.monotonic()
+        thread = threading.Thread(target=send)
+        began_s = time.monotonic()
         thread.start()
         with server.accept()[0] as receiver:
             while receiver.recv(1 << 20):

@@ -148,7 +148,8 @@ def _measure(names: Sequence[str], seconds: float, directory: Path | None) -> Me
             client = wait_connected(home, NODES - 1)
             client.put_blob(BLOB)
             client.close()
-        pids, target = list(map(_read_pid, homes)), read_target(homes[0])
+        pids = list(map(_read_pid, homes))
+        target = read_target(homes[0])
         payee = homes[1].load_peer_id()
         payers = [Payer(home, payee) for home in (homes[0], homes[-1])]
         try:

@@ -12,7 +12,8 @@ from devnet.bench.tasks import wait_offered
 from node.problem import Problem
 from protocols.genesis import Parameters
 
-NODES, AGENTS = 4, 3
+NODES = 4
+AGENTS = 3
 RULES = Parameters(work_phase_ms=1_000_000, bid_phase_ms=30_000, reveal_phase_ms=30_000)
 """Long deadlines, so that a busy machine makes no node late. They cost no time, because a task's
 phase ends as soon as all parties have acted.

@@ -32,7 +32,9 @@ class MemberProcess:
 
     def __init__(self, process: trio.Process, home: Home, started_at_s: float) -> None:
         """`started_at_s` is the value of `time.monotonic` before the process was started."""
-        self._process, self.home, self.started_at_s = process, home, started_at_s
+        self._process = process
+        self.home = home
+        self.started_at_s = started_at_s
         self._buffer = bytearray()
 
     async def receive(self, kind: type[Answer], seconds: float = ANSWER_SECONDS_MAX) -> Answer:

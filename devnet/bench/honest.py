@@ -26,7 +26,8 @@ class Payer:
     """Pays a credit through the API of one node, at a fixed rate, until stopped."""
 
     def __init__(self, home: Home, to: str) -> None:
-        self._home, self._to = home, to
+        self._home = home
+        self._to = to
         self._times_ms: list[float] = []
         self._stopping = threading.Event()
         self.failures: list[str] = []
@@ -35,7 +36,8 @@ class Payer:
 
     def take(self) -> list[float]:
         """Return the latency in milliseconds of each payment since the last call."""
-        taken, self._times_ms = self._times_ms, []
+        taken = self._times_ms
+        self._times_ms = []
         return taken
 
     def stop(self) -> None:

@@ -99,7 +99,8 @@ def _run_tasks(lab: Lab, count: int) -> tuple[float, float]:
             for number in range(first, count, TASKS_AT_ONCE):
                 node.run("empty", b"%d %d" % (number, time.time_ns()), budget=ASK + 1)
 
-    before_ms, began_s = read_cpu_ms(homes), time.monotonic()
+    before_ms = read_cpu_ms(homes)
+    began_s = time.monotonic()
     with ThreadPoolExecutor(TASKS_AT_ONCE) as pool:
         list(pool.map(buy, range(TASKS_AT_ONCE)))
     spent_ms = (read_cpu_ms(homes) - before_ms) / len(homes)

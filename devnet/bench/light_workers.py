@@ -40,10 +40,12 @@ class LightWorker:
         self, genesis: Genesis, key: PrivateKey, capability: OfferedCapability, price: int
     ) -> None:
         self._committee = committee = genesis.make_committee()
-        self._key, self._capability = key, capability
+        self._key = key
+        self._capability = capability
         self._peers = [PeerAddress(parse_peer_id(x.peer), x.address) for x in genesis.members]
         self._transport = Transport(key.seed, [], network_id=committee.network)
-        self._follower, self._excerpt = Follower(committee, key.public), Excerpt()
+        self._follower = Follower(committee, key.public)
+        self._excerpt = Excerpt()
         self._state = make_chain(genesis, committee).state
         costs = {capability.id: Cost(price)}
         self._planner = Planner(committee, key.public, key.seed, STRATEGIES["truthful"], costs)
@@ -54,7 +56,8 @@ class LightWorker:
         return self._state.get_offer(self._key.public) is not None
 
     async def run(self) -> None:
-        follower, transport = self._follower, self._transport
+        follower = self._follower
+        transport = self._transport
         transport.on_link = lambda peer, is_up: follower.on_link(peer, is_up, read_timer_ms())
         async with trio.open_nursery() as nursery:
             await nursery.start(transport.run)
@@ -73,7 +76,8 @@ class LightWorker:
             self._submit(self._submitter.get_overdue(read_timer_ms()))
 
     def _act(self) -> None:
-        follower, state = self._follower, self._state
+        follower = self._follower
+        state = self._state
         while follower.sends:
             send = follower.sends.pop(0)
             self._transport.send(send.to or b"", encode_frame(send.message))
@@ -91,7 +95,9 @@ class LightWorker:
         self._submit(signed)
 
     def _plan(self) -> list[AnyBody]:
-        state, me, planner = self._state, self._key.public, self._planner
+        state = self._state
+        me = self._key.public
+        planner = self._planner
         pending = [each.operation for each in self._pending]
         if not state.get_standing_bond(me):
             return [] if pending else [Bond(state.parameters.bond_min)]

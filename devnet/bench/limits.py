@@ -31,7 +31,8 @@ ROW_BYTES = 600
 TCP_BYTES = 200
 STATEMENT_BYTES_MAX = 4_096
 _KEY = PrivateKey(hashlib.sha256(b"econode bench limits").digest())
-_NETWORK, _COMMITTEE = bytes(32), bytes(16)
+_NETWORK = bytes(32)
+_COMMITTEE = bytes(16)
 
 
 def measure_limits(seconds: float, directory: Path | None = None) -> Report:
@@ -79,10 +80,12 @@ def measure_cpu(call: Callable[[], Any], seconds: float) -> list[float]:
 
     CPU time is used because other load on the machine would distort wall-clock time.
     """
-    count, found = 1, []
+    count = 1
+    found = []
     for _ in range(REPETITIONS):
         end = time.perf_counter() + seconds / REPETITIONS
-        calls, began = 0, time.thread_time_ns()
+        calls = 0
+        began = time.thread_time_ns()
         while True:
             for _ in range(count):
                 call()
@@ -106,7 +109,8 @@ def measure_syncs(seconds: float, directory: Path | None) -> list[float]:
 
 async def _sync(vote_log: VoteLog, seconds: float) -> float:
     times: list[float] = []
-    data, end = bytes(ROW_BYTES), time.perf_counter() + seconds
+    data = bytes(ROW_BYTES)
+    end = time.perf_counter() + seconds
     while not times or time.perf_counter() < end:
         row = Persist(_COMMITTEE, "accepted", 0, len(times), data, 0)
         began = time.perf_counter()
@@ -131,7 +135,8 @@ def measure_tcp(seconds: float) -> list[float]:
 
 def _call_tcp(peer: socket.socket, seconds: float) -> float:
     times: list[float] = []
-    data, end = bytes(TCP_BYTES), time.perf_counter() + seconds
+    data = bytes(TCP_BYTES)
+    end = time.perf_counter() + seconds
     while not times or time.perf_counter() < end:
         began = time.perf_counter()
         peer.sendall(data)

@@ -17,7 +17,10 @@ FRAME_BYTES = 200
 WARM_UP_FRAMES = 200
 CONNECT_SECONDS_MAX = 10.0
 _NETWORK = b"econode bench links".ljust(32, b"\0")
-_ECHO, _COUNT, _TOTAL, _CPU = b"e", b"c", b"t", b"p"
+_ECHO = b"e"
+_COUNT = b"c"
+_TOTAL = b"t"
+_CPU = b"p"
 
 
 def _make(number: int) -> Transport:
@@ -94,7 +97,8 @@ async def _measure_one_way(
 
 
 async def _measure(address: str, seconds: float) -> dict[str, float]:
-    transport, peer = _make(1), _make(2).public_key
+    transport = _make(1)
+    peer = _make(2).public_key
     async with trio.open_nursery() as nursery:
         await nursery.start(transport.run)
         began = time.perf_counter()

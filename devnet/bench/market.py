@@ -78,7 +78,8 @@ class Ledger:
 
 def run_auctions(ledger: Ledger) -> int:
     """Sell AUCTIONS_AT_ONCE lots to the members; returns how many were sold."""
-    members, committee = ledger.members, ledger.committee
+    members = ledger.members
+    committee = ledger.committee
     terms = AuctionTerms(
         kind="vickrey",
         direction="forward",
@@ -109,7 +110,8 @@ def run_auctions(ledger: Ledger) -> int:
 
 def run_tasks(ledger: Ledger) -> int:
     """Open TASKS_AT_ONCE tasks and process them until they are settled; returns how many were."""
-    committee, members = ledger.committee, ledger.members
+    committee = ledger.committee
+    members = ledger.members
     holders = committee.members[: committee.f + 1]
     receipts = tuple(cbor.encode([key, [BLOB]]) for key in holders)
     spec = TaskSpec(CAPABILITY.id, BLOB, 100, 1_000, 600_000)

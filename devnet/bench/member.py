@@ -64,7 +64,8 @@ class Generator:
     driver."""
 
     def __init__(self, node: Node, nursery: trio.Nursery) -> None:
-        self._node, self._nursery = node, nursery
+        self._node = node
+        self._nursery = nursery
         self._accounts: list[tuple[Account, Payer]] = []
         self._together = False
         self._scope: trio.CancelScope | None = None
@@ -90,7 +91,8 @@ class Generator:
             self._scope.cancel()
             await self._ended.wait()
         if outstanding:
-            self._scope, self._ended = trio.CancelScope(), trio.Event()
+            self._scope = trio.CancelScope()
+            self._ended = trio.Event()
             self._body = _make_body(self._node.key.public, bundle)
             self._together = together
             self._nursery.start_soon(self._run, outstanding, self._scope, self._ended)
@@ -120,7 +122,8 @@ class Generator:
             self.latencies_ms.append((time.perf_counter() - began) * 1000)
 
     def _add_account(self) -> None:
-        node, key = self._node, make_client_key(len(self._accounts))
+        node = self._node
+        key = make_client_key(len(self._accounts))
         main = node.main
         next_nonce = main.chain.get_next_nonce(key.public)
         account = Account(node.driver, main.seat, Submitter(main.committee, key, next_nonce))
@@ -132,7 +135,9 @@ class Generator:
 
 
 def _make_body(to: bytes, bundle: int) -> AnyBody:
-    return Transfer(to, 1) if bundle == 1 else PayAll((Payment(to, 1),) * bundle)
+    if bundle == 1:
+        return Transfer(to, 1)
+    return PayAll((Payment(to, 1),) * bundle)
 
 
 def _count_payments(fact: Fact) -> int:
@@ -189,7 +194,8 @@ def read(node: Node, generator: Generator, watcher: Watcher) -> Reading:
     """The current reading of this process."""
     links = node.transport.links()
     gap_s, events = watcher.take()
-    latencies, generator.latencies_ms = sorted(generator.latencies_ms), []
+    latencies = sorted(generator.latencies_ms)
+    generator.latencies_ms = []
     return Reading(
         at_s=time.monotonic(),
         cpu_s=time.process_time(),
@@ -232,7 +238,8 @@ async def _run(path: Path, *, batches_only: bool) -> None:
     ):
         if batches_only:
             node.main.seat.catch_up.transfer_batches_min = U63_MAX
-        generator, watcher = Generator(node, nursery), Watcher(node)
+        generator = Generator(node, nursery)
+        watcher = Watcher(node)
         address = node.transport.listen_addresses()[0]
         _say(Ready(compute_peer_id(node.key.public), address))
         async for line in _read_lines():

@@ -76,7 +76,8 @@ class Target:
 
 def read_target(home: Home) -> Target:
     """The node that runs in `home`. Raises ValueError if it does not listen on loopback."""
-    info, network = home.load_info(), home.load_genesis().compute_network_id()
+    info = home.load_info()
+    network = home.load_genesis().compute_network_id()
     place = f"/ip4/{LOOPBACK}/tcp/"
     if info is None or not info.listen[0].startswith(place):
         raise ValueError(f"no node of {home.path} listens on {LOOPBACK}")
@@ -90,7 +91,9 @@ class Peer:
 
     def __init__(self, target: Target, key: PrivateKey, host: Host, *, reads: bool = True) -> None:
         """With `reads` false, the peer never reads what the target sends."""
-        self.target, self.key, self.host = target, key, host
+        self.target = target
+        self.key = key
+        self.host = host
         self.connection: Any = None
         self.answered = trio.Event()
         self.sockets: deque[trio.SocketStream] = deque()

@@ -48,7 +48,8 @@ def choose_model_command(*, is_real: bool) -> list[str]:
     """
     if not is_real:
         return [*make_command("devnet.scripted_model"), "--model", MODEL, "--key"]
-    program, path = shutil.which("llama-server"), os.environ.get(GGUF_VARIABLE, "")
+    program = shutil.which("llama-server")
+    path = os.environ.get(GGUF_VARIABLE, "")
     if program is None:
         remedy = "install llama.cpp, and put its programs on PATH"
         raise Problem("bench-jobs", "a real model needs llama-server, found none", remedy=remedy)
@@ -72,7 +73,8 @@ def open_litellm(
 ) -> AbstractContextManager[Endpoint]:
     """Run LiteLLM's proxy in front of the model, with one key and no database. With `others`, it
     routes to the least busy. Raises Problem."""
-    key, path = f"sk-{secrets.token_hex()}", folder / "litellm.yaml"
+    key = f"sk-{secrets.token_hex()}"
+    path = folder / "litellm.yaml"
     routes = (
         {"model": f"openai/{MODEL}", "api_base": x.url, "api_key": x.key} for x in (model, *others)
     )

@@ -22,7 +22,8 @@ from devnet.bench.jobs.lab import POLL_S, START_S_MAX, Lab
 from devnet.bench.report import Recorder, Report
 from node.problem import Problem
 
-_STATUS_RUNS, _SLICE_S = 10, 0.5
+_STATUS_RUNS = 10
+_SLICE_S = 0.5
 
 
 def measure_owner(seconds: float, commit: str | None) -> Report:
@@ -82,7 +83,9 @@ def _compare_speed(core: set[int], guest: int) -> float:
 
 def _count_steps(core: set[int], seconds: float) -> float:
     """The steps that a loop takes on one core in `seconds`."""
-    before, steps, end_s = os.sched_getaffinity(0), 0, time.monotonic() + seconds
+    before = os.sched_getaffinity(0)
+    steps = 0
+    end_s = time.monotonic() + seconds
     os.sched_setaffinity(0, core)
     try:
         while time.monotonic() < end_s:

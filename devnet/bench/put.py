@@ -14,7 +14,9 @@ from devnet.bench.jobs.lab import open_lab
 from devnet.bench.report import Recorder, Report
 from node.problem import Problem
 
-_OWNER, _PLAIN, _PUT = "owner", "cp and sha256sum", "econode file put"
+_OWNER = "owner"
+_PLAIN = "cp and sha256sum"
+_PUT = "econode file put"
 
 
 def measure_put(megabytes: int, repetitions: int, directory: Path | None) -> Report:
@@ -29,7 +31,9 @@ def measure_put(megabytes: int, repetitions: int, directory: Path | None) -> Rep
         seconds[name].append(time.monotonic() - began_s)
 
     with open_lab([_OWNER, "partner"], directory) as lab:
-        path, copy, draw = lab.folder / "large.bin", lab.folder / "copy.bin", random.Random(0)
+        path = lab.folder / "large.bin"
+        copy = lab.folder / "copy.bin"
+        draw = random.Random(0)
         with path.open("wb") as opened:
             opened.writelines(draw.randbytes(1_000_000) for _ in range(megabytes))
             os.fsync(opened.fileno())

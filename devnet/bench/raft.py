@@ -50,8 +50,11 @@ class _Bank(SyncObj):
 def _keep_busy(bank: _Bank, outstanding: int, seconds: float) -> Figures:
     """Keep `outstanding` transfers pending for `seconds`, and return the figures."""
     start = time.perf_counter()
-    warm, end = start + seconds * WARM_UP_SHARE, start + seconds
-    taken, failed, ended = list[float](), list[int](), threading.Semaphore(0)
+    warm = start + seconds * WARM_UP_SHARE
+    end = start + seconds
+    taken = list[float]()
+    failed = list[int]()
+    ended = threading.Semaphore(0)
 
     def submit(payer: int) -> None:
         bank.transfer(payer, -1, 1, callback=partial(note, payer, time.perf_counter()))
@@ -71,7 +74,8 @@ def _keep_busy(bank: _Bank, outstanding: int, seconds: float) -> Figures:
         submit(payer)
     for _ in range(outstanding):
         ended.acquire()
-    rate, times = len(taken) / (time.perf_counter() - warm), sorted(taken) or [0.0]
+    rate = len(taken) / (time.perf_counter() - warm)
+    times = sorted(taken) or [0.0]
     return {
         ("throughput", "operations/s"): rate,
         ("latency_p50", "ms"): times[len(times) // 2],
@@ -92,7 +96,8 @@ def measure_raft(nodes: int, outstanding: int, seconds: float, folder: Path) -> 
     """Measure `nodes` members, with the load at one that is not the leader. Raises Problem."""
     context = multiprocessing.get_context("spawn")
     addresses = [f"127.0.0.1:{port}" for port in choose_ports(nodes)]
-    members, pipes = [], []
+    members = []
+    pipes = []
     try:
         for number, own in enumerate(addresses):
             ours, theirs = context.Pipe()

@@ -53,7 +53,8 @@ class Recorder:
     """Collects the figures of one benchmark; make it before the first measurement."""
 
     def __init__(self, bench: str, settings: Mapping[str, Setting]) -> None:
-        self._bench, self._settings = bench, dict(settings)
+        self._bench = bench
+        self._settings = dict(settings)
         self._load_before = os.getloadavg()
         self._figures: list[Figure] = []
 

@@ -40,7 +40,8 @@ class Payer:
     def __init__(self, node: Node, to: str) -> None:
         self.done_s: list[float] = []
         """When each payment was executed."""
-        self._node, self._to = node, to
+        self._node = node
+        self._to = to
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()

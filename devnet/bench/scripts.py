@@ -98,7 +98,8 @@ def _measure_modules(recorder: Recorder, repetitions: int) -> None:
     for name, sizes in (("first", range(repetitions, 0, -1)), ("start", [1] * RUNS_MIN)):
         times = [1_000 * _measure(prepare(size))[0] for size in sizes]
         recorder.add(f"wasm_{name}", "ms CPU", times)
-    check, slowdowns = prepare(CHECKED_BYTES), []
+    check = prepare(CHECKED_BYTES)
+    slowdowns = []
     check()
     for _ in range(repetitions):
         here, answer = _measure(check)

@@ -21,7 +21,8 @@ def measure_simulator(seeds: int, repetitions: int, tell: Callable[[str], None])
     recorder = Recorder("simulator", {"nodes": NODES, "seeds": seeds})
     plans = [make_plan(seed, NODES) for seed in range(seeds)]
     for name, worlds in (("drawn", plans), ("single", list(map(_thin_out, plans)))):
-        speeds, commits = [], []
+        speeds = []
+        commits = []
         for number in range(repetitions):
             tell(f"{name}, {number + 1} of {repetitions}")
             speed, ordered = _run(worlds)

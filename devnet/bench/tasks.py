@@ -53,7 +53,8 @@ def measure_tasks(
         for number in range(repetitions):
             for how, run in ways.items():
                 inputs = [f"{how} {number} {each}".encode() for each in range(tasks)]
-                before_ms, begun = read_cpu_ms(homes), time.monotonic()
+                before_ms = read_cpu_ms(homes)
+                begun = time.monotonic()
                 run(inputs)
                 rates[how].append(tasks / (time.monotonic() - begun))
                 if how == "batches":  # only here is each input one task
@@ -87,7 +88,8 @@ def run_batches(client: NodeClient, capability: str, inputs: Sequence[bytes]) ->
         digests = [client.put_blob(data).digest for data in part]
         requests = [TaskRequest(capability=capability, input=digest) for digest in digests]
         waiting.update(client.submit_tasks(requests, BUDGET, DURATION_MS).tasks)
-    events, results = client.events(start), []
+    events = client.events(start)
+    results = []
     while waiting:
         for fact in next(events).facts:
             if fact["kind"] == "task_ended" and fact["task"] in waiting:

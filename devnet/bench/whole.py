@@ -17,13 +17,15 @@ from node.home.folder import Home
 from node.machine.installation import make_command
 from node.problem import Problem
 
-SETTLE_S, IDLE_S = 8.0, 8.0
+SETTLE_S = 8.0
+IDLE_S = 8.0
 _MIB = 1 << 20
 
 
 def measure_devnet(name: str, tree: Path) -> Report:
     """Measure a devnet run by the code in `tree`; `name` is for error messages. Raises Problem."""
-    recorder, own = Recorder("devnet", {}), os.environ | {"PYTHONPATH": str(tree)}
+    recorder = Recorder("devnet", {})
+    own = os.environ | {"PYTHONPATH": str(tree)}
     with tempfile.TemporaryDirectory(prefix="econode-bench-") as folder:
         command = [*make_command("node.cli"), "devnet", "--json", "--home", folder]
         # Run in `tree`: devnets of older commits start their nodes with the current folder's code.
@@ -41,7 +43,8 @@ def measure_devnet(name: str, tree: Path) -> Report:
 
 def _measure_idle(homes: list[Home], environment: dict[str, str]) -> float:
     """Start the nodes, and return the CPU use of one idle node in percent of a core."""
-    start, quiet = [*make_command("node.cli"), "start", "--home"], subprocess.DEVNULL
+    start = [*make_command("node.cli"), "start", "--home"]
+    quiet = subprocess.DEVNULL
     with ExitStack() as stack:
         for home in homes:
             node = subprocess.Popen(

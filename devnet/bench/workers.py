@@ -33,7 +33,8 @@ def _make_crowd(workers: int) -> Crowd:
 
 def _measure_pass(crowd: Crowd) -> tuple[float, float]:
     """Run one group of tasks; return the CPU milliseconds and the number of facts per task."""
-    crowd.seconds, crowd.facts = 0.0, 0
+    crowd.seconds = 0.0
+    crowd.facts = 0
     crowd.open(_TASKS_AT_ONCE)
     crowd.finish()
     assert not crowd.state.books.tasks, "a task did not end"
@@ -45,8 +46,10 @@ def _measure_briefed(crowd: Crowd, passes: int) -> list[float]:
 
     The member then also builds an update (a brief) for each seller.
     """
-    state, head = crowd.state, bytes(32)
-    briefer, want = Briefer(state, crowd.members[0]), WantBriefs(False, committee=bytes(16))
+    state = crowd.state
+    head = bytes(32)
+    briefer = Briefer(state, crowd.members[0])
+    want = WantBriefs(False, committee=bytes(16))
     for worker in crowd.prices.keys() - crowd.members:
         briefer.subscribe(worker, want, head, 0, 0)
 

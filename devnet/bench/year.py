@@ -76,7 +76,9 @@ class Year:
 
     def __init__(self, folder: Path, jump: int) -> None:
         plan = manifest.create(folder, NODES, (), None, free=FREE_DEFAULT)
-        self._clock, self._ahead_s, self._jump = folder / "clock", 0, jump
+        self._clock = folder / "clock"
+        self._ahead_s = 0
+        self._jump = jump
         self._set_clocks()
         self.nodes = [self._make_node(folder, each) for each in plan.nodes]
         self._clients: list[NodeClient] = []
@@ -121,7 +123,8 @@ class Year:
         This ends after `jumps` jumps, or after `seconds` of real time.
         """
         homes = [node.home for node in self.nodes]
-        began_s, cpu_ms = time.monotonic(), read_cpu_ms(homes)
+        began_s = time.monotonic()
+        cpu_ms = read_cpu_ms(homes)
         self._read()
         for number in range(1, jumps + 1):
             self._work(tasks * number // jumps - tasks * (number - 1) // jumps)
@@ -135,7 +138,8 @@ class Year:
         self._cpu_ms = read_cpu_ms(homes) - cpu_ms
 
     def _describe(self) -> str:
-        ledger, free = self._databases[-1], self._list_free()
+        ledger = self._databases[-1]
+        free = self._list_free()
         blobs = max(each.blobs for each in self._readings[-1])
         return (
             f"day {self._ahead_s // DAY_S}: {self._done} tasks in {self._seconds:.0f} s, "
@@ -149,7 +153,8 @@ class Year:
         numbers = range(self._done, self._done + count)
         with ThreadPoolExecutor(BUYERS) as pool:
             for start in range(0, count, BUYERS * AT_ONCE):
-                now, free = numbers[start : start + BUYERS * AT_ONCE], self._list_free()
+                now = numbers[start : start + BUYERS * AT_ONCE]
+                free = self._list_free()
                 richest = sorted(self._clients, key=lambda each: -free[self._clients.index(each)])
                 shares = filter(None, (now[first::BUYERS] for first in range(BUYERS)))
                 list(pool.map(self._submit, richest, shares))
@@ -173,7 +178,8 @@ class Year:
         """Move the clocks ahead, and make payments until the committee's agreed time has
         followed.
         """
-        client, other = self._clients[0], self.nodes[1]
+        client = self._clients[0]
+        other = self.nodes[1]
         before_ms = client.status().agreed_time_ms
         self._ahead_s += self._jump * DAY_S
         self._set_clocks()

@@ -200,7 +200,8 @@ def _tell_lead(history: History, key: bytes) -> str:
 
 def count_bids(history: History, bidder: bytes) -> tuple[int, int]:
     """Count the task auctions that invited `bidder`, and those that ordered its bid in time."""
-    asked, came = set(), set()
+    asked = set()
+    came = set()
     for _, fact in history.facts():
         if isinstance(fact, facts.BiddingOpened) and bidder in fact.bidders:
             asked.add((fact.task, fact.round))
@@ -212,7 +213,8 @@ def count_bids(history: History, bidder: bytes) -> tuple[int, int]:
 def count_checks(history: History, key: bytes) -> tuple[int, int]:
     """Count the results that the node was drawn to check by a rerun, and the checks it revealed."""
     judged = {f.task for _, f in history.facts() if isinstance(f, facts.Judged)}
-    drawn, opened = set(), set()
+    drawn = set()
+    opened = set()
     for _, fact in history.facts():
         if isinstance(fact, facts.VerifiersDrawn) and key in fact.verifiers:
             drawn.add((fact.task, fact.round))
@@ -224,7 +226,8 @@ def count_checks(history: History, key: bytes) -> tuple[int, int]:
 
 def count_panels(history: History, key: bytes) -> tuple[tuple[int, int], tuple[int, int]]:
     """Return (times paid, scores revealed) for this judge, and for all other judges together."""
-    scores, paid = Counter[bool](), Counter[bool]()
+    scores = Counter[bool]()
+    paid = Counter[bool]()
     for _, fact in history.facts():
         if isinstance(fact, facts.ScoreRevealed):
             scores[fact.party == key] += 1

@@ -47,7 +47,8 @@ class Extras:
     """
 
     def __init__(self, home: Home, roles: Sequence[Role]) -> None:
-        self._home, self._roles = home, roles
+        self._home = home
+        self._roles = roles
         self._tasks: set[str] = set()
         self._sold_before = 0
         if {"agreeing-judge", "shill"}.intersection(roles):

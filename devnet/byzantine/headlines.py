@@ -10,7 +10,8 @@ import json
 from node.home.config import Capability
 
 HEADLINE_BYTES_MAX = 60
-WHOLE, CUT = b"100", b"60"
+WHOLE = b"100"
+CUT = b"60"
 TEXTS = tuple(
     f"The {what} is {'open' if is_short else 'open on ' + ', '.join(days)}. More inside.".encode()
     for days in (("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"),)

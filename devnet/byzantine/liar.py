@@ -17,7 +17,8 @@ def offer_again(honest: Callable[[Agent], None]) -> Callable[[Agent], None]:
     """Wrap `Agent._offer`, so that capabilities with a strike are offered again at once."""
 
     def offer(agent: Agent) -> None:
-        state, account = agent._place.chain.state, agent._place.account
+        state = agent._place.chain.state
+        account = agent._place.account
         strikes = state.list_strikes(agent._node.key.public)
         struck = tuple(each.capability for each in strikes if each.renewed_ms is None)
         if not struck:

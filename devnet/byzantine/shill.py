@@ -77,7 +77,8 @@ class Stall(Woken):
 
     async def run(self) -> None:
         """Wait for the first task, fund the second account, and hold SALES auctions in turn."""
-        place, state = self._place, self._place.chain.state
+        place = self._place
+        state = self._place.chain.state
         for listener in (self, self._other):
             place.node.driver.add_listener(place.id, listener)
         async with trio.open_nursery() as nursery:
@@ -97,7 +98,8 @@ class Stall(Woken):
 
     async def _sell(self, price: int) -> AuctionEnded:
         """Hold one auction. The second account bids `price`, unless it is below the minimum."""
-        state, me = self._place.chain.state, self._trader.me
+        state = self._place.chain.state
+        me = self._trader.me
         opened = await self._place.account.submit(OpenAuction(TERMS))
         await opened.wait()
         seller = self._place.node.key.public

@@ -39,7 +39,8 @@ def flood_beside(honest: Run) -> Run:
 
 async def flood(place: Place) -> None:
     """Send payments, their repeats and junk to all members until cancelled."""
-    me, transport = place.node.key.public, place.node.transport
+    me = place.node.key.public
+    transport = place.node.transport
     while True:
         sent = []
         while len(place.account) < IN_FLIGHT_MAX - LEFT_FREE:

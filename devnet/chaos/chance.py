@@ -25,7 +25,8 @@ def draw_plan(seed: int) -> Plan:
     troubles = [(what, group) for what, groups in struck for group in groups]
     rng.shuffle(troubles)
     troubles += [("rollback", group) for group in _draw_groups(rng, nodes)[:1]]
-    faults, at_s = [], 1.0
+    faults = []
+    at_s = 1.0
     for what, group in troubles:
         faults.append(_draw_fault(rng, what, group, at_s))
         at_s += faults[-1].for_s + rng.uniform(0, 2)

@@ -57,7 +57,9 @@ class Conductor:
         self.told: list[str] = []
         """A line for each event so far."""
         self.deeds = Deeds(processes, homes, plan.seed, self._tell)
-        self._wires, self._find_leader, self._listener = wires, find_leader, tell
+        self._wires = wires
+        self._find_leader = find_leader
+        self._listener = tell
         self._takes_orders = tell is not None
         self._orders: queue.SimpleQueue[Fault | None] = queue.SimpleQueue()
         """Faults that the user asked for; None means to end all faults."""

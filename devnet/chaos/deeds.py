@@ -48,11 +48,14 @@ class Deeds:
     ) -> None:
         self.down: set[str] = set()
         self.faults: list[str] = []
-        self._processes, self._homes, self._tell = processes, homes, tell
+        self._processes = processes
+        self._homes = homes
+        self._tell = tell
         self._rng = random.Random(f"econode/deeds/{seed}")
 
     def begin(self, fault: Fault, number: int) -> None:
-        process, home = self._processes[number - 1], self._homes[number - 1]
+        process = self._processes[number - 1]
+        home = self._homes[number - 1]
         match fault.what:
             case "kill":
                 self._end(process)
@@ -74,7 +77,8 @@ class Deeds:
                 fill_disk(home.path)
 
     def finish(self, fault: Fault, number: int) -> None:
-        process, home = self._processes[number - 1], self._homes[number - 1]
+        process = self._processes[number - 1]
+        home = self._homes[number - 1]
         match fault.what:
             case "kill":
                 self._start(process)

@@ -75,7 +75,9 @@ def _run(options: list[str]) -> tuple[str, bool]:
         report = json.loads(done.stdout)
         if "error" in report:
             return f"FAILED   {report['error']['detail']}", False
-        wait, served, tasks = report["longest_wait_s"], report["served"], report["settled"]
+        wait = report["longest_wait_s"]
+        served = report["served"]
+        tasks = report["settled"]
         task_s = report["phases"]["total"]["p50_ms"] / 1_000
     except (json.JSONDecodeError, KeyError):
         return f"FAILED   {done.stderr.strip()}", False

@@ -62,7 +62,9 @@ class Wires:
     """
 
     def __init__(self, ports: Mapping[Way, int], targets: Mapping[int, int], seed: int) -> None:
-        self._ports, self._targets, self._seed = dict(ports), dict(targets), seed
+        self._ports = dict(ports)
+        self._targets = dict(targets)
+        self._seed = seed
         self._weather: Mapping[Way, Weather] = {}
         self._thread = threading.Thread(
             target=trio.run, args=(self._serve,), name="wires", daemon=True
@@ -120,7 +122,8 @@ class Wires:
                 while data := await source.receive_some(CHUNK_BYTES):
                     weather = self._weather.get(way, CALM)
                     now_s = trio.current_time()
-                    delay_s, wait_s = draw_delay_s(weather, rng), draw_wait_s(weather, rng)
+                    delay_s = draw_delay_s(weather, rng)
+                    wait_s = draw_wait_s(weather, rng)
                     chunk = _Chunk(now_s + delay_s + wait_s, damage(data, weather, rng), wait_s > 0)
                     lost = [each for each in lost if each.due_s > now_s]
                     if chunk.is_lost:
@@ -164,9 +167,11 @@ def draw_wait_s(weather: Weather, rng: random.Random) -> float:
 
     The chunk is retransmitted until it arrives, and the timeout doubles each time.
     """
-    total_s, wait_s = 0.0, REPEAT_S
+    total_s = 0.0
+    wait_s = REPEAT_S
     while _is_lost(weather, rng):
-        total_s, wait_s = total_s + wait_s, 2 * wait_s
+        total_s = total_s + wait_s
+        wait_s = 2 * wait_s
     return total_s
 
 

@@ -29,7 +29,8 @@ from protocols.ask.choice import Request, Unfit, Way, choose, fit_budget
 from protocols.ask.past import deserves_another, select_recent
 from protocols.ask.rules import RULES, Rule
 
-TOWNS, REQUESTS = 20, 50
+TOWNS = 20
+REQUESTS = 50
 FIRST_SEED = 2_000
 """The first town's seed. Lower seeds were used to design `ask`, so they would be no fair test."""
 FALLBACKS: tuple[Verification, ...] = ("exact", "judged", "votes", "accepted")
@@ -50,7 +51,9 @@ class Result:
 
 
 def list_ways(town: Town, job: Job) -> list[Way]:
-    state, hints, rows = town.state, town.list_hints(), town.rows.values()
+    state = town.state
+    hints = town.list_hints()
+    rows = town.rows.values()
     return [
         Way(
             "main",
@@ -93,13 +96,16 @@ def list_policies(rules: Sequence[Rule]) -> dict[str, Policy]:
 
 def run(policy: Policy, seed: int, requests: int) -> tuple[float, float]:
     """Run a policy in a new town (market); return its share of right results, and its mean cost."""
-    town, right, cost = Town(seed), 0, 0
+    town = Town(seed)
+    right = 0
+    cost = 0
     for _ in range(requests):
         job, request = town.draw_request()
         is_right, paid = _try_twice(policy, town, job, request)
         if paid > request.budget:
             raise RuntimeError(f"{paid} credits were paid for {request}")
-        right, cost = right + is_right, cost + paid
+        right = right + is_right
+        cost = cost + paid
     return right / requests, cost / requests
 
 
@@ -109,7 +115,8 @@ def _try_twice(policy: Policy, town: Town, job: Job, request: Request) -> tuple[
     Returns whether the result was right, and the total cost. If the policy finds no terms for the
     request, it counts as wrong.
     """
-    is_right, paid = False, 0
+    is_right = False
+    paid = 0
     with suppress(Unfit):
         is_right, paid = town.run(job, request, *policy(town, job, request))
         row = next(reversed(town.rows.values()))

@@ -60,7 +60,9 @@ bytes at each seller. They get a "label" or a "text" right only as often as thei
 KINDS = ("computation", "computation", "unsteady", "label", "label", "text")
 OFFERED_SHARE = 0.75
 """The probability that a job is offered in each of its kind's modes."""
-BOND, FREE, BATCHES_MAX = 20_000, 10**9, 200
+BOND = 20_000
+FREE = 10**9
+BATCHES_MAX = 200
 
 
 def _digest(*parts: object) -> bytes:
@@ -104,7 +106,9 @@ class Town:
     """One committee whose members offer all jobs, and one buyer (`requester`)."""
 
     def __init__(self, seed: int) -> None:
-        self._seed, self._rng, self._number = seed, Random(f"town {seed}"), 0
+        self._seed = seed
+        self._rng = Random(f"town {seed}")
+        self._number = 0
         count = self._rng.choice((4, 7, 10))
         self.requester, *keys = (PrivateKey(_digest(seed, n)).public for n in range(count + 1))
         genesis = Genesis(
@@ -143,7 +147,8 @@ class Town:
         if rng.random() < 0.02:
             self._set_price(job, max(5, round(job.price * rng.choice((0.4, 2.5)))))
         self._number += 1
-        budget, size = round(job.price * rng.uniform(20, 100)), rng.randint(1, 4_096)
+        budget = round(job.price * rng.uniform(20, 100))
+        size = rng.randint(1, 4_096)
         return job, Request(self.requester, budget, 60_000, size, rng.choices(STAKES, (1, 2, 1))[0])
 
     def list_hints(self) -> dict[bytes, int]:
@@ -159,7 +164,8 @@ class Town:
 
         Returns whether its result was right, and the credits that the buyer paid.
         """
-        state, blob = self.state, _digest("input", self._number)
+        state = self.state
+        blob = _digest("input", self._number)
         free = state.stake.get(self.requester, "free")
         (id_,) = (each.id for each in job.offered if each.verification == terms.verification)
         spec = TaskSpec(id_, blob, request.input_bytes, budget, request.duration_ms, terms)
@@ -221,14 +227,16 @@ class Town:
         if key == self.requester:
             asking = plan_asking(self.state, key, partial(_agree, key))
             return [asking or AcceptWork(task.id, task.round, PPM)]
-        agent, place = self.agents[key], (task.id, task.round)
+        agent = self.agents[key]
+        place = (task.id, task.round)
         if task.stage in ("bid_commit", "bid_reveal"):
             return agent.planner.plan_operations(self.state, {})
         luck = Random(_digest(self._number, key))
         knows = luck.random() < agent.skill or job.kind in ("computation", "unsteady")
         off_by = 0 if knows else luck.randrange(1, len(ANSWERS))
         if agent.cheats and task.verification != "exact":
-            knows, off_by = False, 1
+            knows = False
+            off_by = 1
         answer = self._get_answer(off_by) + key * (job.kind == "unsteady")
         output = Output(hashlib.sha256(answer).digest(), len(answer))
         findings = Findings(
@@ -242,7 +250,8 @@ class Town:
         """Execute one batch, with at most one operation of each account, and update `rows`, the
         summaries of the tasks.
         """
-        state, position = self.state, self.state.position + 1
+        state = self.state
+        position = self.state.position + 1
         ordered = make_batch(state, said, lambda key, _: _digest(position, key))
         seed = _digest(self._seed, position)
         for fact in state.execute(position, state.time_ms + 100, seed, ordered):

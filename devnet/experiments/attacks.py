@@ -42,7 +42,8 @@ BOND_UNIT = 1_000
 HONEST_BONDS_MAX = 5
 """An honest seller bonds between one and this many times the smallest allowed bond."""
 BUDGET = 1_000
-COST_MIN, COST_MAX = 500, 1_000
+COST_MIN = 500
+COST_MAX = 1_000
 TASKS = 20
 """The honest tasks of an epoch: enough to trigger a snapshot (an update of all scores)."""
 HONEST_FAILURES = 0.03
@@ -93,7 +94,8 @@ class Town:
     """Simulates one scenario epoch by epoch, with the honest accounts and the attacker's."""
 
     def __init__(self, scenario: Scenario, seed: int, *, honest: int = HONEST) -> None:
-        self.scenario, self.seed = scenario, seed
+        self.scenario = scenario
+        self.seed = seed
         names = [f"honest {i}" for i in range(honest)]
         spare = REPLACED_MAX if scenario.attack == "whitewash" else 0
         sybils = [f"sybil {i}" for i in range(scenario.agents + spare)]
@@ -134,7 +136,8 @@ class Town:
             }
         )
         count = self.scenario.agents
-        fresh, self._fresh = self._fresh[:count], self._fresh[count:]
+        fresh = self._fresh[:count]
+        self._fresh = self._fresh[count:]
         self.slots = [fresh[slot * count // SLOTS] for slot in range(SLOTS)]
         self._bond(fresh)
         each = self.scenario.rater_bond // max(1, self.scenario.raters)
@@ -156,7 +159,8 @@ class Town:
 
     def work(self) -> Phase:
         """Run an epoch's tasks of honest buyers; every seller bids its cost."""
-        random, requesters = self.population.random, [*self.founders, *self.honest]
+        random = self.population.random
+        requesters = [*self.founders, *self.honest]
         wanted = [
             (random.choice(requesters), random.randrange(len(CAPABILITIES))) for _ in range(TASKS)
         ]
@@ -199,7 +203,8 @@ class Town:
         if len(spoilt) > len(self._fresh):
             raise TooLong("no fresh identities are left")
         if spoilt:
-            fresh, self._fresh = self._fresh[: len(spoilt)], self._fresh[len(spoilt) :]
+            fresh = self._fresh[: len(spoilt)]
+            self._fresh = self._fresh[len(spoilt) :]
             exchange = dict(zip(spoilt, fresh, strict=True))
             self.population.remove(spoilt)
             self.slots = [exchange.get(key, key) for key in self.slots]

@@ -26,11 +26,14 @@ SEEDS = 30
 
 def run_scenario(scenario: Scenario, seed: int, epochs: int = EPOCHS, honest: int = HONEST) -> Run:
     """Play one scenario in a new network, and record the scores under every scheme."""
-    town, history = Town(scenario, seed, honest=honest), History()
+    town = Town(scenario, seed, honest=honest)
+    history = History()
     history.add(town.population.facts, ())
     sybils: dict[str, list[float]] = {scheme: [] for scheme in SCHEMES}
     others: dict[str, list[float]] = {scheme: [] for scheme in SCHEMES}
-    won, sold, spent = dict.fromkeys(SCHEMES, 0), dict.fromkeys(SCHEMES, 0), 0
+    won = dict.fromkeys(SCHEMES, 0)
+    sold = dict.fromkeys(SCHEMES, 0)
+    spent = 0
     scores: Mapping[str, Scores] = {scheme: {} for scheme in SCHEMES}
     for epoch in range(epochs):
         worked = town.work()

@@ -94,7 +94,8 @@ class _Seller:
 
 class _Market:
     def __init__(self, setting: DirectSetting, rng: random.Random) -> None:
-        self._setting, self._rng = setting, rng
+        self._setting = setting
+        self._rng = rng
         self.sellers = [_Seller() for _ in range(MEMBERS)]
 
     def run_generation(self, strategies: list[str]) -> int:
@@ -103,19 +104,24 @@ class _Market:
             if self.sellers[at].is_avoided:
                 self.sellers[at] = _Seller(strategy, -KEY_COST, is_suspect=self._setting.is_traced)
             else:
-                self.sellers[at].strategy, self.sellers[at].gain = strategy, 0
-        turns, right, left = self._rng.sample(self.sellers, MEMBERS), 0, self._setting.packs
+                self.sellers[at].strategy = strategy
+                self.sellers[at].gain = 0
+        turns = self._rng.sample(self.sellers, MEMBERS)
+        right = 0
+        left = self._setting.packs
         while left and (turns := [each for each in turns if not each.is_avoided]):
             seller = turns.pop(0)
             turns.append(seller)
             is_right = self._buy_pack(seller)
             if not seller.is_avoided:
-                right, left = right + is_right, left - 1
+                right = right + is_right
+                left = left - 1
         return (right + left) * self._setting.pack_calls  # the buyer runs the rest itself
 
     def _buy_pack(self, seller: _Seller) -> bool:
         """Pay for one pack, then check a sample of it. Return whether its results are right."""
-        calls, one_in = self._setting.pack_calls, self._find_one_in(seller)
+        calls = self._setting.pack_calls
+        one_in = self._find_one_in(seller)
         is_right = self._run(seller, calls)
         drawn = sum(self._rng.randrange(one_in) == 0 for _ in range(calls))
         if not drawn:
@@ -153,8 +159,10 @@ class _Market:
 
 def evolve_direct(setting: DirectSetting, generations: int = 100, seed: int = 0) -> Course:
     """Run the generations, starting with one cheat among honest sellers that are all newcomers."""
-    rng, course = random.Random(seed), Course()
-    strategies, market = [setting.cheat, *[HONEST] * (MEMBERS - 1)], _Market(setting, rng)
+    rng = random.Random(seed)
+    course = Course()
+    strategies = [setting.cheat, *[HONEST] * (MEMBERS - 1)]
+    market = _Market(setting, rng)
     for _ in range(generations):
         right = market.run_generation(strategies)
         gains = [each.gain for each in market.sellers]

@@ -90,14 +90,17 @@ SETTINGS = {
 class _Generation(Crowd):
     def __init__(self, setting: Setting, strategies: list[str], rng: random.Random) -> None:
         super().__init__(None, rng.getrandbits(32), MEMBERS, setting.semantics)
-        self.strategies, self._rng = dict(zip(self.members, strategies, strict=True)), rng
-        self.spent, self._ran = Counter[bytes](), set[bytes]()
+        self.strategies = dict(zip(self.members, strategies, strict=True))
+        self._rng = rng
+        self.spent = Counter[bytes]()
+        self._ran = set[bytes]()
         self._costs: dict[bytes, int] = {}
         self._planners: dict[bytes, Planner] = {}
 
     def buy(self, terms: TaskTerms) -> list[Fact]:
         """Run one task to its end."""
-        facts, self._ran = list[Fact](), set()
+        facts = list[Fact]()
+        self._ran = set()
         self.on_facts = facts.extend
         self._costs = {key: self._rng.randint(*COSTS) for key in self.members}
         for key, cost in self._costs.items():
@@ -116,7 +119,8 @@ class _Generation(Crowd):
 
     def _work(self, key: bytes, task: Task) -> bytes | None:
         """The digest of this member's result; None if it refuses to work."""
-        is_check, strategy = key != task.executor, self.strategies[key]
+        is_check = key != task.executor
+        strategy = self.strategies[key]
         if is_check and strategy == REFUSER:
             return None
         if strategy == LAZY if is_check else self._lies(key, task.terms):
@@ -130,12 +134,15 @@ class _Generation(Crowd):
             return spot.Sample((), finding=spot.Finding())
         if (found := self._work(key, task)) is None:
             return Failure("crashed")
-        leaf, differs = OUTPUT.to_bytes() + task.input + found, found != duty.output
+        leaf = OUTPUT.to_bytes() + task.input + found
+        differs = found != duty.output
         near = next((x.party for x in list_dissents(task) if differs and x.found == leaf), None)
         return spot.Sample((leaf,), finding=spot.Finding((0,) * differs, 0, 1, near))
 
     def _plan(self, key: bytes) -> list[AnyBody]:
-        outcomes, samples, receipts = dict[bytes, Outcome](), {}, {}
+        outcomes = dict[bytes, Outcome]()
+        samples = {}
+        receipts = {}
         if not (duties := self.state.duties(key)):
             return []
         for duty in duties:
@@ -158,12 +165,15 @@ class _Generation(Crowd):
 
 class _Buyer:
     def __init__(self, setting: Setting, rng: random.Random) -> None:
-        self._setting, self._rng = setting, rng
-        self.outvoted, self.checked = dict[bytes, int](), Counter[bytes]()
+        self._setting = setting
+        self._rng = rng
+        self.outvoted = dict[bytes, int]()
+        self.checked = Counter[bytes]()
 
     def buy(self, crowd: _Generation) -> bytes | None:
         """Buy one task; return the digest of its result, or None."""
-        setting, books = self._setting, crowd.state.books
+        setting = self._setting
+        books = crowd.state.books
         probe = setting.probes if self._rng.random() < PROBED else ""
         terms = TaskTerms(check_fee=CHECK_FEE if get_rules(setting.semantics).check_fees else UNSET)
         if setting.is_unfined:
@@ -174,7 +184,8 @@ class _Buyer:
                 checks="all_within_tolerance" if is_full else "spot_within_tolerance",
             )
             terms = add_avoided(books, CAPABILITY.id, crowd.buyer, terms, self.outvoted)
-        output, executor = None, b""
+        output = None
+        executor = b""
         for fact in crowd.buy(terms):
             if isinstance(fact, SpotChecked) and setting.memory:
                 self.outvoted |= dict.fromkeys(fact.outvoted or (), books.time_ms)
@@ -183,7 +194,8 @@ class _Buyer:
         if probe and output and self.checked[executor] < PROBATION:
             self.checked[executor] += 1
             if probe == "hidden" and output != _RIGHT:
-                self.outvoted[executor], output = books.time_ms, _RIGHT
+                self.outvoted[executor] = books.time_ms
+                output = _RIGHT
         return output
 
     def forget(self, keys: list[bytes]) -> None:
@@ -194,12 +206,14 @@ class _Buyer:
 
 
 def evolve(setting: Setting, generations: int = 100, seed: int = 0) -> Course:
-    rng, course = random.Random(seed), Course()
+    rng = random.Random(seed)
+    course = Course()
     strategies = [*setting.cheats, *[HONEST] * (MEMBERS - len(setting.cheats))]
     buyer = _Buyer(setting, rng)
     for _ in range(generations):
         crowd = _Generation(setting, strategies, rng)
-        before, results = crowd.count_wealth(), [buyer.buy(crowd) for _ in range(TASKS)]
+        before = crowd.count_wealth()
+        results = [buyer.buy(crowd) for _ in range(TASKS)]
         gains = [now - then for now, then in zip(crowd.count_wealth(), before, strict=True)]
         course.add(strategies, gains, TASKS - results.count(None), results.count(_RIGHT))
         imitate(strategies, gains, STRATEGIES, rng)

@@ -32,7 +32,10 @@ def score_durations(tasks: Iterable[tuple[int, float]]) -> tuple[float, float]:
     Returns the share of runs that ended within the forecast, and the forecast's loss divided by the
     loss of a baseline, the plain percentile of earlier runs.
     """
-    durations, held, loss, plain = Durations(0.9), [], 0.0, 0.0
+    durations = Durations(0.9)
+    held = []
+    loss = 0.0
+    plain = 0.0
     for size, ms in tasks:
         if forecast := durations.forecast(size):
             held.append(ms <= forecast)
@@ -45,10 +48,14 @@ def score_durations(tasks: Iterable[tuple[int, float]]) -> tuple[float, float]:
 def score_demand(values: Sequence[float], interval_s: int) -> tuple[float, str]:
     """Score forecasts of demand. Return their absolute error relative to that of repeating the last
     value, and the name of the most used forecaster."""
-    demand, error, plain, used = Demand(1_000 * interval_s), 0.0, 0.0, Counter[str]()
+    demand = Demand(1_000 * interval_s)
+    error = 0.0
+    plain = 0.0
+    used = Counter[str]()
     for value, later in zip(values, values[AHEAD:], strict=False):
         demand.note(value)
-        error, plain = error + abs(demand.forecast - later), plain + abs(value - later)
+        error = error + abs(demand.forecast - later)
+        plain = plain + abs(value - later)
         used[demand.contest.best] += 1
     return error / plain, used.most_common(1)[0][0]
 

@@ -56,7 +56,9 @@ _SPREAD = 11
 within 30 %.
 """
 _INPUT_BYTES_MIN = 1_000
-STALLED, STALL_MS, RUN_MS = 0.03, 15_000, 3_000
+STALLED = 0.03
+STALL_MS = 15_000
+RUN_MS = 3_000
 
 
 class _Timed(Crowd):
@@ -64,7 +66,9 @@ class _Timed(Crowd):
 
     def __init__(self, seed: int, draw_ms: Callable[[bytes, bytes], float]) -> None:
         super().__init__(Parameters(work_phase_ms=1_800_000), seed)
-        self.history, self.seen, self._draw_ms = History(self.buyer), list[Fact](), draw_ms
+        self.history = History(self.buyer)
+        self.seen = list[Fact]()
+        self._draw_ms = draw_ms
         self._ends: dict[tuple[bytes, bytes], tuple[int, int]] = {}
         self.on_facts = self._note
 
@@ -92,7 +96,8 @@ class _Timed(Crowd):
         """
         self._asked.update(dict.fromkeys(self.members))
         self.finish()
-        now_ms, tasks = self.state.time_ms, self.state.books.tasks
+        now_ms = self.state.time_ms
+        tasks = self.state.books.tasks
         self._ends = {at: each for at, each in self._ends.items() if at[1] in tasks}
         if waits := [end - now_ms for end, _ in self._ends.values() if end > now_ms]:
             self.run([], wait_ms=min(most_ms, *waits))
@@ -135,18 +140,21 @@ def _sell(
 
     As on a node, a learner sees the times of its own runs, both as the seller and as a checker.
     """
-    rng, seconds = random.Random(seed), 0.0
+    rng = random.Random(seed)
+    seconds = 0.0
     crowd: _Timed = _Timed(seed, lambda key, _: 1e3 * seconds * slowness[crowd.members.index(key)])
     *sellers, spare = crowd.members
     crowd.run([(spare, Offer(()))])
-    fee, rate = crowd.state.parameters.operation_fee, round(RATE * PPM)
+    fee = crowd.state.parameters.operation_fee
+    rate = round(RATE * PPM)
     asked = dict(zip(sellers, pricings, strict=True))
     learners = {key: Learner(key, rate) for key in sellers if asked[key] is None}
     least_s = mean_s * math.log(_SPREAD) / (_SPREAD - 1)
     for _ in range(tasks):
         scale = _SPREAD ** rng.random()
         crowd.input_bytes = size = round(_INPUT_BYTES_MIN * scale)
-        seconds, run_us = least_s * scale * rng.uniform(0.7, 1.3), crowd.track.find_run_us(size)
+        seconds = least_s * scale * rng.uniform(0.7, 1.3)
+        run_us = crowd.track.find_run_us(size)
         for key, pricing in asked.items():
             posted = learners[key].posted if key in learners else rate
             by_time = compute_time_price(posted, run_us, 1) or FLAT
@@ -188,15 +196,20 @@ def hurry(tasks: int, *, has_copies: bool) -> tuple[float, float]:
     Returns the median duration in seconds of the tasks whose first run stalls, and the mean cost of
     a task.
     """
-    rng, first, stalls = random.Random(0), b"", False
+    rng = random.Random(0)
+    first = b""
+    stalls = False
 
     def draw_ms(key: bytes, task: bytes) -> float:
         is_first = task == first and crowd.state.books.tasks[task].executor == key
         is_stalled = stalls if is_first else task != first and rng.random() < STALLED
         return RUN_MS * rng.lognormvariate(0, 0.25) + STALL_MS * is_stalled
 
-    crowd, allowance, stalled = _Timed(0, draw_ms), copies.Allowance(), []
-    books, cost = crowd.state.books, Cost(FLAT, second_price=round(RATE * PPM))
+    crowd = _Timed(0, draw_ms)
+    allowance = copies.Allowance()
+    stalled = []
+    books = crowd.state.books
+    cost = Cost(FLAT, second_price=round(RATE * PPM))
     supply = Supply([Seller(key, True, cost) for key in crowd.members])
     before = books.stake.get(crowd.buyer, "free")
     for number in range(tasks):
@@ -217,7 +230,8 @@ def _race(crowd: _Timed, allowance: copies.Allowance) -> int:
 
     Returns the milliseconds until either of the two had a result.
     """
-    books, copy = crowd.state.books, b""
+    books = crowd.state.books
+    copy = b""
     ((first, task),) = books.tasks.items()
     ended_ms = 0
     crowd.seen.clear()
@@ -227,7 +241,8 @@ def _race(crowd: _Timed, allowance: copies.Allowance) -> int:
             x.task for x in crowd.seen if isinstance(x, TaskEnded) and x.outcome == "settled"
         }
         ended_ms = ended_ms or (books.time_ms if settled else 0)
-        one, two = books.tasks.get(first), books.tasks.get(copy)
+        one = books.tasks.get(first)
+        two = books.tasks.get(copy)
         usual_ms = crowd.track.run.forecast(task.input_bytes)
         if loser := copies.choose_needless(one, two, has_copy_won=copy in settled):
             crowd.run([(crowd.buyer, CancelTask(loser.id))])

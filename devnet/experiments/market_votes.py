@@ -30,7 +30,9 @@ from devnet.sim.run import map_in_processes
 
 CHEATS = ("lazy_voter", "copying_voter", "voting_ring")
 ERRANDS = 6
-FEW, SOME, MANY = "below a third", "a third to below half", "half or more"
+FEW = "below a third"
+SOME = "a third to below half"
+MANY = "half or more"
 
 Seat = tuple[str, str, float]
 """One voter in one vote: its strategy, the cheats' share of that vote's seats, and its gain as a
@@ -42,7 +44,8 @@ def make_plans() -> Iterator[MarketPlan]:
     for seed in count():
         rng = Random(f"votes/{seed}")
         plan = make_plan(seed, CHEATS[0], setting=Setting(is_plain=True))
-        kind, seats = rng.choice(CHEATS), rng.randint(4, len(plan.traders))
+        kind = rng.choice(CHEATS)
+        seats = rng.randint(4, len(plan.traders))
         cheats = tuple((each.name, kind) for each in rng.sample(plan.traders, rng.randint(1, 3)))
         changes = {"cheats": cheats, "attack": kind, "seats": (rng.randint(3, seats), seats)}
         yield replace(plan, errands=plan.errands[:ERRANDS], **changes)
@@ -58,8 +61,10 @@ def run(plan: MarketPlan) -> tuple[list[str], list[Seat]]:
         if isinstance(fact, VerifiersDrawn):
             drawn[fact.task] += fact.verifiers
         elif isinstance(fact, AnswersCounted):
-            task, parties = tasks[fact.task], [world.by_key[key] for key in drawn[fact.task]]
-            paid, price = {x.party: x.paid for x in fact.seats}, task.budget // plan.seats[1]
+            task = tasks[fact.task]
+            parties = [world.by_key[key] for key in drawn[fact.task]]
+            paid = {x.party: x.paid for x in fact.seats}
+            price = task.budget // plan.seats[1]
             share = mean(not party.is_honest for party in parties)
             size = FEW if share < 1 / 3 else SOME if share < 1 / 2 else MANY
             for party in parties:

@@ -103,7 +103,8 @@ class _Told:
     """A bidding strategy (`protocols.agents.strategies`) that asks the population for its price."""
 
     def __init__(self, population: "Population", key: bytes) -> None:
-        self._population, self._key = population, key
+        self._population = population
+        self._key = key
 
     def decide(self, view: View, rng: Chance) -> Decision:
         task = self._population.state.get_task(view.auction)
@@ -202,7 +203,8 @@ class Population:
 
         Raises RuntimeError if that takes more than BATCHES_MAX batches.
         """
-        self._price, self._fails = price, fails
+        self._price = price
+        self._fails = fails
         phase = Phase()
         self._note(phase, self.run(opened))
         for _ in range(BATCHES_MAX):
@@ -241,7 +243,9 @@ class Population:
 
     def _work(self, id_: bytes, key: bytes) -> Output | Failure:
         task = self.state.get_task(id_)
-        return OUTPUT if task is None or not self._fails(task, key) else Failure("crashed")
+        if task is None or not self._fails(task, key):
+            return OUTPUT
+        return Failure("crashed")
 
     def _note(self, phase: Phase, facts: Sequence[Fact]) -> None:
         phase.facts += facts

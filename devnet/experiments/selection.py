@@ -11,8 +11,11 @@ from dataclasses import dataclass, field
 
 STRATEGIES = ("honest", "refuses checks", "makes up checks", "makes up results")
 HONEST, REFUSER, LAZY, LIAR = STRATEGIES
-MEMBERS, TASKS, MUTATION = 7, 30, 0.1
-COSTS, CHECK_FEE = (90, 110), 110
+MEMBERS = 7
+TASKS = 30
+MUTATION = 0.1
+COSTS = (90, 110)
+CHECK_FEE = 110
 
 
 @dataclass(slots=True)
@@ -38,7 +41,8 @@ class Course:
 
     def describe(self) -> str:
         """The outcome in one line, for generations of `TASKS` tasks."""
-        tasks, agents = len(self.shares) * TASKS, len(self.shares) * MEMBERS
+        tasks = len(self.shares) * TASKS
+        agents = len(self.shares) * MEMBERS
         return (
             f"{len(self.gained) / agents:.0%} honest, {self.shares[-1][HONEST]} at the end;"
             f" {sum(self.finished) / tasks:.1%} finish, {sum(self.right) / tasks:.1%} right;"

@@ -19,7 +19,10 @@ from typing import get_args
 from crdt.facts.votes import PPM, SEATS_MAX, AnswerForm, VoteTerms, Weights
 from protocols.votes.fold import Vote, count_votes
 
-OPTIONS, QUESTIONS, TRIALS, RIGHT = 4, 40, 200, 0.8
+OPTIONS = 4
+QUESTIONS = 40
+TRIALS = 200
+RIGHT = 0.8
 Answers = tuple[int, ...]
 
 
@@ -71,7 +74,8 @@ def run(case: Case, weights: Weights, seed: int, right: float = RIGHT) -> Result
     votes = [Vote(place.to_bytes(32), PPM, row) for place, row in enumerate(rows)]
     count = count_votes(terms, votes)
     hits = sum(found == good for found, good in zip(count.answers, truth, strict=True))
-    others, honest = count.agreed_ppm[: case.others], count.agreed_ppm[case.others :]
+    others = count.agreed_ppm[: case.others]
+    honest = count.agreed_ppm[case.others :]
     paid, earned = (sum(each) / len(each) / PPM for each in (others, honest))
     return Result(case.kind, case.others, weights, paid, earned, hits / QUESTIONS)
 

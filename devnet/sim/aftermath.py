@@ -61,13 +61,16 @@ class Aftermath:
 
     def __init__(self, committee: Committee, state: EconomyState, me: bytes) -> None:
         """`me` is the node's account; `state` is the state right after the genesis."""
-        self._committee, self._state = committee.id, state
+        self._committee = committee.id
+        self._state = state
         self._db = _open_ledger()
         weakref.finalize(self, self._db.close)
         self._tip = CommitteeTip(-1, log.GENESIS_PREVIOUS, CHAIN_START)
-        self._watch, self._screening = Watch(), Screening()
+        self._watch = Watch()
+        self._screening = Screening()
         self._explanation = Explanation(me, None)
-        self._document, self._tally = Document(client_id=1), Tally(me)
+        self._document = Document(client_id=1)
+        self._tally = Tally(me)
         self._readers = {
             "the log": _read_again,
             "the ledger": self._write,
@@ -86,7 +89,10 @@ class Aftermath:
         self.head = entry.header.hash()
         """The hash of the genesis entry's header."""
         genesis = Executed(
-            *(committee.id, 0, committee.network, state.time_ms),
+            committee.id,
+            0,
+            committee.network,
+            state.time_ms,
             operations=(),
             operation_digests=(),
             proof=(),

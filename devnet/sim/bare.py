@@ -26,7 +26,8 @@ def make_batch(
     `digest` computes an operation's digest. Callers supply it because the results of their seeded
     runs depend on it.
     """
-    ahead, batch = Counter[bytes](), []
+    ahead = Counter[bytes]()
+    batch = []
     for key, body in said:
         operation = op.Operation(state.next_nonce(key) + ahead[key], body)
         ahead[key] += 1
@@ -50,7 +51,10 @@ def answer_duties(
     calls `read_run_us` for the run's duration.
     """
     who = (state.committee.network, state.committee.id)
-    bids, opens, works, shows = [], [], [], []
+    bids = []
+    opens = []
+    works = []
+    shows = []
     for duty in state.duties(key):
         at = (duty.task, duty.round)
         if duty.kind == "bid":

@@ -57,7 +57,8 @@ class Sender:
     """The sender of an honest member: every message is sent at once."""
 
     def __init__(self, world: "World", member: "Member") -> None:
-        self._world, self._member = world, member
+        self._world = world
+        self._member = member
 
     def send(self, to: bytes | None, message: Hop) -> None:
         self._world.send_frame(self._member, to, message)
@@ -133,7 +134,8 @@ class _Mutator(_Liar):
     def __init__(self, world: "World", member: "Member", liar: Byzantine) -> None:
         super().__init__(world, member, liar)
         self._said: list[Hop] = []
-        self._habit, self._is_alike = liar.habit, liar.alike
+        self._habit = liar.habit
+        self._is_alike = liar.alike
         self._lie = liar.habit if liar.habit in VIEW_LIES else None
         self._carried: dict[bytes, bytes] = {}
         """By the digest of each true VIEW-CHANGE, the false statement that was sent instead."""
@@ -158,13 +160,16 @@ class _Mutator(_Liar):
         if random.random() >= MUTATED_SHARE:
             return ((message, 0),)
         self._count("mutate")
-        key, committee = self._member.key, self._member.core.committee
+        key = self._member.key
+        committee = self._member.core.committee
         if random.random() < 0.2:
             return ((random.choice(self._said), 0), (message, 0))
         if isinstance(message, Votes) and random.random() < 0.1:
             return ((usurp(random, key, committee, self._member.core), 0), (message, 0))
         changed = mutate(random, key, committee, message, self._lie)
-        return ((changed, 0), (message, 0)) if random.random() < 0.3 else ((changed, 0),)
+        if random.random() < 0.3:
+            return ((changed, 0), (message, 0))
+        return ((changed, 0),)
 
     def _remember(self, message: Hop) -> None:
         if len(self._said) < 64:
@@ -176,7 +181,8 @@ class _Mutator(_Liar):
         """The messages that this member sends instead of `message` because of its habit; None if
         the habit does not affect this message.
         """
-        key, committee = self._member.key, self._member.core.committee
+        key = self._member.key
+        committee = self._member.core.committee
         if self._lie is not None:
             return self._lie_of_views(message, self._lie)
         if self._habit == "weak_proofs" and isinstance(message, Batches):
@@ -203,7 +209,8 @@ class _Mutator(_Liar):
         receiver remembers as verified, and then a false one for the same state.
         """
         self._count("mutate")
-        random, committee = self._random, self._member.core.committee
+        random = self._random
+        committee = self._member.core.committee
         false = falsify_offer(random, self._member.key, committee, message)
         match random.randrange(3):
             case 0:
@@ -215,7 +222,8 @@ class _Mutator(_Liar):
     def _lie_of_views(self, message: Hop, lie: Habit) -> list[Hop] | None:
         """Put the same false claim into every view change. The VIEW-CHANGE is sent early, so that
         the next primary builds on it."""
-        key, core = self._member.key, self._member.core
+        key = self._member.key
+        core = self._member.core
         committee = core.committee
         match message:
             case CarryViewChange() | CarryNewView():
@@ -289,7 +297,8 @@ class _Equivocator(_Liar):
             return ((message, 0),)
         self._count("equivocate")
         extra: Iterable[tuple[Hop, int]] = ()
-        key, committee = self._member.key, self._member.core.committee
+        key = self._member.key
+        committee = self._member.core.committee
         changed = equivocate(key, committee, message, self._other_digests)
         if isinstance(changed, Propose):
             extra = ((prepare_own(key, committee, changed), 0),)
@@ -325,4 +334,6 @@ _SENDERS: dict[str, type[_Liar]] = {
 
 def make_sender(world: "World", member: "Member", liar: Byzantine | None) -> Sender:
     """The sender of a member; it is honest if `liar` is None."""
-    return Sender(world, member) if liar is None else _SENDERS[liar.behaviour](world, member, liar)
+    if liar is None:
+        return Sender(world, member)
+    return _SENDERS[liar.behaviour](world, member, liar)

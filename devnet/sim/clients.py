@@ -39,7 +39,9 @@ class Client:
     sets."""
 
     def __init__(self, world: "World", id_: int, key: PrivateKey) -> None:
-        self.world, self.id, self.public = world, id_, key.public
+        self.world = world
+        self.id = id_
+        self.public = key.public
         self.peer = key.public
         """The key that members see as the sender of this client's frames."""
         self.key = key
@@ -101,7 +103,9 @@ class TaskClient(Client):
 
     def __init__(self, world: "World", id_: int, key: PrivateKey) -> None:
         super().__init__(world, id_, key)
-        self.pause_ms, self.at_once, self.hearers = TASK_PAUSE_MS, 1, None
+        self.pause_ms = TASK_PAUSE_MS
+        self.at_once = 1
+        self.hearers = None
         self._count = 0
 
     def make_body(self) -> AnyBody:

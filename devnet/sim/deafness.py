@@ -59,7 +59,9 @@ class Deafness:
             heard = tuple(data for data in message.statements if self._hears(data, id_))
             if len(heard) == len(message.statements):
                 return message
-            return Votes(committee=message.committee, statements=heard) if heard else None
+            if heard:
+                return Votes(committee=message.committee, statements=heard)
+            return None
         for kind, hop in _HOPS.items():
             if isinstance(message, hop) and (kind, id_) in self._deaf:
                 return None

@@ -38,7 +38,9 @@ def describe_message(message: Any) -> str:
             return f"batches {[batch.seq for batch in batches]}"
     carried = getattr(message, "statement", None)
     tag = str(message.__struct_config__.tag)
-    return f"{tag} {_describe_statement(carried)}" if isinstance(carried, bytes) else tag
+    if isinstance(carried, bytes):
+        return f"{tag} {_describe_statement(carried)}"
+    return tag
 
 
 def _describe_statement(data: bytes) -> str:

@@ -125,7 +125,8 @@ class Disk:
             case Snapshot():
                 self.snapshots[event.position] = event
             case TransferBegun():
-                self.coming, self.chunks = event, {}
+                self.coming = event
+                self.chunks = {}
             case ChunkFetched():
                 self.chunks[event.chunk] = event.data
             case Transferred():
@@ -133,7 +134,8 @@ class Disk:
                 certified = (event.committee, event.position, event.certificate)
                 self.snapshots[event.position] = Snapshot(*certified, state)
                 self.begins[event.position] = event
-                self.coming, self.chunks = None, {}
+                self.coming = None
+                self.chunks = {}
         for old in sorted(self.snapshots)[:-SNAPSHOTS_MAX]:
             del self.snapshots[old]
 
@@ -147,8 +149,11 @@ class Disk:
         """Drop all unsynced data. `torn` holds the rows of an interrupted write that do survive."""
         if len(self._history) > self._synced:
             del self._history[self._synced :]
-            self.batches, self.snapshots, self.begins = [], {}, {}
-            self.coming, self.chunks = None, {}
+            self.batches = []
+            self.snapshots = {}
+            self.begins = {}
+            self.coming = None
+            self.chunks = {}
             for event in self._history:
                 self._apply(event)
         if torn and not self.is_full:

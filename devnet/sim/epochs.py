@@ -33,7 +33,9 @@ class Epochs:
 
     def find_end(self, epoch: int) -> int | None:
         """The position that ended an epoch; None if it has not ended."""
-        return self._epochs[epoch + 1].start if epoch + 1 < len(self._epochs) else None
+        if epoch + 1 < len(self._epochs):
+            return self._epochs[epoch + 1].start
+        return None
 
     def note(self, position: int, facts: tuple[Fact, ...]) -> str | None:
         """Process a batch, once; return a description of its violation, if any.
@@ -45,7 +47,8 @@ class Epochs:
         members = self._epochs[-1].members
         began = [fact for fact in facts if isinstance(fact, EpochBegan)]
         if began:
-            former, members = members, frozenset(began[0].members)
+            former = members
+            members = frozenset(began[0].members)
             if began != [facts[-1]] or began[0].epoch != len(self._epochs) or members == former:
                 return f"{began} at {position}"
             self._epochs.append(_Epoch(position, members))
@@ -59,7 +62,8 @@ class Epochs:
         or `position` lies outside it."""
         if epoch >= len(self._epochs):
             return 1
-        end, members = self.find_end(epoch), self._epochs[epoch].members
+        end = self.find_end(epoch)
+        members = self._epochs[epoch].members
         if position is not None:
             is_later = end is not None and position > end
             if is_later or position <= self._epochs[epoch].start:

@@ -55,8 +55,12 @@ _TICK_MS, _LOOK_MS = 100, 1_000
 decide about growth.
 """
 _CAPABILITY = CAPABILITIES["exact"]
-_BLOB, _SALT = hashlib.sha256(b"growth").digest(), bytes(32)
-_BOND, _FREE, _BUDGET, _WORKER_PRICE = 10_000, 10**8, 15, 10
+_BLOB = hashlib.sha256(b"growth").digest()
+_SALT = bytes(32)
+_BOND = 10_000
+_FREE = 10**8
+_BUDGET = 15
+_WORKER_PRICE = 10
 _RULES = Parameters(work_phase_ms=3_600_000, bid_phase_ms=60_000)
 """Timeouts so long that sellers need no heartbeats, and a lagging machine is never suspended."""
 
@@ -104,7 +108,9 @@ class _Log:
         self.buyers: dict[bytes, bytes] = {}
 
     def execute(self, now_ms: int) -> tuple[Fact, ...]:
-        state, pending, self.pending = self.state, self.pending, defaultdict(list)
+        state = self.state
+        pending = self.pending
+        self.pending = defaultdict(list)
         seed = hashlib.sha256(self.id + state.position.to_bytes(8)).digest()
         said = ((key, body) for key, bodies in pending.items() for body in bodies)
         batch = make_batch(
@@ -119,7 +125,8 @@ class World:
     check all of them."""
 
     def __init__(self, costs: Costs, run_ms: int, spares: int, workers: int, buyers: int) -> None:
-        self._costs, self._run_ms = costs, run_ms
+        self._costs = costs
+        self._run_ms = run_ms
         total = MEMBERS + spares + workers + buyers
         keys = [PrivateKey(hashlib.sha256(b"growth %d" % n).digest()) for n in range(total)]
         peers = frozenset(key.public for key in keys[MEMBERS : MEMBERS + spares])
@@ -196,7 +203,8 @@ class World:
         return sum(_is_awake(self._machines[key]) for key in committee.members) >= committee.q
 
     def _order(self, log_: _Log) -> None:
-        facts, costs = log_.execute(self._now_ms), self._costs
+        facts = log_.execute(self._now_ms)
+        costs = self._costs
         for key, machine in log_.followers.items():
             cost_ms = costs.member_ms if log_.state.committee.is_member(key) else costs.follower_ms
             machine.debt_ms += cost_ms * len(facts) / costs.facts
@@ -232,8 +240,10 @@ class World:
 
     def _carry(self, fact: Exported, facts: tuple[Fact, ...], index: int) -> None:
         """Have a member of the receiving committee import a transfer, with its proof."""
-        state, target = self._main.state, self._logs[fact.committee]
-        committee, items = state.committee, [encode_fact(each) for each in facts]
+        state = self._main.state
+        target = self._logs[fact.committee]
+        committee = state.committee
+        items = [encode_fact(each) for each in facts]
         entry = log.append(committee.id, state.position, _SALT, state.time_ms, items)
         context = envelope.Context(committee.network, committee.id, 0, log.HEAD_KIND)
         payload = schema.encode(get_head(entry.header))
@@ -255,9 +265,14 @@ class World:
         log_.pending[key].append(op.Offer((_CAPABILITY,), quotes=(quote,)))
 
     def _answer(self, log_: _Log, machine: _Machine) -> Iterator[op.AnyBody]:
-        key, committee = machine.key.public, log_.state.committee
-        who, price = (committee.network, committee.id), _get_price(log_, key)
-        bids, opens, works, shows = [], [], [], []
+        key = machine.key.public
+        committee = log_.state.committee
+        who = (committee.network, committee.id)
+        price = _get_price(log_, key)
+        bids = []
+        opens = []
+        works = []
+        shows = []
         for task in log_.state.books.list_waiting(key):
             at = (task.id, task.round)
             if task.stage == "bid_commit":
@@ -298,7 +313,8 @@ class World:
     def _look(self) -> None:
         """Let spares decide whether to form a committee, and sellers whether to move to one. They
         use the committees' load reports from the previous call."""
-        main, reports = self._main, self._reports
+        main = self._main
+        reports = self._reports
         self._reports = {x: y.read(self._logs[x].state, _LOOK_MS) for x, y in self._gauges.items()}
         for founder in self._founders:
             machine = self._machines[founder.consent.me]
@@ -309,8 +325,10 @@ class World:
             self._move(mover, reports)
 
     def _move(self, mover: Mover, reports: dict[bytes, Report]) -> None:
-        me, main = mover.consent.me, self._main.state
-        machine, followed = self._machines[me], self._list_grown(me)
+        me = mover.consent.me
+        main = self._main.state
+        machine = self._machines[me]
+        followed = self._list_grown(me)
         allowance = self._read_allowance(machine)
         there = next((each for each in followed if not has_settled(me, each.state)), None)
         if there is None:
@@ -330,7 +348,9 @@ class World:
         """Open the buyer's next tasks in the best committee, as `map` and a buyer's node do. Move
         credits to that committee first if the buyer has too few there.
         """
-        me, consent, main = buyer.key.public, buyer.consent, self._main
+        me = buyer.key.public
+        consent = buyer.consent
+        main = self._main
         ahead = AHEAD * max(1, len(buyer.used))
         if buyer.tasks > ahead // 2:
             return
@@ -352,7 +372,8 @@ class World:
         paid = {id_: buying.count_spendable(consent, x) // most for id_, x in states.items()}
         payable = [queue for queue in queues if paid[queue.committee]]
         best, count = buying.choose_queue(consent, home, payable, TASKS_PER_REQUEST)
-        target, count = self._logs[best.committee], min(count, paid.get(best.committee, count))
+        target = self._logs[best.committee]
+        count = min(count, paid.get(best.committee, count))
         if not any(isinstance(body, op.OpenTasks) for body in target.pending.get(me, ())):
             holders = target.state.committee.members[:2]
             receipts = tuple(cbor.encode([key, [_BLOB]]) for key in holders)

@@ -167,7 +167,8 @@ class Judge:
         """
         if not member.is_honest:
             return
-        position, header = executed.position, executed.entry.header
+        position = executed.position
+        header = executed.entry.header
         if position != self._reached[member.id] + 1:
             detail = f"executes {position} after {self._reached[member.id]}"
             self._report("S7 nothing is lost", member, detail)
@@ -390,7 +391,8 @@ class Judge:
         """Check that a member's slots, vote log rows and pending operations stay bounded (L4)."""
         core = member.core
         window = core.checkpoints.window
-        slots, rows = len(core.slots), member.disk.count_rows()
+        slots = len(core.slots)
+        rows = member.disk.count_rows()
         limit = 2 * window + 2
         low = core.checkpoints.low
         if slots and not low < max(core.slots) <= max(low, core.executed) + window:
@@ -460,7 +462,9 @@ class Judge:
 
     def get_next_nonce(self, account: bytes) -> int:
         """The account's next nonce, according to the batches that were committed so far."""
-        return 1 if self._books is None else self._books.nonces.get(account, 0) + 1
+        if self._books is None:
+            return 1
+        return self._books.nonces.get(account, 0) + 1
 
     def get_stake(self) -> StakeView:
         assert self._books is not None

@@ -65,7 +65,11 @@ class Member:
     def __init__(
         self, world: "World", id_: int, index: int, key: PrivateKey, name: str, honest: bool
     ) -> None:
-        self.world, self.id, self.index, self.key, self.name = world, id_, index, key, name
+        self.world = world
+        self.id = id_
+        self.index = index
+        self.key = key
+        self.name = name
         self.public = key.public
         self.is_honest = honest
         self.disk = Disk()
@@ -208,7 +212,8 @@ class Member:
                 self._take_links()
 
     def _take_links(self) -> None:
-        told, self._links = self._links, []
+        told = self._links
+        self._links = []
         for peer, is_up in told:
             step = self.router.on_link(peer, is_up, self.read_timer_ms())
             if not is_up and self.world.plan.tells_refusals:
@@ -282,7 +287,8 @@ class Member:
     def _on_synced(self, life: int) -> None:
         if life != self.life or self._writing is None:
             return
-        step, ends_at = self._writing, self.ends_at
+        step = self._writing
+        ends_at = self.ends_at
         if ends_at in ("before_sync", "torn"):
             self.world.note_fault(self, f"power_loss_{ends_at}")
             self.lose_power(torn=ends_at == "torn")

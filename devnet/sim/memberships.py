@@ -56,8 +56,10 @@ class Owner(Client):
         world.at(RESEND_MS + self.id % 7, self._on_resend)
 
     def _vote(self, change: Change) -> None:
-        world, node = self.world, change.node
-        member, spare = world.foundation.keys[node].public, world.foundation.spares[0].public
+        world = self.world
+        node = change.node
+        member = world.foundation.keys[node].public
+        spare = world.foundation.spares[0].public
         successor = spare if change.kind == "replace" else None
         if self._index >= world.plan.n:
             for pause_ms in TAKE_PAUSES_MS if successor else ():
@@ -99,7 +101,8 @@ class Owners:
     def on_evidence(self, member: "Member", evidence: Equivocation) -> None:
         """Have the owner of `member` accuse the signer of two contradictory statements, unless that
         signer was accused before."""
-        first, second = evidence.first.data, evidence.second.data
+        first = evidence.first.data
+        second = evidence.second.data
         try:
             committee = member.chain.find_committee(read_epoch(first))
             if committee is None:
@@ -126,11 +129,13 @@ def check_light(member: "Member", now_ms: int) -> str | None:
         certificate = member.disk.certificates.get(executed.position)
         if certificate is None:
             break  # the run ended before this epoch's end was certified
-        header, items = executed.entry.header, executed.entry.items
+        header = executed.entry.header
+        items = executed.entry.items
         ends.append(light.EpochEnd(light.prove_items(header, items, [len(items) - 1]), certificate))
     if not ends:
         return None
-    committee, end = member.chain.get_committee(), ends[-1]
+    committee = member.chain.get_committee()
+    end = ends[-1]
     bundle = light.Bundle(
         committee.network, committee.id, tuple(ends[:-1]), end.entry, (), end.certificate
     )

@@ -146,7 +146,8 @@ def _make_decode(memory: Memory, original: Callable[..., Any]) -> Callable[..., 
 def _make_encode(
     memory: Memory, original: Callable[[msgspec.Struct], bytes]
 ) -> Callable[[msgspec.Struct], bytes]:
-    encoded, kinds = memory.encoded, memory.kinds
+    encoded = memory.encoded
+    kinds = memory.kinds
 
     def encode(value: msgspec.Struct) -> bytes:
         kind = type(value)

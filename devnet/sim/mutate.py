@@ -137,7 +137,9 @@ def _mutate_proposal(
     one in this key's name."""
     statement = envelope.parse(hop.pre_prepare, size_max=BYTES_MAX)
     said = schema.decode(statement.payload, PrePrepare, size_max=BYTES_MAX)
-    time_ms, operations, clock = hop.time_ms, hop.operations, hop.clock
+    time_ms = hop.time_ms
+    operations = hop.operations
+    clock = hop.clock
     match random.randrange(11):
         case 0:
             operations = operations[:-1]
@@ -217,7 +219,9 @@ def _mutate_hop(random: Random, message: Hop) -> Hop:
         case OfferState() | GiveState():
             return change_field(random, message)
         case Status():
-            return change_field(random, message) if random.random() < 0.9 else message
+            if random.random() < 0.9:
+                return change_field(random, message)
+            return message
         case Batches(batches=batches) if batches:
             changed = list(batches)
             index = random.randrange(len(changed))

@@ -59,7 +59,8 @@ class Network:
         if self.cuts and pair in self.cuts:
             self.counts["cut"] += 1
             return
-        link, random = self.link, self._random
+        link = self.link
+        random = self._random
         at_ms = now_ms + self._delay_ms + late_ms
         if link.jitter_ms:
             at_ms += int(random() * link.jitter_ms)
@@ -92,7 +93,8 @@ class Network:
         return frame[:index] + bytes([frame[index] ^ bit]) + frame[index + 1 :]
 
     def _update(self) -> None:
-        link, extra = self.link, self.extra
+        link = self.link
+        extra = self.extra
         self._delay_ms = link.delay_ms + extra["delay"]
         self._loss = (link.loss_ppm + extra["loss"]) / PPM
         self._corrupt = (link.corrupt_ppm + extra["corrupt"]) / PPM

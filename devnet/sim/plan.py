@@ -323,7 +323,8 @@ def _change_members(random: Random, plan: Plan) -> Plan:
     accuses = bool(plan.byzantine) and random.random() < 0.5
     if random.random() >= CHANGES_SHARE:
         return msgspec.structs.replace(plan, accuses=accuses)
-    n, latest_ms = plan.n, plan.safety_ms - 2_000
+    n = plan.n
+    latest_ms = plan.safety_ms - 2_000
     spares = random.randint(1, 2)
     changes = [Change(random.randrange(1_000, latest_ms), n + i, "join") for i in range(spares)]
     if compute_faults(n - 1) >= len(plan.byzantine):

@@ -9,7 +9,9 @@ class open_progress:
     """
 
     def __init__(self, what: str, total: int, as_json: bool) -> None:
-        self._what, self._total, self._as_json = what, total, as_json
+        self._what = what
+        self._total = total
+        self._as_json = as_json
         self._bar: Any = None
         self._violations = 0
 

@@ -38,7 +38,8 @@ class Promises:
     execute."""
 
     def __init__(self, report: Report, find_end: FindEnd) -> None:
-        self._report, self._find_end = report, find_end
+        self._report = report
+        self._find_end = find_end
         self._prepared: dict[tuple[bytes, int], dict[int, int]] = {}
         """By signer and epoch: for each log position, the highest view in which it sent
         a COMMIT.

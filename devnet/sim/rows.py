@@ -69,7 +69,8 @@ def _read(
 def _compare(what: str, held: Iterable[Row], of_state: Iterable[Row]) -> Iterator[str]:
     ledger, others = ({_get_id(row): row for row in rows} for rows in (held, of_state))
     for id_ in sorted(ledger.keys() | others.keys()):
-        mine, theirs = ledger.get(id_), others.get(id_)
+        mine = ledger.get(id_)
+        theirs = others.get(id_)
         if mine is None or theirs is None:
             side = "state" if mine is None else "ledger"
             yield f"{what} {id_.hex()[:8]} is open only in the {side}"
@@ -90,9 +91,11 @@ def _list_differing(mine: Row, theirs: Row) -> Iterator[tuple[str, Any, Any]]:
         else _list_unsold(theirs)
     )
     for name in mine.__struct_fields__:
-        one, other = getattr(mine, name), getattr(theirs, name)
+        one = getattr(mine, name)
+        other = getattr(theirs, name)
         if name == "scores":  # the log and the state list the judges' scores in different orders
-            one, other = _split(one), _split(other)
+            one = _split(one)
+            other = _split(other)
         if one != other and name not in untold:
             yield name, one, other
 

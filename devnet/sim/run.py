@@ -255,7 +255,8 @@ def shrink(plan: Plan, *, is_failing: Callable[[Plan], bool] | None = None) -> P
         changed = False
         for smaller in _list_smaller(plan):
             if is_failing(smaller):
-                plan, changed = smaller, True
+                plan = smaller
+                changed = True
                 break
     return plan
 

@@ -258,7 +258,8 @@ def _tell_apart(
     others = tuple(process for process in processes if process != ahead)
     everybody = (*others, ahead)
     no_heads = Lost("head", everybody)
-    together, apart = (everybody,), (others, (ahead,))
+    together = (everybody,)
+    apart = (others, (ahead,))
     no_change = Lost("view_change", everybody)
     usual = (
         (together, (no_heads, Lost("prepare", others), no_change)),
@@ -324,7 +325,8 @@ def run_scenarios(
     for chunk in map_in_processes(_run_chunk, _split(scenarios), jobs):
         for result in chunk:
             on_done(result)
-            count, sim_ms = count + 1, sim_ms + result.sim_ms
+            count = count + 1
+            sim_ms = sim_ms + result.sim_ms
             commits += result.commits
             view_changes += result.view_changes
             least = result.commits if commits_min is None else commits_min

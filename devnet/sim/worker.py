@@ -29,7 +29,8 @@ class Worker:
     """Bids for tasks, runs and checks them, and sends inventories, on behalf of one member."""
 
     def __init__(self, world: "World", member: "Member") -> None:
-        self._world, self._member = world, member
+        self._world = world
+        self._member = member
         secret = hashlib.sha256(b"sim/secret" + member.key.seed).digest()
         costs = dict.fromkeys((CAPABILITY.id, VOTED.id), Cost(base=100 + member.index))
         self._offered = (CAPABILITY, VOTED) if world.plan.has_votes else (CAPABILITY,)
@@ -53,10 +54,12 @@ class Worker:
             self._is_acting = False
 
     def _act(self) -> None:
-        member, submitter = self._member, self._get_submitter()
+        member = self._member
+        submitter = self._get_submitter()
         if submitter is None or member.seat.catch_up.is_behind():
             return
-        state, me = member.chain.state, member.public
+        state = member.chain.state
+        me = member.public
         submitter.on_executed(member.chain.get_next_nonce(me))
         next_nonce = member.chain.get_next_nonce(me)
         self._pending = [op for op in self._pending if op.nonce >= next_nonce]
@@ -90,13 +93,15 @@ class Worker:
         if not member.is_up or member.is_paused:
             return None
         if self._submitter is None or self._life != member.life:
-            self._life, self._pending = member.life, []
+            self._life = member.life
+            self._pending = []
             next_nonce = member.chain.get_next_nonce(member.public)
             self._submitter = Submitter(self._world.committee, member.key, next_nonce)
         return self._submitter
 
     def _submit(self, requests: list[Request]) -> None:
-        member, committee = self._member, self._world.committee.id
+        member = self._member
+        committee = self._world.committee.id
         step = member.seat.on_own_requests(requests, member.read_timer_ms())
         step.sends += [Send(None, submit) for submit in pack_submits(committee, requests)]
         member.drive(step)

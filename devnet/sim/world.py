@@ -139,7 +139,9 @@ class World:
         self.judge.finish()
 
     def run_until(self, end_ms: int) -> None:
-        events, violations, pop = self._events, self.judge.violations, heapq.heappop
+        events = self._events
+        violations = self.judge.violations
+        pop = heapq.heappop
         at_once = 0
         while events and not violations:
             at_ms = events[0][0]

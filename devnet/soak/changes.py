@@ -17,7 +17,8 @@ from node.problem import Problem
 
 SECOND = "work"
 """The name of the second committee."""
-SHARE_BOND, SHARE_FREE = 2_000, 50_000
+SHARE_BOND = 2_000
+SHARE_FREE = 50_000
 COMMAND_S_MAX = 900.0
 """How long a command may take: a check of the ledger reads everything that was ever ordered."""
 QUESTIONS = (

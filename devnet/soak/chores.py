@@ -41,7 +41,8 @@ def compute_statistics(town: Town, draw: random.Random) -> None:
     """Statistics of files of all sizes; every result is checked here."""
     files = draw.sample(FILES, draw.randint(1, FILES_AT_ONCE_MAX))
     data = [read_file(file) for file in files]
-    budget, options = compute_budget(max(map(len, data))), draw.choice(EXACT)
+    budget = compute_budget(max(map(len, data)))
+    options = draw.choice(EXACT)
 
     def submit(client: NodeClient) -> tuple[str, ...]:
         wanted = [make_request(client, file_stats.NAME, each) for each in data]
@@ -54,7 +55,8 @@ def compute_statistics(town: Town, draw: random.Random) -> None:
 
 
 def have_rhymes_judged(town: Town, draw: random.Random) -> None:
-    word, requester = draw.choice(WORDS), draw.choice(town.nodes)
+    word = draw.choice(WORDS)
+    requester = draw.choice(town.nodes)
     (task,) = submit_one(requester, "rhyme", word.encode(), TaskOptions(panel=3))
     if word.encode() not in read_result(requester, task):
         raise Wrong(f"task {task}: the judges took a rhyme about something else")
@@ -62,7 +64,8 @@ def have_rhymes_judged(town: Town, draw: random.Random) -> None:
 
 def accept_turned_text(town: Town, draw: random.Random) -> None:
     """Have a text reversed; the buyer accepts the result at the full price, and compares it."""
-    text, requester = draw.choice(WORDS).encode(), draw.choice(town.nodes)
+    text = draw.choice(WORDS).encode()
+    requester = draw.choice(town.nodes)
     (task,) = submit_one(requester, "turn", text, PLAIN)
     requester.wait(lambda c: c.task(task).state in ("delivered", "failed"), f"task {task[:12]}")
     requester.ask(lambda client: client.answer_task(task, 1_000_000))
@@ -90,7 +93,8 @@ def pay(town: Town, draw: random.Random) -> None:
 
 def bond_and_take_back(town: Town, draw: random.Random) -> None:
     """Bond credits and withdraw them again, unless the account has too many pending withdrawals."""
-    owner, amount = draw.choice(town.nodes), draw.randint(1, 9)
+    owner = draw.choice(town.nodes)
+    amount = draw.randint(1, 9)
     owner.ask(lambda client: client.bond(amount))
     (account,) = owner.ask(lambda client: client.stake(owner.peer_id)).accounts
     if len(account.unbondings) < UNBONDINGS_PER_ACCOUNT_MAX:

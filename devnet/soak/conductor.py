@@ -79,7 +79,8 @@ class _Event:
     """Something that the main thread does repeatedly."""
 
     def __init__(self, act: Callable[[], None], every_s: float) -> None:
-        self._act, self._every_s = act, every_s
+        self._act = act
+        self._every_s = every_s
         self._due_s = time.monotonic() + every_s
 
     def act_if_due(self) -> None:
@@ -92,7 +93,8 @@ class Conductor:
     """Runs the test. Use it from the main thread: a node dies with the thread that started it."""
 
     def __init__(self, folder: Path, seed: int, say: Say) -> None:
-        self._seed, self._say = seed, say
+        self._seed = seed
+        self._say = say
         self._draw = random.Random(seed)
         self._chores = [*CHORES, *TRADES, *CHANGES, *PROGRAMS, *SHARING]
         try:
@@ -172,7 +174,8 @@ class Conductor:
 
     def _repeat(self, chore: Chore, seed: float) -> None:
         """Repeat a chore until the run ends, whether it succeeds or not."""
-        name, draw = chore.__name__, random.Random(seed)
+        name = chore.__name__
+        draw = random.Random(seed)
         self._tally.begin(name)
         while not self._stopping.is_set():
             try:
@@ -274,7 +277,8 @@ class Conductor:
                 self._tally.find(problem.detail)
 
     def _make_newcomer(self) -> Node:
-        key, (port,) = PrivateKey.generate(), choose_ports(1)
+        key = PrivateKey.generate()
+        (port,) = choose_ports(1)
         home = Home(self._town.folder / "newcomer")
         make_home(home, key, self._town.genesis, f"/ip4/127.0.0.1/tcp/{port}", self._draw)
         return Node(home.path.name, home, compute_peer_id(key.public), make_process(home))

@@ -12,7 +12,8 @@ _PAGE = 256
 
 def read_entries(client: NodeClient) -> Iterator[LogEntry]:
     """The log up to its present end. Raises Problem."""
-    position, last = 0, client.status().position
+    position = 0
+    last = client.status().position
     while position <= last and (page := client.facts(position, _PAGE)).entries:
         yield from page.entries
         position = page.next

@@ -24,8 +24,10 @@ def grow_network(folder: Path, names: Sequence[str], shares: bool) -> dict[str, 
     them by itself. The others join afterwards. If `shares`, all run each other's functions. Every
     node has stopped when the function returns.
     """
-    site, founder = Loopback(names), names[0]
-    members, latecomers = names[:BYZANTINE_MEMBERS_MIN], names[BYZANTINE_MEMBERS_MIN:]
+    site = Loopback(names)
+    founder = names[0]
+    members = names[:BYZANTINE_MEMBERS_MIN]
+    latecomers = names[BYZANTINE_MEMBERS_MIN:]
     sharing = "--share" if shares else "--no-share"
     owners = Owners(folder, names, site, ahead_s=-_DAY_S)
 

@@ -43,7 +43,8 @@ class Growth:
         """A message for each resource that grew beyond its limit."""
         if len(self.readings) < WARM_SHARE:
             return []
-        warm, last = self.readings[len(self.readings) // WARM_SHARE], self.readings[-1]
+        warm = self.readings[len(self.readings) // WARM_SHARE]
+        last = self.readings[-1]
         found = []
         if last.memory > warm.memory * (1 + MEMORY_GROWTH_MAX):
             found.append(f"memory grew from {warm.memory // _MIB} to {last.memory // _MIB} MiB")
@@ -59,9 +60,12 @@ class Growth:
 
 
 def read(node: Node) -> Reading:
-    home, process = node.home, Path("/proc", str(node.process.pid))
-    ledger, votes = _measure(home.ledger_path), _measure(home.votes_path)
-    blobs, files = _add_up(home.path / "blobs"), _add_up(home.path / "files")
+    home = node.home
+    process = Path("/proc", str(node.process.pid))
+    ledger = _measure(home.ledger_path)
+    votes = _measure(home.votes_path)
+    blobs = _add_up(home.path / "blobs")
+    files = _add_up(home.path / "files")
     return Reading(
         memory=_read_memory(process),
         open_files=_count_open(process),

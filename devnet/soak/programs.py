@@ -39,7 +39,8 @@ def have_lengths_voted(town: Town, draw: random.Random) -> None:
 
 def turn_twice(town: Town, draw: random.Random) -> None:
     """Run a graph of tasks that reverses two words, and reverses them again."""
-    words, work = draw.sample(WORDS, 2), {"capability": "turn", "seconds": SECONDS}
+    words = draw.sample(WORDS, 2)
+    work = {"capability": "turn", "seconds": SECONDS}
     steps = {
         "there": {**work, "text": "\n".join(words), "each": "line", "most": len(words)},
         "back": {**work, "from": "there", "each": "output"},
@@ -52,7 +53,8 @@ def turn_twice(town: Town, draw: random.Random) -> None:
 
 def count_under_lock(town: Town, draw: random.Random) -> None:
     with connect(draw.choice(town.nodes)) as node, node.lock("soak/lock"):
-        first, second = node.count("soak/count"), node.count("soak/count")
+        first = node.count("soak/count")
+        second = node.count("soak/count")
     if second.value != first.value + 1 or second.fence <= first.fence:
         raise Wrong(f"a cell counted {second} after {first}")
 
@@ -61,7 +63,8 @@ def deploy_counters(town: Town) -> None:
     """Deploy counter actors on the first node (whose memory is watched) and two that get killed."""
     for node in town.nodes[1:3]:
         node.ask(lambda client: client.actors.consent(town.first.peer_id))
-    peers, source = tuple(node.peer_id for node in town.nodes), Path(counters.__file__).read_text()
+    peers = tuple(node.peer_id for node in town.nodes)
+    source = Path(counters.__file__).read_text()
     order = ActorOrder(
         "counter", source, class_name="Counter", hosts=peers[:3], callers=peers[3:], groups=3
     )

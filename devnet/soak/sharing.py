@@ -13,7 +13,9 @@ from devnet.soak.town import END_BYTES, Town
 from node.client.http import explain
 from node.features.polls.routes import SHOW as SHOW_POLL
 
-_SPACE, _INPUTS, _FILE_BYTES = "soak", 200, 1 << 20
+_SPACE = "soak"
+_INPUTS = 200
+_FILE_BYTES = 1 << 20
 
 
 def open_space(town: Town) -> None:

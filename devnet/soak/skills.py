@@ -26,4 +26,6 @@ def judge(data: bytes) -> bytes:
     case = json.loads(data)
     words = base64.b64decode(case["input"]).decode(errors="replace").split()
     poem = base64.b64decode(case["output"]).decode(errors="replace")
-    return b"100" if poem.count(words[0] if words else "nothing") >= 2 else b"10"
+    if poem.count(words[0] if words else "nothing") >= 2:
+        return b"100"
+    return b"10"

@@ -44,7 +44,9 @@ class _Held:
     """A finished auction, from which valid and forged result files are made."""
 
     def __init__(self, village: Village, entry: log.Entry, fact: Result) -> None:
-        self.village, self.entry, self.fact = village, entry, fact
+        self.village = village
+        self.entry = entry
+        self.fact = fact
 
     @classmethod
     def find(cls, village: Village, kind: type[Result]) -> "_Held":
@@ -54,7 +56,8 @@ class _Held:
         return cls(village, case.entry, fact)
 
     def make_setting(self) -> Setting:
-        committee, rules = self.village.committee, self.village.genesis.parameters
+        committee = self.village.committee
+        rules = self.village.genesis.parameters
         return Setting(
             network=committee.network.hex(),
             committee=committee.id.hex(),

@@ -287,7 +287,8 @@ def _render_int(kind: types.IntType) -> str:
 
 
 def _render_size(kind: types.BytesType) -> str:
-    low, high = kind.min_length or 0, kind.max_length
+    low = kind.min_length or 0
+    high = kind.max_length
     if high is None:
         return ""
     return f" .size {high}" if low == high else f" .size ({low}..{high})"
@@ -300,7 +301,8 @@ _CLASS = re.compile(r"\^(\[[^\]]*\])\*\$")
 
 
 def _render_text(kind: types.StrType) -> str:
-    low, high = kind.min_length or 0, kind.max_length
+    low = kind.min_length or 0
+    high = kind.max_length
     if high is None and kind.pattern is None:
         return "tstr"
     count = "*" if high is None else f"{{{low},{high}}}"
@@ -319,7 +321,8 @@ def _render_text(kind: types.StrType) -> str:
 
 
 def _render_count(kind: types.VarTupleType) -> str:
-    low, high = kind.min_length or 0, kind.max_length
+    low = kind.min_length or 0
+    high = kind.max_length
     if high is None:
         return "*" if not low else f"{low}*"
     return f"{low}*{high}"

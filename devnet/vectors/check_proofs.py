@@ -31,7 +31,8 @@ def get_place(setting: Setting) -> Committee:
     """The committee of a setting, under the newest version of the rules. Raises InvalidVectors."""
     try:
         members = tuple(bytes.fromhex(key) for key in setting.members)
-        network, committee = bytes.fromhex(setting.network), bytes.fromhex(setting.committee)
+        network = bytes.fromhex(setting.network)
+        committee = bytes.fromhex(setting.committee)
         members = members or (bytes(32),)
         parts = (network, committee, setting.epoch, members, setting.start)
         return Committee(*parts, semantics=SUPPORTED)
@@ -99,7 +100,8 @@ def check_formed_proof(setting: Setting, data: bytes) -> None:
     case = schema.decode(data, FileCase, size_max=CASE_BYTES_MAX)
     genesis, _ = read_genesis(case.genesis)
     members, facts = decode_formed_proof(case.file)
-    bundle, trust = light.decode_bundle(facts), Trust(genesis, light.make_anchor(genesis))
+    bundle = light.decode_bundle(facts)
+    trust = Trust(genesis, light.make_anchor(genesis))
     _, anchor = read_members(members, bundle.committee, trust, setting.now_ms)
     light.verify_bundle(bundle, anchor, setting.now_ms)
 

@@ -55,7 +55,8 @@ def check_new_view(_: Setting, data: bytes) -> None:
         lambda statement: statement.check(committee.network),
         checkpoint_batches=genesis.parameters.checkpoint_batches,
     )
-    seat, id_ = Seat(core), committee.id
+    seat = Seat(core)
+    id_ = committee.id
     for statement in case.view_changes:
         change = CarryViewChange(committee=id_, statement=statement)
         seat.handle(committee.members[0], change, genesis.created_ms)

@@ -102,7 +102,8 @@ class Table:
                 self.put(index, MemberStep("durable", 0, position=at))
 
     def _post(self, source: int, send: Send) -> None:
-        frame, public = encode_frame(send.message), self.parties[source].public
+        frame = encode_frame(send.message)
+        public = self.parties[source].public
         for index, party in enumerate(self.parties):
             if index != source and send.to in (None, party.public):
                 self.send(index, public, frame)

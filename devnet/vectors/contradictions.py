@@ -60,7 +60,8 @@ def _list_forks() -> Iterator[Draft]:
         data = cbor.encode(value)
         return Draft(flag, comment, data, layer, value, data)
 
-    me, (one, other) = CLIENT.public, sorted(_heads())
+    me = CLIENT.public
+    (one, other) = sorted(_heads())
     ours = sorted(_certified_heads())
     yield draft("Valid", "of a peer", me, (one, other))
     yield draft("Valid", "of a committee", COMMITTEE, ours)

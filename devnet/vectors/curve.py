@@ -45,7 +45,9 @@ def add_order(signature: bytes) -> bytes | None:
     Returns None if the sum does not fit into 32 bytes.
     """
     scalar = int.from_bytes(signature[32:], "little") + ORDER
-    return signature[:32] + scalar.to_bytes(32, "little") if scalar < 1 << 256 else None
+    if scalar < 1 << 256:
+        return signature[:32] + scalar.to_bytes(32, "little")
+    return None
 
 
 def forge(key: bytes, message: bytes) -> Iterator[bytes]:
@@ -69,7 +71,8 @@ _NO_POINTS = 3
 
 def encode_base58(data: bytes) -> str:
     """base58btc, with leading zeros kept."""
-    number, digits = int.from_bytes(data), ""
+    number = int.from_bytes(data)
+    digits = ""
     while number:
         number, rest = divmod(number, 58)
         digits = _BASE58[rest] + digits
@@ -89,7 +92,8 @@ def _decompress(data: bytes) -> tuple[int, int] | None:
 
 
 def _add(one: tuple[int, int], other: tuple[int, int]) -> tuple[int, int]:
-    (x1, y1), (x2, y2) = one, other
+    (x1, y1) = one
+    (x2, y2) = other
     product = _D * x1 * x2 * y1 * y2
     x = (x1 * y2 + x2 * y1) * pow(1 + product, -1, _P) % _P
     return x, (y1 * y2 + x1 * x2) * pow(1 - product, -1, _P) % _P

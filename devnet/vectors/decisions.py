@@ -33,7 +33,8 @@ def polls() -> Village:
     """Version 6: four voters are named in two operations. One ballot is carried twice, one is
     altered, and one voter follows its delegate. A poll by bond ends once all have voted."""
     village = Village(semantics=6)
-    books, names = village.chain.state.books, ("alice", "bob", "m1", "m2")
+    books = village.chain.state.books
+    names = ("alice", "bob", "m1", "m2")
     keys = tuple(sorted(village.keys[name].public for name in names))
     terms = PollTerms("Raise the fee?", ("yes", "no"), 600_000, 500_000, len(keys))
     village.act(("alice", OpenPoll(terms, _DAY_MS, keys[:2])))
@@ -59,7 +60,8 @@ def withdrawn_poll() -> Village:
     """Version 7: only its opener withdraws a poll, and gets the deposit back. A second poll has a
     ballot, and runs on."""
     village = Village(semantics=7)
-    books, terms = village.chain.state.books, PollTerms("Raise the fee?", ("yes", "no"), 0, 0, 0)
+    books = village.chain.state.books
+    terms = PollTerms("Raise the fee?", ("yes", "no"), 0, 0, 0)
     village.act(("alice", OpenPoll(terms, _DAY_MS, ())))
     (poll,) = books.polls
     village.act(("bob", WithdrawPoll(poll)), ("alice", WithdrawPoll(poll)))

@@ -41,7 +41,8 @@ _NOW_MS = CREATED_MS + 1_000_000
 
 def make_files() -> Iterator[VectorFile]:
     with Village.under_version(SUPPORTED):
-        village, formation = commit_reveal(), Formation()
+        village = commit_reveal()
+        formation = Formation()
     committee = village.committee
     reader = Setting(
         network=committee.network.hex(),
@@ -70,7 +71,8 @@ def _flip(data: bytes) -> bytes:
 def _bundle_state(
     village: Village, signers: int = QUORUM, kind: str = CHECKPOINT_KIND
 ) -> StateBundle:
-    chain, committee = village.chain, village.committee
+    chain = village.chain
+    committee = village.committee
     checkpoint = Checkpoint(chain.get_position(), chain.get_head(), chain.compute_state_digest())
     certificate = village.certify(schema.encode(checkpoint), kind, signers)
     return StateBundle(committee.network, committee.id, (), certificate, chain.dump_state())
@@ -93,7 +95,8 @@ def _list_state_proofs(village: Village) -> Iterator[Draft]:
 
 
 def _list_formed_proofs(formation: Formation) -> Iterator[Draft]:
-    parent, child = formation.parent, formation.child
+    parent = formation.parent
+    child = formation.child
     facts, exported = formation.export_to_parent("m1", STRANGER.public, 40)
     consent = next(iter(parent.steps[-1][1]))
     by_state = encode_state(_bundle_state(parent))
@@ -125,7 +128,8 @@ def _make_box(reader: bytes, key: bytes) -> bytes:
 
 
 def _make_blob(content: bytes, result: bytes) -> BlobCase:
-    secret, reader = digest("econode/vectors secret"), make_key("reader")
+    secret = digest("econode/vectors secret")
+    reader = make_key("reader")
     blob = sealing.seal(secret, content)
     key = sealing.derive_key(secret, blob)
     answer = sealing.seal_result(key, blob, result)
@@ -153,7 +157,8 @@ def _list_blobs() -> Iterator[Draft]:
 
 
 def _record_batch(village: Village, step: StepCase, signers: int = QUORUM) -> archive.BatchRecord:
-    chain, committee = load_chain(step), village.committee
+    chain = load_chain(step)
+    committee = village.committee
     digests = [load_request(data, chain).digest for data in step.operations]
     batch = compute_batch_digest(step.time_ms, digests)
     vote = schema.encode(Commit(0, step.position + 1, batch, step.time_ms))
@@ -168,7 +173,8 @@ def _write_archive(records: Sequence[archive.AnyRecord]) -> bytes:
 
 
 def _list_archives(village: Village) -> Iterator[Draft]:
-    committee, steps = village.committee, [step for step, _ in village.steps[:2]]
+    committee = village.committee
+    steps = [step for step, _ in village.steps[:2]]
     header = archive.LogsHeader("econode/logs", 1, committee.network, (committee.id,), "none", None)
     genesis = archive.BatchRecord(
         committee.network, CREATED_MS, (), (), village.chain.genesis_entry

@@ -25,10 +25,12 @@ class Formation:
         facts = parent.act(*((name, ConsentCommittee(proposal)) for name in parent.members))
         (formed,) = (fact for fact in facts if isinstance(fact, CommitteeFormed))
         self.proof = parent.prove(formed)
-        position, parameters = parent.chain.get_position(), parent.genesis.parameters
+        position = parent.chain.get_position()
+        parameters = parent.genesis.parameters
         genesis, committee = derive_founding(parent.committee, position, formed, parameters)
         self.child = Village()
-        self.child.committee, self.child.time_ms = committee, parent.time_ms
+        self.child.committee = committee
+        self.child.time_ms = parent.time_ms
         self.child.chain = Chain(genesis, committee, partial(check_receipt, committee))
 
     def export_to_parent(self, name: str, to: bytes, amount: int) -> tuple[bytes, Exported]:

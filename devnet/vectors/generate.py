@@ -28,7 +28,9 @@ from devnet.vectors.form import FORMAT, VERSION, InvalidVectors, VectorFile, enc
 from devnet.vectors.trace_form import TRACE_PREFIX, Trace, encode_trace
 from node.machine.installation import find_shared
 
-MANIFEST, SCHEMA, README = "manifest.json", "schema.json", "README.md"
+MANIFEST = "manifest.json"
+SCHEMA = "schema.json"
+README = "README.md"
 MAKERS = (
     statements.make_files,
     plain.make_files,

@@ -98,7 +98,12 @@ def list_kinds() -> Iterator[Kind]:
         name = f"operation-{str(body.__struct_config__.tag).replace('_', '-')}"
         about = f"An operation: {describe(body)}"
         yield Kind(
-            *(name, OPERATION_KIND, Operation, about, STATEMENT_BYTES_MAX, CLIENT),
+            name,
+            OPERATION_KIND,
+            Operation,
+            about,
+            STATEMENT_BYTES_MAX,
+            CLIENT,
             epoch=STATEMENT_EPOCH,
             body=body,
             check="operation",
@@ -112,16 +117,25 @@ def list_kinds() -> Iterator[Kind]:
         name = type_.replace("_", "-")
         about = f"A member's statement: {describe(struct)}"
         yield Kind(
-            *(name, type_, struct, about, size_max, MEMBERS[1]), epoch=EPOCH, members=MEMBER_KEYS
+            name, type_, struct, about, size_max, MEMBERS[1], epoch=EPOCH, members=MEMBER_KEYS
         )
     about = f"A member's receipt for blobs: {describe(StorageReceipt)}"
     yield Kind(
-        *("receipt", RECEIPT_KIND, StorageReceipt, about, RECEIPT_BYTES_MAX, MEMBERS[1]),
+        "receipt",
+        RECEIPT_KIND,
+        StorageReceipt,
+        about,
+        RECEIPT_BYTES_MAX,
+        MEMBERS[1],
         epoch=STATEMENT_EPOCH,
         members=MEMBER_KEYS,
     )
     yield Kind(
-        *("log-head", HEAD_KIND, Head, "A peer's statement about its own log.", PROOF_BYTES_MAX),
+        "log-head",
+        HEAD_KIND,
+        Head,
+        "A peer's statement about its own log.",
+        PROOF_BYTES_MAX,
         key=CLIENT,
         committee=NO_COMMITTEE,
         members=(CLIENT.public,),
@@ -129,26 +143,46 @@ def list_kinds() -> Iterator[Kind]:
     )
     about = f"A buyer's total: {describe(tabs.Total)}"
     yield Kind(
-        *("call-total", tabs.Total.KIND, tabs.Total, about, TOTAL_BYTES_MAX, CLIENT),
+        "call-total",
+        tabs.Total.KIND,
+        tabs.Total,
+        about,
+        TOTAL_BYTES_MAX,
+        CLIENT,
         members=(CLIENT.public,),
         check="call_total",
     )
     about = f"An entry of a space, whose id is the setting's network: {describe(SpaceEntry)}"
     yield Kind(
-        *("space-entry", entries.KIND, SpaceEntry, about, entries.ENTRY_BYTES_MAX, CLIENT),
+        "space-entry",
+        entries.KIND,
+        SpaceEntry,
+        about,
+        entries.ENTRY_BYTES_MAX,
+        CLIENT,
         committee=NO_COMMITTEE,
         check="space_entry",
     )
     about = f"A node's record: {describe(AddressRecord)}"
     yield Kind(
-        *("addresses", addresses.KIND, AddressRecord, about, addresses.RECORD_BYTES_MAX, CLIENT),
+        "addresses",
+        addresses.KIND,
+        AddressRecord,
+        about,
+        addresses.RECORD_BYTES_MAX,
+        CLIENT,
         committee=NO_COMMITTEE,
         check="address_record",
     )
     for kind, change in machines.KINDS.items():
         about = f"A record of one owner's machines: {describe(change)}"
         yield Kind(
-            *(kind.replace("_", "-"), kind, change, about, machines.RECORD_BYTES_MAX, CLIENT),
+            kind.replace("_", "-"),
+            kind,
+            change,
+            about,
+            machines.RECORD_BYTES_MAX,
+            CLIENT,
             committee=NO_COMMITTEE,
             check="machine_record",
         )

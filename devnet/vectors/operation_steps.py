@@ -120,7 +120,8 @@ def _provoke_rejection(done: StepCase, villages: Sequence[Village]) -> Step:
 
     The same account signs it first. If that is accepted, an account that can pay only the fee does.
     """
-    statement, after = _parse(done), _follow(done)
+    statement = _parse(done)
+    after = _follow(done)
     body = decode_operation(statement.payload).body
     keys = {key.public: key for village in villages for key in village.keys.values()}
     funded, _ = _act(after, CLIENT, Transfer(_POOR.public, 1))

@@ -34,7 +34,8 @@ class Party:
     def feed(self, step: MemberStep) -> tuple[MemberStep, list[Send]]:
         """Process the input of `step`. Returns the step with its actual outputs, and the frames to
         send."""
-        now_ms, refused = step.now_ms, None
+        now_ms = step.now_ms
+        refused = None
         match step.input:
             case "start":
                 done = self.seat.restore((), now_ms)

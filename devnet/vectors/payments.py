@@ -57,7 +57,8 @@ def tabs() -> Village:
 def key_fees() -> Village:
     """Version 6: a requester gives away its free credits, and still gives its keys."""
     village = Village(semantics=6)
-    state, alice = village.chain.state, village.keys["alice"].public
+    state = village.chain.state
+    alice = village.keys["alice"].public
     village.offer()
     village.open_task(sealed=True)
     village.act(("alice", Transfer(village.keys["bob"].public, state.stake.get(alice, "free") - 1)))
@@ -91,7 +92,8 @@ def small_prices() -> Village:
     """Version 6: 96 items of 10 ms cost 3 credits at 2.5 a second. A flat seller is not
     invited. In a second pack the executor lies, and is fined."""
     village = Village(semantics=6)
-    flat, quotes = replace(OFFERED, packs=True), (OfferedQuote(CAPABILITY, 100, 0, 0, 0, 0),)
+    flat = replace(OFFERED, packs=True)
+    quotes = (OfferedQuote(CAPABILITY, 100, 0, 0, 0, 0),)
     timed = Offer((replace(flat, second_price=SECOND_PRICE),), quotes=quotes)
     village.act(*((name, timed) for name in ("m1", "m2", "m3")))
     village.act((village.hire("w1", 10_000), Offer((flat,), quotes=quotes)))
@@ -112,7 +114,8 @@ def time_used() -> Village:
     timed = replace(OFFERED, packs=True, second_price=SECOND_PRICE)
     offer = Offer((timed,), quotes=(OfferedQuote(CAPABILITY, 100, 0, 0, 0, 0),))
     village.act(*((name, offer) for name in village.members))
-    says, meter = dict.fromkeys(village.members, RIGHT), Meter(200, 200, SECOND_PRICE, None)
+    says = dict.fromkeys(village.members, RIGHT)
+    meter = Meter(200, 200, SECOND_PRICE, None)
     pack: dict[str, Any] = {"items": 100, "run_us": 10_000}
     for terms, claimed_s, checked_s in (
         ({"run_us": 1_000_000}, 3, 3),

@@ -28,7 +28,8 @@ def digest(text: str) -> bytes:
 
 MEMBERS = tuple(sorted((make_key(f"member {n}") for n in range(4)), key=lambda key: key.public))
 MEMBER_KEYS = tuple(key.public for key in MEMBERS)
-CLIENT, STRANGER = make_key("client"), make_key("stranger")
+CLIENT = make_key("client")
+STRANGER = make_key("stranger")
 GENESIS = Genesis(
     name="vectors",
     created_ms=CREATED_MS,

@@ -66,10 +66,8 @@ def make_files() -> Iterator[VectorFile]:
     ):
         for struct in get_args(family):
             tag = str(struct.__struct_config__.tag).replace("space-", "space-message-")
-            setting, drafts = (
-                Setting(rule=name_rule(struct), size_max=size_max),
-                list_drafts(struct),
-            )
+            setting = Setting(rule=name_rule(struct), size_max=size_max)
+            drafts = list_drafts(struct)
             yield make_file(tag, check, describe(struct), setting, drafts, UNION_TESTS_MAX)
 
 

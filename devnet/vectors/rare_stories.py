@@ -115,7 +115,8 @@ def judge() -> Village:
 
 def vote() -> Village:
     """Three sellers answer a task's question. The buyer asks a fourth, and all reveal answers."""
-    village, form = Village(), AnswerForm("choice", ("yes", "no"))
+    village = Village()
+    form = AnswerForm("choice", ("yes", "no"))
     offered = OfferedCapability(VOTED, "questions", "1", "votes", form)
     terms = TaskTerms(verification="votes", votes=VoteTerms(form, seats=3, seats_max=4))
     task = _open_task(village, offered, terms)
@@ -175,7 +176,8 @@ def tune_variable() -> Village:
     _buy_right(village, compute_right_id(variable, 1))
     village.act(("bob", SetVariable(variable, 1, 5)))
     village.act(wait_ms=_PHASE_MS)
-    place, objective_ppm = (village.committee.network, village.committee.id, variable, 1), 800_000
+    place = (village.committee.network, village.committee.id, variable, 1)
+    objective_ppm = 800_000
     for name in village.members:
         key = village.keys[name].public
         seal = compute_report_commitment(*place, key, objective_ppm, digest(name))
@@ -191,7 +193,8 @@ def _buy_right(village: Village, auction: bytes) -> None:
     After the deadline, the bidding closes only when a quorum of members has sent inventories:
     reports of the bids that still wait to be ordered (here none).
     """
-    committee, salt = village.committee, digest("bob")
+    committee = village.committee
+    salt = digest("bob")
     place = (committee.network, committee.id, auction, village.keys["bob"].public)
     seal = compute_auction_commitment(*place, [(b"\0", 40)], salt)
     village.act(("bob", CommitAuctionBid(auction, seal)))
@@ -212,7 +215,8 @@ def accuse_member() -> Village:
 
 def consent_to_upgrade() -> Village:
     """A quorum announces the next version of the rules, and one member consents to it."""
-    village, later = Village(), SUPPORTED + 1
+    village = Village()
+    later = SUPPORTED + 1
     village.act(*((name, AnnounceSemantics(later, "9.0.0")) for name in village.members[:QUORUM]))
     village.act(("m1", ConsentUpgrade(later)))
     return village
@@ -225,7 +229,8 @@ def cross_border() -> Village:
     position.
     """
     formation = Formation()
-    village, formed = formation.parent, formation.child.committee.id
+    village = formation.parent
+    formed = formation.child.committee.id
     bob = village.keys["bob"].public
     village.act(("alice", Export(formed, bob, 300)))
     proof, sent = formation.export_to_parent("m1", bob, 40)
@@ -242,7 +247,8 @@ def reopen_border() -> Village:
     A quorum of the village reopens the border by stating that committee's members again.
     """
     formation = Formation()
-    village, formed = formation.parent, formation.child.committee
+    village = formation.parent
+    formed = formation.child.committee
     village.act(wait_ms=village.genesis.parameters.unbonding_ms + 1)
     stated = ReopenBorder(formed.id, formed.epoch, formed.start, formed.members)
     village.act(*((name, stated) for name in village.members[:QUORUM]))

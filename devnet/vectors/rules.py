@@ -43,7 +43,9 @@ from protocols.genesis import compute_committee_id
 from protocols.messages import compute_batch_digest
 from protocols.state_tree import STATE_CHUNK_BYTES, StateTree, compute_digest, cut, hash_chunks
 
-TASK, SALT, OUTPUT = digest("task"), digest("salt"), digest("output")
+TASK = digest("task")
+SALT = digest("salt")
+OUTPUT = digest("output")
 PPM = 1_000_000
 Change = dict[str, Any]
 
@@ -117,7 +119,8 @@ def _list_batches() -> Iterator[Draft]:
     def batch(time_ms: int, *operations: bytes) -> BatchCase:
         return BatchCase(time_ms, operations, compute_batch_digest(time_ms, operations))
 
-    one, other = digest("operation one"), digest("operation other")
+    one = digest("operation one")
+    other = digest("operation other")
     good = batch(1_700_000_000_000, one, other)
     yield draft_case("Valid", "two operations", good)
     yield draft_case("Valid", "an empty batch", batch(1_700_000_000_001))
@@ -166,7 +169,8 @@ def _list_chunks() -> Iterator[Draft]:
         digest_ = compute_digest(size, tree.root)
         return StateCase(size, tree.root, digest_, index, chunks[index], tree.get_path(index))
 
-    small, last = prove(300, 0), prove(2 * STATE_CHUNK_BYTES + 5, 2)
+    small = prove(300, 0)
+    last = prove(2 * STATE_CHUNK_BYTES + 5, 2)
     yield draft_case("Valid", "a state of one chunk", small)
     yield draft_case("Valid", "the last of three chunks", last)
     yield draft_case("EdgeOfBounds", "a state of one byte", prove(1, 0))
@@ -252,7 +256,8 @@ def _list_scores() -> Iterator[Draft]:
     founders = [Minted(account=key, founder=True) for key in MEMBER_KEYS[:2]]
 
     def settle(number: int, grade: Any, allowance: int = 5 * PPM) -> Settled:
-        worker, rater = MEMBER_KEYS[number % 2], CLIENT.public
+        worker = MEMBER_KEYS[number % 2]
+        rater = CLIENT.public
         task = digest(f"task {number}")
         return Settled(
             task=task,

@@ -29,7 +29,8 @@ from protocols.economy.operations.body import Body
 from protocols.economy.operations.operation import Held, Inventory
 
 OPENER = "alice"
-PHASE_MS, DELIVERY_MS = 4_000, 60_000
+PHASE_MS = 4_000
+DELIVERY_MS = 60_000
 CAP = 1_000
 PRICES = {"m1": 400, "m2": 700, "m3": 550, "m4": 620}
 DIRECTIONS = ("forward", "reverse")
@@ -94,7 +95,8 @@ class Sale:
         )
 
     def _seal(self, name: str, bundles: tuple[BundleBid, ...]) -> bytes:
-        committee, key = self.village.committee, self.village.keys[name]
+        committee = self.village.committee
+        key = self.village.keys[name]
         priced = [(bundle.lots, bundle.price) for bundle in bundles]
         return compute_auction_commitment(
             committee.network, committee.id, self.id, key.public, priced, digest(name)

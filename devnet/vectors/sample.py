@@ -40,7 +40,9 @@ class Sampler:
         values = {each.encode_name: self._make(each.type, size) for each in list_always(info)}
         if info.array_like:
             return [*([] if info.tag is None else [info.tag]), *values.values()]
-        return values if info.tag is None else {str(info.tag_field): info.tag, **values}
+        if info.tag is None:
+            return values
+        return {str(info.tag_field): info.tag, **values}
 
     def _make(self, kind: types.Type, size: Size) -> Any:
         match kind:
@@ -72,7 +74,8 @@ class Sampler:
         return self._random.choice(parts)
 
     def _make_int(self, kind: types.IntType, size: Size) -> int:
-        low, high = kind.ge or 0, U63_MAX if kind.le is None else kind.le
+        low = kind.ge or 0
+        high = U63_MAX if kind.le is None else kind.le
         if size == "usual":
             return self._random.randint(low, min(high, low + 100_000))
         return int(low if size == "least" else high)
@@ -85,7 +88,8 @@ class Sampler:
     def _choose_size(
         self, kind: types.BytesType | types.StrType | types.VarTupleType, size: Size, usual_max: int
     ) -> int:
-        low, high = kind.min_length or 0, kind.max_length
+        low = kind.min_length or 0
+        high = kind.max_length
         top = max(low, usual_max if high is None else min(high, usual_max))
         if size == "usual":
             return self._random.randint(min(top, max(low, 1)), top)

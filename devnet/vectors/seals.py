@@ -36,7 +36,9 @@ from devnet.vectors.rules import draft_case, vary
 from identity import schema
 from protocols.auction.commit_reveal import compute_bid_commitment
 
-TASK, SALT, OUTPUT = digest("task"), digest("salt"), digest("output")
+TASK = digest("task")
+SALT = digest("salt")
+OUTPUT = digest("output")
 PLACE = {"network": NETWORK, "committee": COMMITTEE}
 Good = tuple[str, str, dict[str, Any]]
 Wrong = tuple[str, str, dict[str, Any]]

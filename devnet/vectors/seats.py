@@ -35,7 +35,8 @@ def vetoed_succession() -> Village:
     attempt it stays silent for a week, and the successor gets its seat and credits."""
     village = Village(semantics=7)
     version = village.committee.semantics
-    bob, lost = village.keys["bob"].public, village.keys["m4"].public
+    bob = village.keys["bob"].public
+    lost = village.keys["m4"].public
     votes = [(name, VoteMember(lost, bob)) for name in village.members[:3]]
     village.act(*votes, ("bob", TakePlace(lost, version)))
     village.act(("m4", VetoSuccession()), ("m1", VetoSuccession()), wait_ms=VETO_MS)

@@ -46,7 +46,8 @@ def _list_faults(valid: msgspec.Struct) -> Iterator[Draft]:
 
 def _list_rosters() -> Iterator[Draft]:
     space = roster.compute_space_id(NETWORK, CLIENT.public, "lab")
-    keeper, writer = roster.RosterMember(CLIENT.public, "editor"), MEMBER_KEYS[0]
+    keeper = roster.RosterMember(CLIENT.public, "editor")
+    writer = MEMBER_KEYS[0]
     quota = (roster.NOTES_DEFAULT, roster.BYTES_DEFAULT)
     first = roster.Roster(space, digest("salt")[:16], False, *quota, 0, (keeper,))
     second = roster.set_role(first, writer, "writer", ())

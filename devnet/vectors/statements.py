@@ -36,7 +36,8 @@ because all operations are signed in the same way.
 
 def make_files() -> Iterator[VectorFile]:
     for kind in list_kinds():
-        setting, drafts = kind.make_setting(), _list_drafts(kind)
+        setting = kind.make_setting()
+        drafts = _list_drafts(kind)
         cell_max = CELL_TESTS_MAX if kind.body in (None, Transfer) else OPERATION_TESTS_MAX
         yield make_file(kind.name, kind.check, kind.about, setting, drafts, cell_max)
 

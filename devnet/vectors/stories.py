@@ -50,8 +50,10 @@ from protocols.economy.operations.operation import (
 from protocols.economy.operations.tasks import AcceptWork, Beat, GiveKeys, Heartbeat, TaskKey
 from protocols.economy.roll import PERIOD_MS
 
-RIGHT, WRONG = "right", "wrong"
-MINUTE_MS, HOUR_MS = 60_000, 3_600_000
+RIGHT = "right"
+WRONG = "wrong"
+MINUTE_MS = 60_000
+HOUR_MS = 3_600_000
 
 
 def _say(village: Village, output: str, **others: str) -> dict[str, str]:
@@ -277,7 +279,8 @@ def needs() -> Village:
     """Version 5: tasks with needs go to the three members that meet them, one of which serves only
     their buyer. The second task's file has a holder; the third avoids too many, and is refused."""
     village = Village(semantics=5)
-    large, small = Resources(8 << 30, 16 << 30, 4, 1, ("eu",)), Resources(1 << 30, 2 << 30, 1)
+    large = Resources(8 << 30, 16 << 30, 4, 1, ("eu",))
+    small = Resources(1 << 30, 2 << 30, 1)
     served = (Served(OFFERED.id, village.keys["alice"].public),)
     offers = [Offer((OFFERED,), resources=each) for each in (large, large, small)]
     offers.append(Offer((OFFERED,), resources=large, buyers=served))
@@ -297,7 +300,8 @@ def strikes() -> Village:
     outvoted again, and loses its bond."""
     village = Village(semantics=5)
     village.offer("m1", "m2", "m3")
-    state, liar = village.chain.state, village.keys["m1"].public
+    state = village.chain.state
+    liar = village.keys["m1"].public
     while not state.is_banned(liar):
         if state.list_strikes(liar):
             village.act(("m1", Offer((OFFERED,))), ("m1", Offer((OFFERED,), again=(CAPABILITY,))))

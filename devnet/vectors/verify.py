@@ -88,7 +88,9 @@ def judge(file: VectorFile, vector: Vector) -> str:
 
 
 def expect(vector: Vector) -> str:
-    return vector.verdict if vector.layer is None else f"{vector.verdict} ({vector.layer})"
+    if vector.layer is None:
+        return vector.verdict
+    return f"{vector.verdict} ({vector.layer})"
 
 
 def is_as_expected(vector: Vector, got: str) -> bool:

@@ -53,7 +53,8 @@ from protocols.pbft.trail import WINDOW_CHECKPOINTS
 START = 40
 """The position where the epoch begins in the vectors of VIEW-CHANGEs."""
 WINDOW = WINDOW_CHECKPOINTS * GENESIS.parameters.checkpoint_batches
-BATCH, OTHER_BATCH = digest("batch"), digest("other batch")
+BATCH = digest("batch")
+OTHER_BATCH = digest("other batch")
 
 
 def make_files() -> Iterator[VectorFile]:

@@ -147,7 +147,8 @@ class Village:
 
     def prove(self, fact: Fact, signers: int = QUORUM) -> bytes:
         """Prove a fact (a log record) of the last batch to a reader that does not hold the log."""
-        entry, committee = self.steps[-1][0].entry, self.committee
+        entry = self.steps[-1][0].entry
+        committee = self.committee
         proven = light.prove_items(
             entry.header, entry.items, [entry.items.index(encode_fact(fact))]
         )
@@ -176,7 +177,9 @@ class Village:
         """Execute one batch and keep it as a step."""
         self.time_ms = time_ms
         chain = self.chain
-        state, position, head = chain.dump_state(), chain.get_position(), chain.get_head()
+        state = chain.dump_state()
+        position = chain.get_position()
+        head = chain.get_head()
         requests = [self._load(data) for data in operations]
         digest_ = compute_batch_digest(self.time_ms, [request.digest for request in requests])
         outcome = chain.execute(position + 1, self.time_ms, digest_, requests)
@@ -257,13 +260,15 @@ class Village:
         outcomes = {task.task: outcome for task in state.tasks() if said != RUNNING}
         receipts = dict.fromkeys(outcomes, self.sign_receipts(digest(said)))
         loads = dict.fromkeys((CAPABILITY, SERVICE, JUDGED, VOTED), Load(workers=1))
-        planner, samples = self._planners[name], {}
+        planner = self._planners[name]
+        samples = {}
         for duty in (d for d in self.list_duties(name) if state.books.tasks[d.task].terms.checks):
             leaves = self._outputs[digest(said)] = _make_leaves(said, duty.items)
             root = PackRoot(compute_root(leaves), 0)
             outcomes[duty.task] = Output(digest(said), OUTPUT_BYTES, root, run_us)
             found = tuple(leaves[number] for number in planner.list_sampled(state, duty))
-            task, finding = state.books.tasks[duty.task], None
+            task = state.books.tasks[duty.task]
+            finding = None
             if task.checking.compares_values and duty.kind == "open_sample":
                 differing = () if self.is_close else tuple(range(len(found)))
                 shown = choose_shown(task, planner.derive_spot_salt(task), differing)
@@ -272,7 +277,8 @@ class Village:
                 found, self._outputs.get(duty.output), finding, run_us=run_us
             )
         rounds = [(duty.task, duty.round) for duty in self.list_duties(name)]
-        scores, answers = dict.fromkeys(rounds, SCORE), dict.fromkeys(rounds, ANSWER)
+        scores = dict.fromkeys(rounds, SCORE)
+        answers = dict.fromkeys(rounds, ANSWER)
         findings = Findings(scores, receipts, answers=answers, loads=loads, samples=samples)
         planned = planner.plan_operations(state, outcomes, findings=findings)
         return [(name, body) for body in planned]

@@ -48,7 +48,9 @@ def make_url(address: str, port: int) -> str:
     """Return the URL at which programs on this machine reach a server that listens on `address` and
     `port`. A wildcard address, such as `0.0.0.0`, is replaced by the loopback address."""
     host = _ANY.get(address, address)
-    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+    if ":" in host:
+        return f"http://[{host}]:{port}"
+    return f"http://{host}:{port}"
 
 
 def make_place(home: str | os.PathLike[str] | None, url: str | None, token: str | None) -> Place:

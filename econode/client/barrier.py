@@ -50,7 +50,9 @@ class Barrier:
     count as one participant."""
 
     def __init__(self, cell: Cell, parties: int, party: str | None) -> None:
-        self._cell, self._parties, self._fence = cell, parties, 0
+        self._cell = cell
+        self._parties = parties
+        self._fence = 0
         if not isinstance(parties, int) or not 2 <= parties <= PARTIES_MAX:
             detail = f"expected 2 to {PARTIES_MAX} parties, got {parties!r}"
             raise self._explain("invalid-request", detail, "pass a whole number in that range")

@@ -12,7 +12,8 @@ SEVERAL_MAX, SEVERAL_BYTES_MAX = 64, 1 << 20
 async def put_all(caller: Caller, inputs: Iterable[bytes], sealed: bool = False) -> list[str]:
     """Upload the inputs of tasks to the node, encrypted if `sealed`. Returns their digests in the
     same order."""
-    params, digests = {"sealed": "true"} if sealed else None, []
+    params = {"sealed": "true"} if sealed else None
+    digests = []
     for part in _pack(inputs):
         if len(part) == 1:
             stored = [await caller.ask_json("PUT", "/v1/blobs", params, content=part[0])]
@@ -29,7 +30,8 @@ def _pack(inputs: Iterable[bytes]) -> Iterator[list[bytes]]:
     for data in inputs:
         if part and (len(part) == SEVERAL_MAX or size + len(data) > SEVERAL_BYTES_MAX):
             yield part
-            part, size = [], 0
+            part = []
+            size = 0
         part.append(data)
         size += len(data)
     if part:

@@ -18,7 +18,8 @@ import httpx
 SUBPROTOCOL = "econode-calls"
 INPUT_BYTES_MAX = 64 * 1024
 READ_BYTES = 1 << 18
-_BINARY, _MASKED = 0x82, 0x80
+_BINARY = 0x82
+_MASKED = 0x80
 _LENGTH_BYTES = {126: 2, 127: 8}
 
 
@@ -34,7 +35,8 @@ def make_handshake(subprotocol: str = SUBPROTOCOL) -> dict[str, str]:
 
 
 def make_frame(message: bytes) -> bytes:
-    size, mask = len(message), os.urandom(4)
+    size = len(message)
+    mask = os.urandom(4)
     code = size if size < 126 else 126 if size < 1 << 16 else 127
     length = size.to_bytes(_LENGTH_BYTES[code]) if code in _LENGTH_BYTES else b""
     masked = int.from_bytes(message) ^ int.from_bytes((mask * (size // 4 + 1))[:size])

@@ -55,7 +55,8 @@ class Caller:
         committee: str | None,
         patience_s: float | None = None,
     ) -> None:
-        self._find, self._transport = find, transport
+        self._find = find
+        self._transport = transport
         self.committee = "main" if committee is None else committee
         self.is_anywhere = committee is None
         self._patience_s = PATIENCE_S if patience_s is None else patience_s
@@ -66,7 +67,8 @@ class Caller:
         nodes with its own ledger) that the same node takes part in. Both copies share their HTTP
         connections."""
         other = copy(self)
-        other.committee, other.is_anywhere = committee, False
+        other.committee = committee
+        other.is_anywhere = False
         return other
 
     async def close(self) -> None:
@@ -240,7 +242,8 @@ class Caller:
             remedy = "check that the node is running: econode status"
             raise NotRunning("not-running", error.detail, address.url, remedy) from error
         except (ValueError, KeyError, TypeError):
-            detail, remedy = "the program at this address is not an Econode node", "check the port"
+            detail = "the program at this address is not an Econode node"
+            remedy = "check the port"
             raise NotRunning("not-running", detail, address.url, remedy) from None
         if address.peer_id not in (None, peer_id):
             detail = (
@@ -292,6 +295,7 @@ async def read_events(
                     event[name] = value  # a keep-alive comment has an empty name, and is never used
                     continue
                 if b"data" in event:
-                    id_, kind = event.get(b"id", b""), event.get(b"event", b"")
+                    id_ = event.get(b"id", b"")
+                    kind = event.get(b"event", b"")
                     yield id_.decode(), kind.decode(), event[b"data"]
                 event = {}

@@ -32,7 +32,8 @@ class CallResult(bytes):
 
 
 async def call(caller: Caller, capability: str, data: Input, key: str | None) -> CallResult:
-    path, content = _locate(capability), read_input(data)
+    path = _locate(capability)
+    content = read_input(data)
     try:
         answer = await caller.send(
             "POST", path, {"by": "call"}, content=content, key=key, answer_s=CALL_S_MAX
@@ -49,7 +50,8 @@ async def call(caller: Caller, capability: str, data: Input, key: str | None) ->
 
 
 async def stream(caller: Caller, capability: str, data: Input) -> AsyncGenerator[bytes, None]:
-    path, content = _locate(capability), read_input(data)
+    path = _locate(capability)
+    content = read_input(data)
     source = caller.download(path, {"by": "stream"}, content=content, answer_s=CALL_S_MAX)
     has_begun = False
     try:
@@ -74,4 +76,6 @@ def _locate(capability: str) -> str:
 
 def _explain(refused: Refused) -> Exception:
     is_rejected = refused.type == "input-rejected"
-    return InputRejected("", refused.detail, refused.where) if is_rejected else refused
+    if is_rejected:
+        return InputRejected("", refused.detail, refused.where)
+    return refused

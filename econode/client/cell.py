@@ -61,7 +61,8 @@ class Cell:
     """
 
     def __init__(self, caller: Caller, name: str, owner: str | None) -> None:
-        self.name, self._caller = name, caller
+        self.name = name
+        self._caller = caller
         self._given = {"name": name, "owner": owner}
 
     async def read(self) -> Any:
@@ -87,7 +88,8 @@ class Cell:
 
         This way only one waiter at a time polls the node.
         """
-        key, ticket = (id(self._caller), self._given["owner"], self.name), object()
+        key = (id(self._caller), self._given["owner"], self.name)
+        ticket = object()
         with _queues.changing:
             waiting = _queues.by_cell.setdefault(key, [])
             waiting.append(ticket)

@@ -18,7 +18,8 @@ class AsyncDocument:
     this node's disk when its call returns."""
 
     def __init__(self, caller: Caller, name: str, space: str) -> None:
-        self._caller, self._where = caller, {"space": space, "name": name}
+        self._caller = caller
+        self._where = {"space": space, "name": name}
 
     async def read(self, *, after: str | None = None) -> responses.DocumentShown:
         """Read this node's copy. A document that nobody wrote to is empty.

@@ -115,7 +115,8 @@ async def upload(
     caller: Caller, path: str | PathLike[str], sealed: bool, tell: Tell | None = None
 ) -> NamedFile:
     """Copy a file to the node, unless the node has this version of it. Raises OSError."""
-    name, found = check_name(Path(path).name), os.stat(path)
+    name = check_name(Path(path).name)
+    found = os.stat(path)
     if not stat.S_ISREG(found.st_mode):
         raise OSError(f"expected a regular file, got {os.fspath(path)}")
     params: dict[str, Any] = {"sealed": sealed or None}
@@ -157,7 +158,8 @@ async def download(
     """Have the node fetch a file, and pass its content to `write` in pieces."""
     while not await has_fetched(caller, file, task, tell):
         continue
-    named, done = {"root": file.root.hex(), "size_bytes": file.size}, 0
+    named = {"root": file.root.hex(), "size_bytes": file.size}
+    done = 0
     async with aclosing(caller.download(_CONTENT, named)) as pieces:
         async for piece in pieces:
             write(piece)
@@ -180,7 +182,9 @@ class FileCalls:
     def __init__(
         self, caller: Caller, capability: str, params: Mapping[str, object] | None, sealed: bool
     ) -> None:
-        self._caller, self._capability, self._sealed = caller, capability, sealed
+        self._caller = caller
+        self._capability = capability
+        self._sealed = sealed
         texts = {name: str(value) for name, value in (params or {}).items()}
         self._body = json.dumps(texts, sort_keys=True).encode() if texts else b""
         self._takes_files: bool | None = None

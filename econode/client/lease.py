@@ -49,8 +49,10 @@ class Lease:
             detail = f"expected a lease of at least {LEASE_S_MIN} s, got {seconds} s"
             remedy = f"pass a finite number of seconds, {LEASE_S_MIN} or more"
             raise Error("invalid-request", detail, f"lease {cell.name}", remedy)
-        self.name, self.fence = cell.name, 0
-        self._cell, self._seconds = cell, seconds
+        self.name = cell.name
+        self.fence = 0
+        self._cell = cell
+        self._seconds = seconds
         self._value = f"{socket.gethostname()} {os.getpid()}" if value is None else value
         self._until = 0.0
 

@@ -45,7 +45,8 @@ class AsyncMemory:
     """Async client of one space of notes, as `node.memory(NAME)`."""
 
     def __init__(self, caller: Caller, space: str) -> None:
-        self._caller, self._space = caller, space
+        self._caller = caller
+        self._space = space
 
     async def remember(
         self, text: str | bytes = "", *, copies: int = 0, **fields: Unpack[NoteFields]
@@ -241,7 +242,8 @@ class AsyncMemory:
         ids = await self._write("forgotten", "ids", list_texts(notes), copies)
         ids += await self._write("forgotten", "keys", list_texts(keys), copies)
         if history:
-            space, body = {"space": self._space}, {"history": True, "copies": copies}
+            space = {"space": self._space}
+            body = {"history": True, "copies": copies}
             done = await self._caller.ask_json("POST", "/v1/memory/forgotten", space, body=body)
             check_copies(ids := ids + done["ids"], copies, done["copies"])
         return ids
@@ -406,6 +408,7 @@ def _cut(items: list[Any]) -> Iterator[list[Any]]:
         size += len(json.dumps(item, allow_nan=False))
         if len(batch) == _BATCH_NOTES or size > _BATCH_BYTES:
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
     if batch:
         yield batch

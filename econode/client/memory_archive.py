@@ -40,7 +40,8 @@ def render_archive(memory: BlockingMemory) -> tuple[str, int]:
 
 def _order(live: list[Note], known: dict[str, Note]) -> Iterator[Note]:
     """Yield the live notes and their earlier versions, each after the notes that it refers to."""
-    kept, waiting = {note.id for note in live}, list(live)
+    kept = {note.id for note in live}
+    waiting = list(live)
     # Keep only ancestors of live notes: an import would make any other old version live.
     while waiting:
         earlier = [known[x] for x in waiting.pop().replaces if x in known and x not in kept]
@@ -84,7 +85,8 @@ def import_archive(
     # was erased would be written as a new note, and replace the current one under its key.
     known = _add_earlier(records, ids)
     new = [each for id_, each in records.items() if id_ not in known]
-    keys, matched = {each["key"] for each in new} - {None}, set(ids.values())
+    keys = {each["key"] for each in new} - {None}
+    matched = set(ids.values())
     if taken := next((x for x in live if x.key in keys and x.id not in matched), None):
         detail = f"the import would replace the note under the key {taken.key!r}"
         raise Error("name-taken", detail, where=str(path), remedy="import into a new space")

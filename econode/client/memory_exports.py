@@ -101,9 +101,11 @@ def render_graph(notes: Iterable[Note]) -> str:
     thread becomes an entity, and each link between notes a relation."""
     threads = _group_threads(notes)
     thread_of = {x: name for name, some in threads.items() for n in some for x in (n.id, n.key)}
-    entities, relations = [], dict[tuple[str, str, str], None]()
+    entities = []
+    relations = dict[tuple[str, str, str], None]()
     for name, some in threads.items():
-        kind, observations = "thread", []
+        kind = "thread"
+        observations = []
         for note in some:
             told = note.value if IMPORTED_TAG in note.tags and isinstance(note.value, dict) else {}
             if isinstance(told.get("entityType"), str):

@@ -31,7 +31,8 @@ _TEXT_BYTES_MAX = 16 * 1024
 _NAME_CHARS_MAX = 400
 _WORD_CHARS_MAX = 64
 _LINKS_MAX = 64
-_HEADINGS_CHARS_MAX, _TAGS_MAX = 512, 32
+_HEADINGS_CHARS_MAX = 512
+_TAGS_MAX = 32
 _COMPARED = ("key", "text", "value", "links", "tags", "valid_from")
 """A note is written again only if one of these fields changes. A change of the headings above its
 paragraph is ignored."""
@@ -99,7 +100,8 @@ def import_notes(
     closed = {note.key for note in corrected}
     changed = [x for x in drafts if _identify(*map(x.get, _COMPARED)) not in same]
     new = {each["key"]: each for each in changed if each["key"] not in closed}
-    prune, keys = prune and source.is_whole, {each["key"] for each in drafts}
+    prune = prune and source.is_whole
+    keys = {each["key"] for each in drafts}
     gone = [
         note
         for note in held
@@ -165,7 +167,8 @@ def _name_part(source: Source, key: str | None) -> str:
 def _place_paragraphs(source: Source, held: list[Note], corrected: list[Note]) -> list[Draft]:
     """Return the drafts with their final keys. A paragraph whose text is already in the space keeps
     that note's key, and any other gets a key that fits its position in the file."""
-    live, former = defaultdict[str, list[Note]](list), defaultdict[str, list[Note]](list)
+    live = defaultdict[str, list[Note]](list)
+    former = defaultdict[str, list[Note]](list)
     for notes, by_part in ((held, live), (corrected, former)):
         for note in notes:
             by_part[_name_part(source, note.key)].append(note)
@@ -296,8 +299,11 @@ def list_records(path: Path, bytes_max: int | None = FILE_BYTES_MAX) -> Iterator
     The file has one record a line, one array of records, or the result of the memory server's
     `read_graph`.
     """
-    text, decoder = _read_text(path, bytes_max), json.JSONDecoder()
-    start, line, gap = 0, 1, re.compile(r"[\s\ufeff\x1a]*")
+    text = _read_text(path, bytes_max)
+    decoder = json.JSONDecoder()
+    start = 0
+    line = 1
+    gap = re.compile(r"[\s\ufeff\x1a]*")
     while (begin := gap.match(text, start).end()) < len(text):  # type: ignore[union-attr]
         line += text.count("\n", start, begin)
         where = f"{path}, line {line}"
@@ -328,7 +334,8 @@ def _mark(*texts: str) -> str:
 
 
 def _read_entity(where: str, record: dict[str, Any]) -> Iterator[tuple[str, str, str, Draft]]:
-    name, kind = _take(where, record, "name"), _take(where, record, "entityType")
+    name = _take(where, record, "name")
+    kind = _take(where, record, "entityType")
     observations = record.get("observations")
     if not isinstance(observations, list) or not all(isinstance(x, str) for x in observations):
         got = json.dumps(observations)[:60]

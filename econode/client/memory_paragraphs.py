@@ -63,12 +63,16 @@ def match_paragraphs(
 def _list_in_order(numbers: dict[int, Decimal]) -> list[int]:
     """Return the longest subsequence of positions whose numbers ascend. These paragraphs have kept
     their order; the others have been moved."""
-    ends, places, before = list[Decimal](), list[int](), dict[int, int | None]()
+    ends = list[Decimal]()
+    places = list[int]()
+    before = dict[int, int | None]()
     for at, number in numbers.items():
         length = bisect_left(ends, number)
         before[at] = places[length - 1] if length else None
-        ends[length : length + 1], places[length : length + 1] = [number], [at]
-    chain, last = list[int](), places[-1] if places else None
+        ends[length : length + 1] = [number]
+        places[length : length + 1] = [at]
+    chain = list[int]()
+    last = places[-1] if places else None
     while last is not None:
         chain.append(last)
         last = before[last]
@@ -84,7 +88,9 @@ def _make_numbers(
     if low is None:
         low = Decimal(0) if high is None else high - count - 1
     for places in range(_PLACES_MAX + 1):
-        step, number, found = Decimal(1).scaleb(-places), low, list[Decimal]()
+        step = Decimal(1).scaleb(-places)
+        number = low
+        found = list[Decimal]()
         while (number := number + step) < (number + 1 if high is None else high):
             found += [] if number in taken else [number]
             if len(found) == count:

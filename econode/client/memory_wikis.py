@@ -28,7 +28,9 @@ _NOT_SHOWN = ("logseq/bak/", "logseq/version-files/", "node_modules/")
 
 def list_pages(folder: Path) -> tuple[list[Path], list[str]]:
     """Return the Markdown files that Obsidian and Logseq show, and the paths that they hide."""
-    pages, skipped, ignored = [], dict[str, None](), _list_ignored(folder)
+    pages = []
+    skipped = dict[str, None]()
+    ignored = _list_ignored(folder)
     for file in sorted(folder.rglob("*")):
         if file.suffix.lower() in SUFFIXES and file.is_file():
             if reason := _find_hiding(file.relative_to(folder).as_posix(), ignored):
@@ -87,15 +89,18 @@ def read_date(properties: Mapping[str, list[str]]) -> datetime | None:
 def list_paragraphs(text: str) -> Iterator[tuple[str, list[str]]]:
     """Each paragraph, with the headings above it. Blank lines end a paragraph, but not inside
     fenced code, nor directly after a heading."""
-    lines, headings = list[str](), dict[int, str]()
-    fence, has_body = "", False
+    lines = list[str]()
+    headings = dict[int, str]()
+    fence = ""
+    has_body = False
     for line in text.split("\n"):
         mark = _FENCE.match(line)
         if fence:
             is_end = mark and mark[1].startswith(fence) and line.strip() == mark[1]
             fence = "" if is_end else fence
         elif mark:
-            fence, has_body = mark[1], True
+            fence = mark[1]
+            has_body = True
         elif heading := _HEADING.match(line):
             level = len(heading[1])
             headings = {at: x for at, x in headings.items() if at < level}
@@ -104,7 +109,8 @@ def list_paragraphs(text: str) -> Iterator[tuple[str, list[str]]]:
             has_body = True
         elif has_body or not lines:
             yield "\n".join(lines), list(headings.values())
-            lines, has_body = [], False
+            lines = []
+            has_body = False
             continue
         lines.append(line)
     yield "\n".join(lines).rstrip("\n"), list(headings.values())

@@ -36,7 +36,8 @@ class Once(Lease):
     async def conclude(self) -> None:
         """Mark the job as done. Raises LeaseLost if the lease expired, as the work may be
         incomplete."""
-        was_held, mark = self.is_held, f"{DONE}{self.fence}"
+        was_held = self.is_held
+        mark = f"{DONE}{self.fence}"
         self._until = 0.0
         # If the lease expires while the marker is being sent, set it anyway unless another program
         # has begun the job.

@@ -59,7 +59,8 @@ class AsyncPolls:
         Returns:
             The poll, whose `ballot` says whether it is counted yet.
         """
-        path, body = f"/v1/polls/{quote(poll, safe='')}/ballot", {"option": option, "now": now}
+        path = f"/v1/polls/{quote(poll, safe='')}/ballot"
+        body = {"option": option, "now": now}
         found: responses.Poll = await self._caller.ask_json("POST", path, body=body)
         return found
 

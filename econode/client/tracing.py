@@ -36,7 +36,9 @@ def trace_each(name: str, inputs: Iterable[Input], work_off: WorkOff) -> AsyncGe
     """Run a batch of tasks by passing `inputs` to the function `work_off`, and record one
     OpenTelemetry span per input, from when it is read until its task ends."""
     api: Any = sys.modules.get("opentelemetry.trace")
-    return work_off(inputs) if api is None else _trace_each(api, name, inputs, work_off)
+    if api is None:
+        return work_off(inputs)
+    return _trace_each(api, name, inputs, work_off)
 
 
 async def _trace_each(

@@ -175,7 +175,8 @@ class _Sockets:
 
         Raises httpx.TransportError.
         """
-        data, key = request.content, request.headers.get("idempotency-key", "\n")
+        data = request.content
+        key = request.headers.get("idempotency-key", "\n")
         is_short = isinstance(data, bytes) and len(data) <= INPUT_BYTES_MAX
         if request.params.get("by") != "call" or not is_short or not key.isprintable():
             return None

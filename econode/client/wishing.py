@@ -17,7 +17,8 @@ NO_SELLER_REMEDY = "wait longer, raise the budget, or ask an owner to offer it; 
 
 async def wait_for_seller(caller: Caller, wish: Mapping[str, Any], seconds: float) -> None:
     """Renew the wish until a seller appears. Raises Error (`no-seller`) after `seconds`."""
-    until, lack = time.monotonic() + seconds, ""
+    until = time.monotonic() + seconds
+    lack = ""
     while True:
         try:
             lack = (await caller.ask_json("PUT", "/v1/market/wishes", body=wish))["lack"]

@@ -91,7 +91,9 @@ def find_change(stored: Any, loaded: Any) -> str | None:
     """
     kind = type(stored)
     if kind is not type(loaded):
-        return None if kind is int and stored == loaded else _describe(stored, loaded)
+        if kind is int and stored == loaded:
+            return None
+        return _describe(stored, loaded)
     if kind in _SCALARS:
         return None if stored == loaded else _describe(stored, loaded)
     if isinstance(stored, dict):

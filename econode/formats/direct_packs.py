@@ -113,7 +113,8 @@ class Frames:
             if len(unread) < (end := FRAME.size + size):
                 return
             if end > len(unread) // 2:  # copy the smaller part
-                frame, self._unread = unread, unread[end:]
+                frame = unread
+                self._unread = unread[end:]
             else:
                 frame = unread[:end]
                 del unread[:end]

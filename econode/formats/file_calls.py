@@ -21,4 +21,6 @@ def find_files(data: bytes) -> list[NamedFile]:
 def find_extension(name: str) -> str:
     """Return the extension of an untrusted file name, with its dot; empty unless alphanumeric."""
     extension = PurePath(name).suffix
-    return extension if re.fullmatch(r"\.[A-Za-z0-9]{1,12}", extension) else ""
+    if re.fullmatch(r"\.[A-Za-z0-9]{1,12}", extension):
+        return extension
+    return ""

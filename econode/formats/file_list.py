@@ -53,7 +53,9 @@ def decode_with_files(data: bytes | memoryview) -> tuple[list[NamedFile], bytes]
     """Split bytes into their list of files and their body. Raises InvalidFileList."""
     if (first := bytes(data[: len(LABEL)])) != LABEL or len(data) == len(LABEL):
         raise InvalidFileList(f"expected the label {LABEL!r} first, got {first!r}")
-    count, offset, files = data[len(LABEL)], len(LABEL) + 1, []
+    count = data[len(LABEL)]
+    offset = len(LABEL) + 1
+    files = []
     if count > FILES_MAX:
         raise InvalidFileList(f"expected at most {FILES_MAX} files, got {count}")
     for number in range(count):

@@ -27,8 +27,10 @@ from econode.formats.file_list import InvalidFileList, check_name
 LABEL = b"econode/listing/1\n"
 NAME_PREFIX = ".econode-"
 LISTING_NAME = ".econode-listing"
-BUNDLE_NAME, EXECUTABLES_NAME = ".econode-bundle", ".econode-executables"
-ENTRIES_MAX, FOLDERS_MAX = 100_000, 2_000
+BUNDLE_NAME = ".econode-bundle"
+EXECUTABLES_NAME = ".econode-executables"
+ENTRIES_MAX = 100_000
+FOLDERS_MAX = 2_000
 PATH_BYTES_MAX = 1_024
 LISTING_BYTES_MAX = 16 << 20
 FILE_BYTES_MAX = 64 << 30
@@ -110,7 +112,8 @@ def decode_listing(data: bytes) -> Listing:
     for row in rows:
         if type(row) is not list or [*map(type, row)] != [str, int, int]:
             raise InvalidFileList(f"expected a path, a size and a time, got {row!r:.100}")
-        path, entry = row[0], Entry(*row[1:])
+        path = row[0]
+        entry = Entry(*row[1:])
         above = path.rpartition("/")[0]
         is_file = 0 <= entry.size <= FILE_BYTES_MAX and 0 <= entry.changed_ns < 1 << 63
         is_placed = path not in listing and (not above or listing.get(above) == FOLDER)

@@ -53,7 +53,8 @@ def encode_results(results: Sequence[ItemResult]) -> bytes:
 def split_results(results: Sequence[ItemResult]) -> list[bytes]:
     """Return the bytes of `encode_results` as a list, without joining them: the head, and then each
     payload."""
-    statuses, payloads = bytes(each[0] for each in results), [each[1] for each in results]
+    statuses = bytes(each[0] for each in results)
+    payloads = [each[1] for each in results]
     count = len(results).to_bytes(_NUMBER_BYTES)
     return [b"".join([RESULT_LABEL, count, statuses, _encode_sizes(payloads)]), *payloads]
 

@@ -102,4 +102,6 @@ def _encode(data: bytes) -> dict[str, str]:
 
 def read(value: str | dict[str, str]) -> bytes:
     """Decode bytes from their JSON form: a string, or `{"base64": ...}`."""
-    return value.encode() if isinstance(value, str) else base64.b64decode(value["base64"])
+    if isinstance(value, str):
+        return value.encode()
+    return base64.b64decode(value["base64"])

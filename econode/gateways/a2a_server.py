@@ -83,7 +83,9 @@ class Door(RequestHandler):
     gives the task's settings for messages whose metadata contains none."""
 
     def __init__(self, connect: Connect, usual: Order | None, book: TaskBook | None = None) -> None:
-        self._connect, self._usual, self._book = connect, usual, book or TaskBook()
+        self._connect = connect
+        self._usual = usual
+        self._book = book or TaskBook()
 
     async def on_message_send(
         self, params: a2a.SendMessageRequest, context: ServerCallContext
@@ -244,7 +246,8 @@ class Gate:
     card (the A2A server's public description)."""
 
     def __init__(self, app: ASGIApp, connect: Connect) -> None:
-        self._app, self._connect = app, connect
+        self._app = app
+        self._connect = connect
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "http" and scope["path"] != AGENT_CARD_WELL_KNOWN_PATH:
@@ -416,7 +419,9 @@ async def _find(node: AsyncNode, name: TaskName) -> responses.Task:
 
 async def _fetch(node: AsyncNode, found: responses.Task) -> bytes | None:
     """Return a task's result if the task is settled (finished and paid for), otherwise None."""
-    return await node.wait(found["id"]) if found["state"] == "settled" else None
+    if found["state"] == "settled":
+        return await node.wait(found["id"])
+    return None
 
 
 async def _pay(node: AsyncNode, found: responses.Task) -> responses.Task:

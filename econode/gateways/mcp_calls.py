@@ -65,7 +65,8 @@ class Call:
                         await node.cancel(self.task)
 
     def _renew(self) -> None:
-        self.key, self.task = uuid.uuid4().hex, ""
+        self.key = uuid.uuid4().hex
+        self.task = ""
         self.is_told, self.given_at = False, float("inf")
 
 

@@ -129,7 +129,8 @@ class Tools:
     server sees the methods' names, parameters and docstrings."""
 
     def __init__(self, connect: Callable[[], Connection]) -> None:
-        self._connect, self._calls = connect, Calls()
+        self._connect = connect
+        self._calls = Calls()
 
     async def find_agents(self) -> Offered:
         """List the kinds of task (capabilities) that can be delegated now, each with the number of
@@ -175,7 +176,8 @@ class Tools:
         """Pay another node to run a task, and get the result. If `done` is false, the task is still
         running: call fetch_result. An identical call reuses the task and pays nothing more, until
         ten minutes after the result was returned."""
-        connection, until = self._connect(), anyio.current_time() + wait_seconds
+        connection = self._connect()
+        until = anyio.current_time() + wait_seconds
         call = self._calls.find(connection.asker, capability, text, budget, seconds, key)
         async with connection as node:
             call.waiting += 1
@@ -190,7 +192,8 @@ class Tools:
                         " with the same arguments, you pay only once"
                     )
                 outcome = await self._wait(node, call.task, until, context)
-                call.is_told, outcome.repeated = True, not is_new
+                call.is_told = True
+                outcome.repeated = not is_new
                 return outcome
             except anyio.get_cancelled_exc_class():
                 await call.give_up(node)

@@ -44,10 +44,13 @@ class McpTool:
     def __init__(
         self, server: str | Sequence[str], name: str | None, folder: Path, seconds_max: float
     ) -> None:
-        self._server, self._folder, self._seconds_max = server, folder, seconds_max
+        self._server = server
+        self._folder = folder
+        self._seconds_max = seconds_max
         self._lock = threading.Lock()
         self._client: Client | None = None
-        self._connection, self._ends = ExitStack(), ExitStack()
+        self._connection = ExitStack()
+        self._ends = ExitStack()
         self._portal = self._ends.enter_context(start_blocking_portal())
         try:
             client = self._connect()

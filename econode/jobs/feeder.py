@@ -45,9 +45,11 @@ ATTEMPTS = 3
 RETRY_PARTS = 8
 """If a pack gives no result for some inputs, they are submitted again, divided among this many
 tasks. Up to `TASKS_PER_REQUEST` such inputs get one task each instead."""
-_MARKS_PER_REQUEST, _LOOK_S = 32_768, 0.05
+_MARKS_PER_REQUEST = 32_768
+_LOOK_S = 0.05
 _SINGLE_BYTES = REQUEST_BYTES_MAX // TASKS_PER_REQUEST
-_PLAN, _PLANNED_MAX = "/v1/tasks/plan", 100_000
+_PLAN = "/v1/tasks/plan"
+_PLANNED_MAX = 100_000
 T = TypeVar("T")
 
 
@@ -110,7 +112,8 @@ class Feeder(Generic[T]):
         params: Mapping[str, object] | None = None,
         hurry: bool = False,
     ) -> None:
-        self._hurry, self._calls = hurry, FileCalls(caller, capability, params, sealed)
+        self._hurry = hurry
+        self._calls = FileCalls(caller, capability, params, sealed)
         self.count_put: Callable[[], int] = lambda: self._calls.put_bytes
         self.hear: Callable[[str | Refused], None] | None = None
         """A callback for the node's notices, and for refusals that the job waits out.
@@ -118,15 +121,20 @@ class Feeder(Generic[T]):
         If it is set, the feeder does not warn that the job may cost more than the buyer has; the
         code that set the callback must do so.
         """
-        self.caller, self._capability, self._read = caller, capability, read
-        self._request, self._sealed, self._key = request, sealed, key
+        self.caller = caller
+        self._capability = capability
+        self._read = read
+        self._request = request
+        self._sealed = sealed
+        self._key = key
         self._params = {"anywhere": "true"} if anywhere else None
         self._coming = enumerate(inputs)
         self._again: deque[Sequence[Item[T]]] = deque()
         self._stored: deque[Parcel[T]] = deque()
         self._is_read = False
         self._adopted: dict[str, list[Item[Any]]] = {}
-        self._adopted_bytes, self._is_planned = 0, False
+        self._adopted_bytes = 0
+        self._is_planned = False
         self.join(None, Scheduler(Pace(may_pack=False)))
         self.count = 0
         """The number of inputs that were read so far."""
@@ -149,7 +157,8 @@ class Feeder(Generic[T]):
 
         `mark` computes an input's digest. With it, the job can be resumed.
         """
-        self._record, self.scheduler = record, scheduler
+        self._record = record
+        self.scheduler = scheduler
         self._mark = mark if record and (record.run or record.earlier) else None
         self._total: int | None = record.order.get("total") if record else None
         scheduler.end_absence()
@@ -160,7 +169,8 @@ class Feeder(Generic[T]):
 
     def take_charged(self) -> int:
         """Return and reset the number of refused requests that have cost a fee."""
-        charged, self._charged = self._charged, 0
+        charged = self._charged
+        self._charged = 0
         return charged
 
     def read_on(self) -> None:
@@ -183,7 +193,8 @@ class Feeder(Generic[T]):
         """
         if self._rest:
             return self._rest
-        scheduler, left = self.scheduler, max(0, self._total - self.count) if self._total else left
+        scheduler = self.scheduler
+        left = max(0, self._total - self.count) if self._total else left
         scheduler.credits = self._record.credits if self._record else None
         wants_advice = scheduler.wants_advice()
         while wants_advice:
@@ -218,7 +229,8 @@ class Feeder(Generic[T]):
         if self._mark:
             sums = accumulate(len(parcel.inputs) for parcel in self._stored)
             count = min(count, sum(each <= _MARKS_PER_REQUEST for each in sums))
-        part, self._rest = list(self._stored)[:count], None
+        part = list(self._stored)[:count]
+        self._rest = None
         try:
             done = self.opened = await self._open(part, room.run_us)
         except Refused as refused:
@@ -241,7 +253,9 @@ class Feeder(Generic[T]):
         return [self._stored.popleft() for _ in done["tasks"]]
 
     async def _take_adopted(self) -> list[Parcel[T]]:
-        adopted, self._adopted, self._adopted_bytes = self._adopted, {}, 0
+        adopted = self._adopted
+        self._adopted = {}
+        self._adopted_bytes = 0
         await self._ask_to_hurry([task for task, items in adopted.items() if len(items) == 1])
         return [Parcel(x, sum(len(y.data) for y in x), task=task) for task, x in adopted.items()]
 
@@ -249,7 +263,8 @@ class Feeder(Generic[T]):
         total = (self._total or 0) - (len(self._record.earlier) if self._record else 0)
         if total > self.scheduler.pace.first and not (self._is_planned or self.hear):
             self._is_planned = True
-            size, count = self._stored[0].size_bytes, min(total, _PLANNED_MAX)
+            size = self._stored[0].size_bytes
+            count = min(total, _PLANNED_MAX)
             body = {**self._request, "capability": self._capability, "count": count}
             with suppress(Refused):  # opening the tasks reports the refusal
                 plan = await self.caller.ask_json("POST", _PLAN, body=body | {"input_bytes": size})
@@ -275,7 +290,8 @@ class Feeder(Generic[T]):
         self._charged += refused.type in CHARGED
         # A retry with the same idempotency key would only get the same refusal again.
         has_begun = self.position is not None and self._key is None
-        has_pack, now_s = any(len(parcel.inputs) > 1 for parcel in part), time.monotonic()
+        has_pack = any(len(parcel.inputs) > 1 for parcel in part)
+        now_s = time.monotonic()
         verdict = self.scheduler.judge(refused.type, now_s, has_pack=has_pack, has_begun=has_begun)
         if verdict == "wait":
             return self.hear(refused) if self.hear else None
@@ -305,7 +321,8 @@ class Feeder(Generic[T]):
         # If the tasks share a bonus pool, they must all be opened by one request, so the limit on a
         # request's bytes does not apply.
         is_pooled = self._request.get("options", {}).get("pool")
-        bytes_max, put = float("inf") if is_pooled else REQUEST_BYTES_MAX, self.count_put()
+        bytes_max = float("inf") if is_pooled else REQUEST_BYTES_MAX
+        put = self.count_put()
         while len(good) + len(faulty) < room.tasks and self._adopted_bytes < REQUEST_BYTES_MAX:
             if not self._again and (self._is_read or (good and time.monotonic() > until_s)):
                 break
@@ -337,7 +354,8 @@ class Feeder(Generic[T]):
         """Read the inputs of one task. An input that does not fit into the pack is queued for the
         next task."""
         inputs: list[Item[T]] = []
-        size, end = 0, self.count + room.items
+        size = 0
+        end = self.count + room.items
         named: set[tuple[bytes, int]] = set()
         for number, given in islice(self._coming, room.items):
             self.count = number + 1
@@ -351,7 +369,8 @@ class Feeder(Generic[T]):
             except (OSError, TypeError, ValueError, Refused) as fault:
                 faulty.append(Parcel([Item(number, given, b"")], fault=fault))
                 continue
-            known, size = len(named), size + len(item.data)
+            known = len(named)
+            size = size + len(item.data)
             if files := find_files(item.data):
                 named.update(file[:2] for file in files)
             if (size > PACK_BYTES_MAX or len(named) > FILES_MAX) and inputs:
@@ -402,7 +421,8 @@ class Feeder(Generic[T]):
             for task, parcel in zip(tasks, part, strict=True) if self._mark else ():
                 task["marks"] = b64encode(b"".join(x.mark for x in parcel.inputs)).decode()
         key = None if self._key is None else f"{self._key}.{part[0].inputs[0].number}"
-        (sent, body), self.undecided = self.undecided or (key or uuid.uuid4().hex, body), None
+        (sent, body) = self.undecided or (key or uuid.uuid4().hex, body)
+        self.undecided = None
         try:
             return await self.caller.ask_json(
                 "POST", "/v1/tasks", self._params, body=body, key=sent

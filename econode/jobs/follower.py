@@ -18,7 +18,8 @@ from econode.outcomes import OpenTask
 FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 STREAMS_MAX = 8
 """The most event streams that one process opens to wait for tasks; further followers poll."""
-POLL_S, POLL_S_MAX = 0.5, 5.0
+POLL_S = 0.5
+POLL_S_MAX = 5.0
 _EVENTS_S = 20
 """How long one request waits for events from several committees."""
 _streams = threading.Semaphore(STREAMS_MAX)
@@ -39,13 +40,16 @@ class Follower:
         *,
         is_whole: bool = False,
     ) -> None:
-        self._caller, self._hear, self._is_whole = caller, hear, is_whole
+        self._caller = caller
+        self._hear = hear
+        self._is_whole = is_whole
         self.tasks: dict[str, OpenTask] = {}
         self._starts: dict[str, int] = {}
         """By committee, the log position after which to read events. The key "" stands for the
         committee that the client is connected to."""
         self._due: deque[OpenTask] = deque()
-        self._events, self._began_s = self._read_events(), time.monotonic()
+        self._events = self._read_events()
+        self._began_s = time.monotonic()
 
     async def aclose(self) -> None:
         await self._events.aclose()
@@ -96,7 +100,9 @@ class Follower:
         found = await self._caller.ask_json("GET", f"/v1/tasks/{opened.task}")
         if opened.task != found["id"]:
             self.tasks[found["id"]] = self.tasks.pop(opened.task, opened)
-            opened.task, opened.is_answered, opened.refused = found["id"], False, set()
+            opened.task = found["id"]
+            opened.is_answered = False
+            opened.refused = set()
         opened.update(found)
         if opened.state in FINAL_STATES:
             self.tasks.pop(opened.task, None)
@@ -127,7 +133,9 @@ class Follower:
 
     async def _read_logs(self) -> AsyncGenerator[Any, None]:
         """Yield the events of all committees with tasks, including any added later."""
-        caller, starts, after = self._caller, self._starts, dict[str, str]()
+        caller = self._caller
+        starts = self._starts
+        after = dict[str, str]()
         if starts.keys() == {""}:
             params: dict[str, Any] = {
                 "topic": "entries" if self._is_whole else "tasks",

@@ -21,7 +21,10 @@ from econode.client.namespace import Namespace
 from econode.errors import Refused
 
 MARK_BYTES = 16
-_PATH, _NAME_CHARS, _REASON_CHARS, _REPORT_S = "/v1/jobs", 100, 500, 2.0
+_PATH = "/v1/jobs"
+_NAME_CHARS = 100
+_REASON_CHARS = 500
+_REPORT_S = 2.0
 
 
 class Placed(NamedTuple):
@@ -46,7 +49,9 @@ class Record:
     """
 
     def __init__(self, caller: Caller, tell: Callable[[str], None] = warn, **order: Any) -> None:
-        self._caller, self.tell, self.order = caller, tell, order
+        self._caller = caller
+        self.tell = tell
+        self.order = order
         self.run: str | None = uuid.uuid4().hex
         self.shown: Any = None
         self.earlier: dict[bytes, Placed] = {}
@@ -69,7 +74,8 @@ class Record:
         except Refused as refused:
             if refused.status != 404:
                 raise
-            detail, remedy = "the node runs an older release", "upgrade Econode there, and restart"
+            detail = "the node runs an older release"
+            remedy = "upgrade Econode there, and restart"
             if self.order.get("budget") is not None:
                 detail += ", which keeps no job's budget"
                 raise Refused(400, "node-too-old", detail, "", remedy) from None

@@ -121,20 +121,25 @@ def choose_room(pace: Pace, load: Load, advice: Advice | None) -> Room | None:
     slots = advice.slots
     if pace.depth is not None:
         slots = max(pace.first, int(pace.depth * (slots or _UNKNOWN_SLOTS)))
-    most, packs = _NO_BOUND if pace.ahead is None else pace.ahead, slots
+    most = _NO_BOUND if pace.ahead is None else pace.ahead
+    packs = slots
     if is_growing := pace.is_lazy and pace.ahead is None:
-        most, packs = max(AHEAD, GROWTH * load.ended), slots // _EARLY_SHARE
+        most = max(AHEAD, GROWTH * load.ended)
+        packs = slots // _EARLY_SHARE
         if advice.run_us:
             packs = min(packs, max(_EARLY_PACKS_MIN, most * advice.run_us // _EARLY_RUN_US))
     wanted = min(advice.items, load.affordable)
     if (size := min(wanted, most // max(1, packs))) < PACK_ITEMS_MIN:
-        size, count = 1, _count_singles(pace, load, advice._replace(slots=slots))
+        size = 1
+        count = _count_singles(pace, load, advice._replace(slots=slots))
     elif is_growing and size < wanted and load.tasks > packs // 2:
         return None  # wait: once the open tasks end, far larger packs may be allowed
     else:
         count = min(slots - load.tasks, (most - load.items) // size)
         count *= count >= packs // (2 if is_growing else 4)
-    return Room(max(1, count), size, advice.run_us) if count > 0 or not load.tasks else None
+    if count > 0 or not load.tasks:
+        return Room(max(1, count), size, advice.run_us)
+    return None
 
 
 def _count_singles(pace: Pace, load: Load, advice: Advice) -> int:
@@ -144,7 +149,9 @@ def _count_singles(pace: Pace, load: Load, advice: Advice) -> int:
     # inputs for packs.
     if advice.is_measuring and advice.items == 1:
         return min(most - busy, max(min(pace.first, FIRST_TASKS), advice.slots) - load.tasks)
-    return most - busy if most - busy >= most // (4 if pace.depth else 2) else 0
+    if most - busy >= most // (4 if pace.depth else 2):
+        return most - busy
+    return 0
 
 
 class Scheduler:
@@ -156,13 +163,16 @@ class Scheduler:
     """
 
     def __init__(self, pace: Pace) -> None:
-        self.pace, self.advice = pace, Advice()
+        self.pace = pace
+        self.advice = Advice()
         self.like: deque[str] = deque(maxlen=LIKE_MAX)
         self.tasks = self.others = self._items = self._bytes = self._ended = 0
         self.credits: int | None = None
         self._committees: set[str] = set()
-        self._item_cost, self._advised_s = 1.0, inf
-        self._absent_s, self.paused_s = inf, -inf
+        self._item_cost = 1.0
+        self._advised_s = inf
+        self._absent_s = inf
+        self.paused_s = -inf
 
     def share(self, pace: Pace, open_tasks: int) -> None:
         """Set the pace, for one of several jobs that together have `open_tasks` tasks open."""
@@ -217,7 +227,8 @@ class Scheduler:
             self.like.append(task)
 
     def end_absence(self) -> None:
-        self._absent_s, self.paused_s = inf, -inf
+        self._absent_s = inf
+        self.paused_s = -inf
 
     def judge(
         self, refusal: str, now_s: float, *, has_pack: bool, has_begun: bool
@@ -235,4 +246,8 @@ class Scheduler:
                 return "wait"
         if has_pack and refusal in TOO_MUCH:
             return "split"
-        return "wait" if refusal == MUST_WAIT else "skip" if refusal == "too-dear" else "stop"
+        if refusal == MUST_WAIT:
+            return "wait"
+        if refusal == "too-dear":
+            return "skip"
+        return "stop"

@@ -63,7 +63,8 @@ def rename_parameters(target: str, /, **renamed: str) -> None:
 
     def make(owner: Any, name: str) -> Function:
         today = getattr(owner, name)
-        signature, back = _read_signature(today), {now: old for old, now in renamed.items()}
+        signature = _read_signature(today)
+        back = {now: old for old, now in renamed.items()}
         former = [x.replace(name=back.get(x.name, x.name)) for x in signature.parameters.values()]
 
         def translate(*args: Any, **kwargs: Any) -> Any:
@@ -100,7 +101,9 @@ def reorder_parameters(target: str, order: str, when: Function | None = None) ->
         added = {x: None for x in now.keys() - names if now[x].default is now[x].empty}
 
         def is_former(args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
-            return bool(when(args, kwargs)) if when else shared < len(args) <= len(names)
+            if when:
+                return bool(when(args, kwargs))
+            return shared < len(args) <= len(names)
 
         def translate(*args: Any, **kwargs: Any) -> Any:
             return today(**added, **dict(zip(names, args, strict=False)), **kwargs)
@@ -158,7 +161,8 @@ class _Renamed:
     """A descriptor that forwards to the attribute's new name."""
 
     def __init__(self, target: str, now: str) -> None:
-        self._message, self._now = f"{_spell(target)} is now {now}", now
+        self._message = f"{_spell(target)} is now {now}"
+        self._now = now
 
     def __get__(self, instance: object, owner: type) -> Any:
         if instance is None and not callable(getattr(owner, self._now, None)):
@@ -211,8 +215,10 @@ def _describe(wrapper: Any, today: Function, former: "Signature") -> Function:
     for name in ("cache_clear", "cache_info"):
         if hasattr(today, name):
             setattr(wrapper, name, getattr(today, name))
-    signature, old = _read_signature(today), former.parameters
-    merged, is_optional = [], False
+    signature = _read_signature(today)
+    old = former.parameters
+    merged = []
+    is_optional = False
     for each in signature.parameters.values():
         is_many = each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD)
         is_optional = is_optional or not (is_many or each.name in old)

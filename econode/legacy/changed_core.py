@@ -76,7 +76,8 @@ def _check_terms(today: Function, rules: Any, terms: Any, duration_ms: int) -> N
 
 @former_method("protocols.economy.books:Books.start_operation", "Books.owe")
 def _start_operation(self: Any, signer: bytes) -> None:
-    move, common = load("crdt.facts:Move"), load("crdt.facts:COMMON")
+    move = load("crdt.facts:Move")
+    common = load("crdt.facts:COMMON")
     fee = self.parameters.operation_fee
     self.owe(move(signer, "free", common, "treasury", fee) if fee else None)
 

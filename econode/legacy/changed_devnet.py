@@ -45,7 +45,8 @@ def _make_genesis(
 def _draw_rules(_today: Function, rng: Any) -> Any:
     """Draw a simulation's random parameters as earlier releases did, so that an old seed still
     gives the same parameters."""
-    parameters, dice = load("protocols.genesis:Parameters"), rng.randrange(4)
+    parameters = load("protocols.genesis:Parameters")
+    dice = rng.randrange(4)
     if dice == 0:
         return parameters(
             halt_awards_min=4, halt_after_ms=1_000, halt_ms=20_000, price_interval_ms=5_000

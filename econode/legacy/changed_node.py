@@ -258,7 +258,10 @@ class _Requests:
     separate callbacks that they used to take."""
 
     def __init__(self, get: Any, post: Any, decode: Any, get_list: Any = None) -> None:
-        self._get, self._post, self._decode, self._get_list = get, post, decode, get_list
+        self._get = get
+        self._post = post
+        self._decode = decode
+        self._get_list = get_list
 
     def call(self, *args: Any, **params: Any) -> Any:
         return load("node.client.http:HttpClient.call")(self, *args, **params)
@@ -292,10 +295,12 @@ def _market(today: Function, self: Any, get: Any, get_list: Any, post: Any, deco
 
 @former_call("node.opener:Opener.__init__")
 def _opener(today: Function, self: Any, node: Any) -> None:
-    own, follow = node._opener, node.follow
+    own = node._opener
+    follow = node.follow
     today(self, node, own._hire, node.services.listeners, own._docket)
     # The node must keep using its own opener's services.
-    self.staff, node.follow = own.staff, follow
+    self.staff = own.staff
+    node.follow = follow
 
 
 @former_call("node.api.contract:Contract.__init__")

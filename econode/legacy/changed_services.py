@@ -36,7 +36,9 @@ VARIABLE_METHODS = {
 
 def _get_committee_service(name: str, self: Any, committee: str) -> Any:
     found = self.at(committee)
-    return get_service(found, name, _API_CLASSES) if name in _API_CLASSES else getattr(found, name)
+    if name in _API_CLASSES:
+        return get_service(found, name, _API_CLASSES)
+    return getattr(found, name)
 
 
 def _find_variable_method(name: str, self: Any) -> Any:
@@ -123,7 +125,8 @@ def _make_specs(
     """Build tasks' specifications synchronously, as the former function did. The current function
     is a coroutine because it may look up missing terms; former callers pass all terms."""
     options = options or load("node.schemas.task_options:PLAIN")
-    store, specs = place.node.blobs.store.store, []
+    store = place.node.blobs.store.store
+    specs = []
     for task in tasks:
         find = load("econode.legacy.gone:find_capability")
         id_, verification = find(place, task.capability, options.verification)
@@ -147,7 +150,8 @@ def _tasks(today: Function, self: Any, state: str | None, limit: int, cursor: st
 
 @former_call(f"{COMMITTEE}.__init__")
 def _committee(today: Function, self: Any, place: Any) -> None:
-    node, make_proofs = place.node, load("node.services.proofs:ProofService")
+    node = place.node
+    make_proofs = load("node.services.proofs:ProofService")
     proofs = make_proofs(node.home.ledger_path, node.genesis, lambda _: self.news.settle())
     today(self, place, node.staff[place.id], get_service(node, "funder"), proofs)
 

@@ -44,7 +44,8 @@ _VERSION = re.compile(
     r"(\+[a-z0-9]+(\.[a-z0-9]+)*)?"
 )
 _HASH = re.compile(r"[0-9a-f]{64}")
-_PYTHON, _MACHINE = re.compile(r"3\.[0-9]{1,2}"), re.compile(r"[a-z0-9_]{1,16}")
+_PYTHON = re.compile(r"3\.[0-9]{1,2}")
+_MACHINE = re.compile(r"[a-z0-9_]{1,16}")
 _HASH_OPTION = re.compile(r"\s+--hash[= ]\s*sha256:([0-9a-f]{64})(?!\S)")
 _INCLUDE = re.compile(r"(?:-r\s*|--requirement[=\s]\s*)(.+)")
 _ARCHIVES = (".whl", ".zip", ".tar", ".gz", ".tgz", ".bz2", ".xz", ".egg", ".txt", ".toml")
@@ -318,7 +319,8 @@ def _read_hash(wheel: dict[str, Any], folder: str) -> str:
 
 
 def _make_package(entry: dict[str, Any], wanted: list[tuple[str, str, tuple[str, ...]]]) -> Package:
-    name, hashes = entry["name"], set(filter(None, entry["wheels"]))
+    name = entry["name"]
+    hashes = set(filter(None, entry["wheels"]))
     if given := {each for other, _, listed in wanted if other == name for each in listed}:
         hashes &= given
     if not hashes:
@@ -374,7 +376,8 @@ def _read_file(path: Path, seen: set[str]) -> Iterator[str]:
     if os.path.realpath(path) in seen:
         return
     seen.add(os.path.realpath(path))
-    begun, first = "", 0
+    begun = ""
+    first = 0
     for number, line in enumerate([*lines, ""], 1):
         first = first if begun else number
         text = begun + re.sub(r"(^|\s)#.*", "", line).rstrip()

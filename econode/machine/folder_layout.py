@@ -115,7 +115,8 @@ class Layout:
                         self._make(name, folder)
 
     def _is_intact(self, name: str, folder: int) -> bool:
-        laid, wanted = self._laid.get(name), self.wanted
+        laid = self._laid.get(name)
+        wanted = self.wanted
         if laid is None or laid.entry != wanted.listing.get(name):
             return False
         if laid.entry == FOLDER:

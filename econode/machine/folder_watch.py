@@ -13,9 +13,12 @@ from collections.abc import Iterator
 CHANGES = 0x2 | 0x4 | 0x40 | 0x80 | 0x100 | 0x200
 """The events of modifying an entry or its attributes, and of moving, creating or deleting it."""
 OPENS = 0x20
-_OVERFLOW, _ONLY_FOLDER, _IS_FOLDER = 0x4000, 0x1000000, 0x40000000
+_OVERFLOW = 0x4000
+_ONLY_FOLDER = 0x1000000
+_IS_FOLDER = 0x40000000
 _EVENT = struct.Struct("iIII")
-_READ_BYTES, _READS_MAX = 1 << 16, 128
+_READ_BYTES = 1 << 16
+_READS_MAX = 128
 
 
 class Overflow(Exception):

@@ -77,7 +77,8 @@ def make_command(
     command += ["--only-binary=:all:", "--no-sources", f"--python={executable}"]
     command += [f"--python-version={python}"]
     command += ["--python-platform={}-manylinux_{}_{}".format(machine, *GLIBC_MIN)]
-    environment, pip = make_environment(), _read_pip_settings()
+    environment = make_environment()
+    pip = _read_pip_settings()
     if not _has_own_index():
         environment.setdefault("UV_INDEX_STRATEGY", "unsafe-best-match")  # as pip chooses
         for key in _FROM_PIP.keys() & pip.keys():

@@ -160,7 +160,8 @@ class Executor(concurrent.futures.Executor):
         name: str | None = None,
         outputs: Sequence[str | os.PathLike[str]] | str | os.PathLike[str] = (),
     ) -> None:
-        self._pid, terms = os.getpid(), setup.make_terms(checks, sealed)
+        self._pid = os.getpid()
+        terms = setup.make_terms(checks, sealed)
         terms |= {"tolerance": tolerance, "seconds": seconds, "needs": needs or {}, "avoid": avoid}
         packages, local = setup.read_workers(packages, max_workers, local)
         pool = setup.read_pool(mp_context, initializer, initargs, max_tasks_per_child)
@@ -180,7 +181,8 @@ class Executor(concurrent.futures.Executor):
             self._scratch = Path(tempfile.mkdtemp(prefix="econode-pool-"))
             self._cleanup = stack.pop_all()
         store = Store(partial(client.files.put, sealed=sealed), self._scratch)
-        seeks_files, is_checked = cache or bool(self._rules.roots), checks != "none"
+        seeks_files = cache or bool(self._rules.roots)
+        is_checked = checks != "none"
         options = Options(requirements, sorted(env), bool(trust), is_checked, seeks_files, pool)
         options = options._replace(
             machine=self._market.machine, has_cache=cache, names_folder=self._takes_files
@@ -249,12 +251,15 @@ class Executor(concurrent.futures.Executor):
         self._network = Network(caller, *parts, self._traffic if is_shown else None)
 
     def _start(self, count: int, tolerance: float) -> None:
-        listen, process = self._endings.speaker.repeat, self._pool.start_process
+        listen = self._endings.speaker.repeat
+        process = self._pool.start_process
         calls_max = self._pool.options.calls_max
         workers = [OwnWorker(self._scratch, listen, process, calls_max) for _ in range(count)]
         self._runs = OwnRuns(workers, self._endings, self._direct.supply, tolerance)
-        self._max_workers, self._is_stopped = _DASK_TASKS, False
-        self._has_ended, self._ended_s = threading.Event(), 0.0
+        self._max_workers = _DASK_TASKS
+        self._is_stopped = False
+        self._has_ended = threading.Event()
+        self._ended_s = 0.0
         self._buying = threading.Thread(target=self._buy, name="econode-buyer", daemon=True)
         # Wait on an event rather than `join`: after Ctrl-C, `join` marks its thread as ended.
         self._has_closed = threading.Event()
@@ -440,7 +445,8 @@ class Executor(concurrent.futures.Executor):
                 self._endings.fail(call, concurrent.futures.CancelledError())
 
     def _bind_batches(self, name: str, seen: Seen) -> Callable[[Any], Future[Any]]:
-        make_call, own = self._programs.bind(travelling.run_batch, seen), dict[Program, Program]()
+        make_call = self._programs.bind(travelling.run_batch, seen)
+        own = dict[Program, Program]()
 
         def submit(batch: Any) -> Future[Any]:
             self._check_open()

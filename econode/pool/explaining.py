@@ -6,8 +6,10 @@ from econode.pool.results.notes import clean
 from econode.pool.scheduling.scheduler import Scheduler
 
 WORTH_TELLING_SECONDS = 30.0
-_IDLE_SHARE, _LISTED_SHARE = 0.5, 0.02
-_LINES, _REASON_CHARS = 15, 300
+_IDLE_SHARE = 0.5
+_LISTED_SHARE = 0.02
+_LINES = 15
+_REASON_CHARS = 300
 
 
 def list_notes(scheduler: Scheduler) -> list[str]:

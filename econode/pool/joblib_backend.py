@@ -38,7 +38,11 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         if n_jobs == 0:
             raise ValueError("expected a number of jobs other than 0")
-        return 1 if n_jobs is None else max(1, self._workers + 1 + n_jobs) if n_jobs < 0 else n_jobs
+        if n_jobs is None:
+            return 1
+        if n_jobs < 0:
+            return max(1, self._workers + 1 + n_jobs)
+        return n_jobs
 
     def configure(self, n_jobs: int = 1, parallel: Any = None, **_: Any) -> int:
         if n_jobs == -1 and str(parallel.pre_dispatch).replace(" ", "") == "2*n_jobs":

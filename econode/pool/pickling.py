@@ -40,14 +40,18 @@ LARGE_BYTES = 64 << 10
 """Arrays, tables and pickles of at least this size are sent as separate files."""
 _LARGE_MAX = FILES_MAX // 2
 """The most large arguments of one call that each become a file."""
-_MAPPED_BYTES, _ALIGNMENT = 1 << 20, 64
+_MAPPED_BYTES = 1 << 20
+_ALIGNMENT = 64
 _SETS = (pickle.EMPTY_SET + pickle.MEMOIZE, pickle.FROZENSET + pickle.MEMOIZE)
 _LOCKS = {type(threading.Lock()): False, type(threading.RLock()): True}
 _CACHED = type(functools.cache(int))
 _PLAIN = frozenset({type(None), bool, int, float, complex, str, bytes})
 _SINGLETONS = (
-    *(("os", "environ"), ("sys", "stdout"), ("sys", "stderr")),
-    *(("random", "_inst"), ("numpy.random.mtrand", "_rand")),
+    ("os", "environ"),
+    ("sys", "stdout"),
+    ("sys", "stderr"),
+    ("random", "_inst"),
+    ("numpy.random.mtrand", "_rand"),
 )
 """Objects that are pickled by reference, since each process has its own.
 
@@ -153,7 +157,8 @@ class Packer:
         self._store = store
         self.secrets = Secrets({})
         self._own: dict[str, bool] = {}
-        self._modules_known, self._holders = 0, list[str]()
+        self._modules_known = 0
+        self._holders = list[str]()
 
     def pack(self, value: Any, seen: Seen, *, is_inherited: bool = False) -> Pickled:
         """Pickle a value. Its large parts, or a large pickle as a whole, become shared files.
@@ -197,7 +202,9 @@ class Packer:
 
     def share_pickle(self, pickled: Pickled, *buffers: memoryview) -> Shared:
         parts: list[bytes | memoryview] = [pickled.data]
-        spans, end, pickled.data = [], len(pickled.data), b""
+        spans = []
+        end = len(pickled.data)
+        pickled.data = b""
         for buffer in buffers:
             gap = -end % _ALIGNMENT
             spans.append((end + gap, end := end + gap + len(buffer)))
@@ -223,7 +230,9 @@ class Packer:
 
         picklers = self._list_picklers()
         for kind in picklers[-1:] if stand_ins else picklers:
-            stream, pickled, found = io.BytesIO(), Pickled(), list[memoryview]()
+            stream = io.BytesIO()
+            pickled = Pickled()
+            found = list[memoryview]()
             pickler = kind(stream, pickled, self, seen, is_inline)
             if is_inherited:
                 pickler.inherited.append(value)
@@ -255,7 +264,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         self, stream: io.BytesIO, notes: Pickled, packer: Packer, seen: Seen | None, is_inline: Any
     ) -> None:
         super().__init__(stream, 5, is_inline)
-        self._notes, self._packer, self._seen = notes, packer, seen
+        self._notes = notes
+        self._packer = packer
+        self._seen = seen
         self._stand_ins: dict[int, tuple[Any, Any]] = {}
         self._varied: set[int] = set()
         self.inherited: list[Any] = []
@@ -264,7 +275,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         self._is_for_joblib = False
         self.replaced: dict[int, Shared] = {}
 
-    def reducer_override(self, value: Any) -> Any:
+    def reducer_override(self, value: Any) -> Any:  # noqa: C901 (one branch for each type)
         notes = self._notes
         if isinstance(value, Shared):
             return self._refer(value)
@@ -349,7 +360,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             self._notes.named.add((module, qualname.partition(".")[0]))
 
     def _reduce_definition(self, value: Any) -> Any:
-        module, notes = value.__module__ or "builtins", self._notes
+        module = value.__module__ or "builtins"
+        notes = self._notes
         notes.has_generators |= value is seeds.vary
         home = (
             getattr(value, "__globals__", {}).get("__name__") if type(value) is FunctionType else ""
@@ -387,7 +399,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             function
         )
         self.inherited.append(state)
-        held, names = function.__globals__, sources.list_names(code)
+        held = function.__globals__
+        names = sources.list_names(code)
         is_real = getattr(sys.modules.get(home), "__dict__", None) is held
         self._notes.codes[code] = home if is_real else ""
         self._stand_in_defaults(slots)
@@ -529,7 +542,8 @@ def _is_read_only_array(value: Any) -> bool:
 
 
 def _is_large(value: Any) -> bool:
-    numpy, pandas = sys.modules.get("numpy"), sys.modules.get("pandas")
+    numpy = sys.modules.get("numpy")
+    pandas = sys.modules.get("pandas")
     if numpy and isinstance(value, numpy.ndarray):
         return bool(value.nbytes >= LARGE_BYTES)
     is_table = pandas and isinstance(value, pandas.DataFrame | pandas.Series)
@@ -574,4 +588,6 @@ def _outline(part: Any) -> Any:
         return [*map(_outline, part)]
     if type(part) is int:
         return hex(part)
-    return part if type(part) in (str, bytes, float, bool) else type(part).__name__
+    if type(part) in (str, bytes, float, bool):
+        return part
+    return type(part).__name__

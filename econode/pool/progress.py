@@ -71,8 +71,11 @@ class Progress:
         """Bound once, since each object of a waiting call adds work for the garbage collector."""
         self._changed = threading.Condition()
         self._submitted = self._ended = self._failed = self._cancelled = 0
-        self._counts, self._reason = {"done": 0, "failed": 0}, ""
-        self._began_s, self._ended_before, self._width = 0.0, 0, 0
+        self._counts = {"done": 0, "failed": 0}
+        self._reason = ""
+        self._began_s = 0.0
+        self._ended_before = 0
+        self._width = 0
 
     def count(self) -> dict[str, Any]:
         return {**self._counts, "total": self._submitted, "reason": self._reason}
@@ -129,9 +132,11 @@ class Progress:
 
     def _write(self, end: str) -> None:
         assert self._describe is not None
-        done, total = self._ended - self._ended_before, self._submitted - self._ended_before
+        done = self._ended - self._ended_before
+        total = self._submitted - self._ended_before
         done, left = done - self._cancelled, total - done
-        seconds, filled = time.monotonic() - self._began_s, _BAR_CHARS * done // total
+        seconds = time.monotonic() - self._began_s
+        filled = _BAR_CHARS * done // total
         parts = [f"[{'#' * filled:<{_BAR_CHARS}}] {done}/{total}", f"{seconds:.0f} s"]
         if done and left:
             parts.append(f"about {seconds * left / done:.0f} s left")

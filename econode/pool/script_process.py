@@ -95,7 +95,9 @@ def _execute(source: str, name: str, main: ModuleType) -> int:
         try:
             sys.excepthook(type(error), error, frames)
         except SystemExit as ended:
-            return ended.code & 0xFF if isinstance(ended.code, int) else int(ended.code is not None)
+            if isinstance(ended.code, int):
+                return ended.code & 0xFF
+            return int(ended.code is not None)
         except Exception:  # the hook is the script's code, too
             traceback.print_exc()
         return 130 if isinstance(error, KeyboardInterrupt) else 1

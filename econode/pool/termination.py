@@ -17,7 +17,10 @@ from contextlib import contextmanager, suppress
 
 _SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 _MASKED = (*_SIGNALS, signal.SIGINT)
-_STOP_SECONDS, _CLOSE_SECONDS, _AGAIN_SECONDS, _ATTEMPTS = 0.5, 5.0, 0.005, 8
+_STOP_SECONDS = 0.5
+_CLOSE_SECONDS = 5.0
+_AGAIN_SECONDS = 0.005
+_ATTEMPTS = 8
 
 _open: dict[Callable[[], None], Callable[[], None]] = {}
 """For each open Executor: the function that stops it, and the one that waits for its calls."""

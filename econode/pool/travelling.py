@@ -52,9 +52,12 @@ def run_script(
     Returns the script's exit code, its standard output, its standard error, and the files that it
     wrote. Python's shutdown is imitated, so the process can run nothing afterwards.
     """
-    folder, spool, name = Path.cwd(), Path(tempfile.mkdtemp()), Path(argv[0]).name
+    folder = Path.cwd()
+    spool = Path(tempfile.mkdtemp())
+    name = Path(argv[0]).name
     (spool / "script").write_bytes(source.encode())
-    files, sys.argv = {name: spool / "script", **files}, argv
+    files = {name: spool / "script", **files}
+    sys.argv = argv
     for each, path in files.items():
         shutil.copyfile(path, each)  # the sandbox allows no links
     SURROUNDINGS.notes.clear()
@@ -81,7 +84,9 @@ def _read_stream(path: Path, folder: Path) -> bytes:
     """
     data = path.read_bytes()
     try:
-        return data if b"\0" in data else data.decode().replace(str(folder), ".").encode()
+        if b"\0" in data:
+            return data
+        return data.decode().replace(str(folder), ".").encode()
     except UnicodeError:
         return data
 

@@ -34,11 +34,13 @@ class Carried(NamedTuple):
         """Extract the archive, and use its files instead of an earlier job's."""
         if MODULES.mirror and (site := f"{os.path.dirname(MODULES.mirror)}/{SITE}") in sys.path:
             sys.path.remove(site)
-        MODULES.mirror, MODULES.mirrored = "", self.folders
+        MODULES.mirror = ""
+        MODULES.mirrored = self.folders
         if self.archive:
             folder = os.path.realpath(tempfile.mkdtemp())
             with zipfile.ZipFile(io.BytesIO(self.archive)) as archive:
                 archive.extractall(folder)
             sys.path.append(f"{folder}/{SITE}")
             MODULES.mirror = f"{folder}/{OWN}"
-        SURROUNDINGS.mirror, SURROUNDINGS.carried = MODULES.mirror, self.folders
+        SURROUNDINGS.mirror = MODULES.mirror
+        SURROUNDINGS.carried = self.folders

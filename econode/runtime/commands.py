@@ -11,7 +11,8 @@ import re
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-_WORDS_MAX, _WORD_CHARS_MAX = 256, 1_024
+_WORDS_MAX = 256
+_WORD_CHARS_MAX = 1_024
 _SHELLS = ("sh", "bash", "dash", "zsh")
 _SHELL_WORD = re.compile(r"""'([^']*)'|"([^"]*)"|([^\s|;&()<>`'"]+)""")
 _VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)")

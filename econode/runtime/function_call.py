@@ -37,12 +37,17 @@ ACCEPTED_CAPABILITY = "native-accepted"
 seller."""
 TOLERANCE = 1e-9
 """The default relative difference that is allowed between the floats of two runs of a call."""
-RETURNED, RAISED, PICKLED, MISSING = "returned", "raised", "pickled", "missing"
+RETURNED = "returned"
+RAISED = "raised"
+PICKLED = "pickled"
+MISSING = "missing"
 SUSPENDED = "suspended"
 SHARED_FOLDER = ".shared"
 TEXT_CHARS_MAX = 20_000
 NO_GPUS = "the sandbox of native functions has no GPUs"
-OPEN_FILES, THREADS, DISK_SPACE = "open files", "threads", "disk space"
+OPEN_FILES = "open files"
+THREADS = "threads"
+DISK_SPACE = "disk space"
 _SHORTAGES = {
     **dict.fromkeys((errno.EMFILE, errno.ENFILE), OPEN_FILES),
     **dict.fromkeys((errno.ENOSPC, errno.EDQUOT, errno.EFBIG), DISK_SPACE),
@@ -90,7 +95,8 @@ class Attachments:
     """
 
     def __init__(self, is_written: Callable[[str], bool] = lambda _: True) -> None:
-        self.folder, self._is_written = Path.cwd(), is_written
+        self.folder = Path.cwd()
+        self._is_written = is_written
         self.files: list[Path] = []
         """The files' paths, relative to the working folder."""
         self.absolute: list[bool] = []
@@ -125,7 +131,8 @@ class Attachments:
             )
 
     def clear(self) -> None:
-        self.files, self.absolute = [], []
+        self.files = []
+        self.absolute = []
 
 
 class Function:
@@ -149,7 +156,8 @@ class Function:
             if isinstance(function, Runner):
                 self._runner = function
                 return function.run(arguments)
-            attach, (positional, keywords) = Attachments(), pickle.loads(arguments)
+            attach = Attachments()
+            (positional, keywords) = pickle.loads(arguments)
             return values.encode(
                 (RETURNED, function(*positional, **keywords)), attach
             ), attach.files
@@ -172,7 +180,8 @@ def describe_failure(error: BaseException) -> tuple[Any, ...]:
     the machine ran out of a resource.
     """
     raise_shortage(error)
-    kind, frames = type(error), error.__traceback__
+    kind = type(error)
+    frames = error.__traceback__
     lines = traceback.format_exception(kind, error, frames and frames.tb_next)
     texts = _tell(error)[:TEXT_CHARS_MAX], "".join(lines)[-TEXT_CHARS_MAX:]
     base = next(each.__name__ for each in kind.__mro__ if each.__module__ == "builtins")

@@ -94,10 +94,13 @@ class Job(Runner):
 
     def run(self, arguments: bytes) -> tuple[bytes, list[Path]]:
         seed, SEEDS.number, function, settings, given = pickle.loads(arguments)
-        function, given = function or self.function, Parcel(*given)
+        function = function or self.function
+        given = Parcel(*given)
         variables = (*function.variables, *given.variables)
-        settings, classes = settings or self.settings, {*function.classes, *given.classes}
-        folder, notes = WorkingFolder(), dict[str, Any]()
+        settings = settings or self.settings
+        classes = {*function.classes, *given.classes}
+        folder = WorkingFolder()
+        notes = dict[str, Any]()
         attach = Attachments(folder.is_written)
         with OUTPUT.collect():
             lasting = self._begin(settings, variables)
@@ -140,7 +143,8 @@ class Job(Runner):
         if self is not _PROCESS.job:
             self.carried.unpack()
         if self is not _PROCESS.job or _PROCESS.calls == self.calls_max:
-            _PROCESS.job, _PROCESS.calls = self, 0
+            _PROCESS.job = self
+            _PROCESS.calls = 0
             SURROUNDINGS.notes.clear()
             MODULES.forget()
             _PROCESS.script = None

@@ -31,7 +31,9 @@ _STREAMS = ("stdout", "stderr")
 
 class _Stream(io.RawIOBase):
     def __init__(self, output: "Output", name: str, descriptor: int) -> None:
-        self._output, self.name, self._descriptor = output, name, descriptor
+        self._output = output
+        self.name = name
+        self._descriptor = descriptor
 
     def writable(self) -> bool:
         return True
@@ -63,7 +65,8 @@ class Output(logging.Handler):
         self.wait_until_shown: Callable[[], None] = lambda: None
         """Blocks until the events passed to `listen` have appeared on the program's terminal."""
         self.events: list[Event] = []
-        self.is_muted, self._left = True, 0
+        self.is_muted = True
+        self._left = 0
         self._streams: dict[str, io.TextIOWrapper] = {}
         self._captures: dict[str, tuple[IO[bytes], int]] = {}
         """By stream: the file that captures subprocesses' output, and how much of it was read."""
@@ -98,7 +101,8 @@ class Output(logging.Handler):
         Nothing is kept until `unmute`, since the buyer has already seen what its modules print on
         import.
         """
-        self.events, self._left = [], OUTPUT_BYTES_MAX
+        self.events = []
+        self._left = OUTPUT_BYTES_MAX
         self.replace_streams()
         try:
             yield
@@ -147,7 +151,8 @@ class Output(logging.Handler):
             # Remove handlers that the buyer's modules added on import. The buyer's program has
             # those handlers too, and runs them when it replays the records.
             if logger is not logging.root and not keeps_handlers:
-                logger.handlers, logger.propagate = [], True
+                logger.handlers = []
+                logger.propagate = True
 
     @contextmanager
     def unmute(self) -> Iterator[None]:

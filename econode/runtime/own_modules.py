@@ -62,7 +62,9 @@ def step(holder: Any, name: str | int) -> Any:
         return holder[name]
     if isinstance(name, int):
         return holder.__closure__[name].cell_contents
-    return vars(holder)[name] if isinstance(holder, type) else getattr(holder, name)
+    if isinstance(holder, type):
+        return vars(holder)[name]
+    return getattr(holder, name)
 
 
 def read(*place: Any) -> Any:
@@ -248,7 +250,8 @@ def find_value(place: Place) -> Any:
 
 
 def write_value(place: Place, value: Any) -> None:
-    holder, name = read(*place[:-1]), place[-1]
+    holder = read(*place[:-1])
+    name = place[-1]
     if type(holder) is tuple:
         write_value(place[:-1], (*holder[:name], value, *holder[name + 1 :]))
     elif type(holder) is dict:

@@ -59,7 +59,9 @@ class ScriptState:
     def _make_cached(self, make: Callable[..., Any], function: Any, parameters: Any) -> Any:
         cached = make(function, parameters)
         key = function, repr(parameters)
-        return self._caches.setdefault(key, cached) if self._is_kept(function) else cached
+        if self._is_kept(function):
+            return self._caches.setdefault(key, cached)
+        return cached
 
     def _is_kept(self, value: Any) -> bool:
         return type(value) is FunctionType and self._functions.get(value.__code__) is value
@@ -84,7 +86,9 @@ class ScriptState:
         class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             def reducer_override(self, part: Any) -> Any:
                 found = outline(part)
-                return super().reducer_override(part) if found is None else (object, (), found)
+                if found is None:
+                    return super().reducer_override(part)
+                return (object, (), found)
 
         digest = hashlib.sha256()
         try:
@@ -137,7 +141,9 @@ class _Arrival:
     ) -> FunctionType:
         function = make(code, held, *more)
         is_named = "<" not in code.co_qualname and _is_of_script(held)
-        return self._functions.setdefault(code, function) if is_named else function
+        if is_named:
+            return self._functions.setdefault(code, function)
+        return function
 
     def _fill_function(self, fill: Callable[..., None], function: FunctionType, state: Any) -> None:
         attributes, slots = state

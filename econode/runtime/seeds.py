@@ -33,7 +33,8 @@ class Seeds:
     """
 
     def __init__(self) -> None:
-        self.number, self._seed = 0, b""
+        self.number = 0
+        self._seed = b""
         self._draws = Counter[str]()
         self._next: list[float] = []
         self.is_seeded_by_initializer = False

@@ -31,7 +31,10 @@ from econode.runtime.output import OUTPUT
 from econode.runtime.sandbox import SANDBOX
 
 NOTES_MAX = 64
-VARIABLE, READ, LISTED, WRITE = "variable", "read", "listed", "write"
+VARIABLE = "variable"
+READ = "read"
+LISTED = "listed"
+WRITE = "write"
 PROGRAM, FAILED, FOLDER, OTHER = "program", "failed", "folder", "other"
 """The kinds of notes. Three occur in a sandbox only: `PROGRAM` is a program that the sandbox lacks,
 `FAILED` a program that failed there, and `FOLDER` a missing output folder that the sandbox has
@@ -60,7 +63,10 @@ _USUAL_EXIT_CODES = (0, 1)
 """Exit codes that do not count as failures: grep, diff and test exit with 1 to say "no"."""
 
 _ROOT = os.path.dirname(os.path.dirname(__file__)) + "/"
-_stat, _access, _which, _system = os.stat, os.access, shutil.which, os.system
+_stat = os.stat
+_access = os.access
+_which = shutil.which
+_system = os.system
 
 
 class Home(NamedTuple):
@@ -118,7 +124,10 @@ class Surroundings:
             self._packages = () if home else tuple(f"{each}/" for each in sys.path if each)
         self._own, self._home, self._began_ns = own, home, time.time_ns()
         self.notes = dict.fromkeys(list(self.notes)[: NOTES_MAX // 2])
-        self.touched, self.wrote, self._written, self._absent = set(), set(), set(), set()
+        self.touched = set()
+        self.wrote = set()
+        self._written = set()
+        self._absent = set()
         self.created = set()
         self._folder = folder = os.path.join(os.getcwd(), "")
         try:
@@ -217,7 +226,8 @@ class Surroundings:
             self._look(self._on_exit, command, status >> 8 if status % 256 == 0 else -1)
             return status
 
-        popen._handle_exitstatus, os.system = handle_and_look, system
+        popen._handle_exitstatus = handle_and_look
+        os.system = system
 
     def _wrap(self, function: Callable[..., Any], look: Callable[..., None]) -> Any:
         @wraps(function)
@@ -289,7 +299,8 @@ class Surroundings:
             OUTPUT.capture_programs()
         else:
             OUTPUT.wait_until_shown()
-        named, folder = read_command(arguments), os.fsdecode(folder or "")
+        named = read_command(arguments)
+        folder = os.fsdecode(folder or "")
         for name in named.programs:
             self._on_program(name)
         for name in named.variables:
@@ -371,7 +382,8 @@ class Surroundings:
     def _on_path(self, given: Any, kind: str) -> None:
         if not isinstance(given, str | bytes | os.PathLike) or "\0" in (text := os.fsdecode(given)):
             return
-        path, home = os.path.abspath(text), self._home
+        path = os.path.abspath(text)
+        home = self._home
         if kind == WRITE and self.protected and os.path.realpath(path) in self.protected:
             raise PermissionError(errno.EACCES, "a shared file is read-only", text)
         skipped = (self._folder + SHARED_FOLDER, *_SYSTEM, *self._packages, _ROOT)
@@ -433,7 +445,8 @@ class Surroundings:
 
     def _on_sandbox_path(self, path: str, kind: str) -> None:
         """Note a path that the call misses in the sandbox, and that the buyer's folder may have."""
-        name, above = os.path.relpath(path, self._folder), os.path.dirname(path)
+        name = os.path.relpath(path, self._folder)
+        above = os.path.dirname(path)
         if kind == LISTED or (kind == READ and not os.path.lexists(path)):
             self._note(kind, name)
         elif kind == WRITE and name.startswith("../"):
@@ -445,7 +458,8 @@ class Surroundings:
 
     def _on_home_path(self, home: Home, path: str, kind: str) -> None:
         """Note a path that the call uses in the buyer's folder, and that a seller would lack."""
-        name, exists = os.path.relpath(path, self._folder), os.path.lexists(path)
+        name = os.path.relpath(path, self._folder)
+        exists = os.path.lexists(path)
         is_new = path in self._written or (os.path.isfile(path) and self.has_written(path))
         if kind == WRITE:
             self._written.add(path)

@@ -114,9 +114,12 @@ class WorkingFolder:
         attached to the result instead. If an entry cannot be attached either, its content is None,
         and no further entries are read.
         """
-        found, room, returned = dict[str, bytes | None](), LEFT_BYTES_MAX, set(attach.files)
+        found = dict[str, bytes | None]()
+        room = LEFT_BYTES_MAX
+        returned = set(attach.files)
         for name in (each for each in written if Path(each) not in returned):
-            path, is_folder = self.path / name, name.endswith("/")
+            path = self.path / name
+            is_folder = name.endswith("/")
             size = 0 if is_folder else path.stat().st_size
             if size <= room and len(found) < LEFT_FILES_MAX:
                 room -= size

@@ -21,7 +21,8 @@ from queue import SimpleQueue
 from econode.selling.calling import DETAIL_CHARS_MAX, RunFailed
 from econode.selling.runs import Control
 
-PATH, PROTOCOL = "/calls", "econode-calls"
+PATH = "/calls"
+PROTOCOL = "econode-calls"
 LENGTH_BYTES = 4
 CALL = "call"
 """Used instead of a task's id in the report on a direct call."""
@@ -46,7 +47,8 @@ class Line:
     def __init__(
         self, connection: socket.socket, answer: Callable[[bytes, Control], bytes | RunFailed]
     ) -> None:
-        self._connection, self._answer = connection, answer
+        self._connection = connection
+        self._answer = answer
         self._calls: SimpleQueue[tuple[bytes, Control] | None] = SimpleQueue()
         self._sent = 0
 
@@ -56,7 +58,8 @@ class Line:
         threading.Thread(target=self._read, args=(source, input_bytes_max), daemon=True).start()
         try:
             while (call := self._calls.get()) is not None:
-                call[1].emit, self._sent = self._send_piece, 0
+                call[1].emit = self._send_piece
+                self._sent = 0
                 outcome = self._answer(*call)
                 rest = outcome[self._sent :] if isinstance(outcome, bytes) else outcome
                 self._send(make_reply(rest))

@@ -39,9 +39,20 @@ _LIMIT_OF_ERRNO = {
 }
 _MACHINE_ERRNOS = frozenset(
     (
-        *(errno.ENOSPC, errno.EDQUOT, errno.ENFILE, errno.EIO, errno.EROFS, errno.ESTALE),
-        *(errno.ENETDOWN, errno.ENETUNREACH, errno.EHOSTDOWN, errno.EHOSTUNREACH),
-        *(errno.ECONNREFUSED, errno.ECONNRESET, errno.ETIMEDOUT, errno.EACCES),
+        errno.ENOSPC,
+        errno.EDQUOT,
+        errno.ENFILE,
+        errno.EIO,
+        errno.EROFS,
+        errno.ESTALE,
+        errno.ENETDOWN,
+        errno.ENETUNREACH,
+        errno.EHOSTDOWN,
+        errno.EHOSTUNREACH,
+        errno.ECONNREFUSED,
+        errno.ECONNRESET,
+        errno.ETIMEDOUT,
+        errno.EACCES,
     )
 )
 _MACHINE_CLASS = re.compile(
@@ -84,8 +95,11 @@ class RunFailed(Exception):
     ) -> None:
         # Pickling restores an exception from these arguments.
         super().__init__(reason, detail, is_passing, rejection, limit)
-        self.reason, self.detail, self.is_passing = reason, detail, is_passing
-        self.rejection, self.limit = rejection, limit
+        self.reason = reason
+        self.detail = detail
+        self.is_passing = is_passing
+        self.rejection = rejection
+        self.limit = limit
 
     def __str__(self) -> str:
         return self.detail
@@ -176,8 +190,10 @@ class _Pieces:
     """
 
     def __init__(self, emit: Callable[[bytes], object]) -> None:
-        self.whole, self._emit = bytearray(), emit
-        self._sent, self._sent_s = 0, float("-inf")
+        self.whole = bytearray()
+        self._emit = emit
+        self._sent = 0
+        self._sent_s = float("-inf")
         self._lock = threading.RLock()
         self._timer: threading.Timer | None = None
 
@@ -198,7 +214,8 @@ class _Pieces:
         with self._lock:
             if self._timer is not None:
                 self._timer.cancel()
-            rest, self._timer = bytes(self.whole[self._sent :]), None
+            rest = bytes(self.whole[self._sent :])
+            self._timer = None
             if rest:
                 self._sent = len(self.whole)
                 self._emit(rest)
@@ -232,7 +249,8 @@ def attempt(run: Run, data: bytes) -> bytes | RunFailed:
 
 def describe(error: BaseException) -> str:
     """Format an exception as its type, its message and the innermost line of the user's code."""
-    where, trace = "", error.__traceback__
+    where = ""
+    trace = error.__traceback__
     while trace is not None:
         file = trace.tb_frame.f_code.co_filename
         if not file.startswith(os.path.dirname(os.path.dirname(__file__)) + os.sep):
@@ -311,7 +329,9 @@ def _find_limit(error: BaseException) -> str | None:
         return "memory_bytes"
     if isinstance(error, RuntimeError) and _read_message(error) == _NO_THREAD:
         return "processes_max"
-    return _LIMIT_OF_ERRNO.get(error.errno or 0) if isinstance(error, OSError) else None
+    if isinstance(error, OSError):
+        return _LIMIT_OF_ERRNO.get(error.errno or 0)
+    return None
 
 
 def _is_machine_trouble(error: BaseException) -> bool:

@@ -76,7 +76,8 @@ def _read_own_bytes(field: int) -> int:
 
 
 def _count_threads_of_user() -> int:
-    user, count = os.getuid(), 0
+    user = os.getuid()
+    count = 0
     if not os.path.isdir("/proc"):
         return 0
     for entry in os.listdir("/proc"):

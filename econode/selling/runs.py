@@ -15,7 +15,8 @@ class Tail:
     """A thread-safe buffer of the last bytes of a stream. Offsets count from the stream's start."""
 
     def __init__(self) -> None:
-        self._kept, self._lock = bytearray(), threading.Lock()
+        self._kept = bytearray()
+        self._lock = threading.Lock()
         self.end = 0
 
     def write(self, data: bytes) -> None:
@@ -40,7 +41,8 @@ class Control:
     """
 
     def __init__(self, task: str = "") -> None:
-        self.task, self.errors = task, Tail()
+        self.task = task
+        self.errors = Tail()
         self._progress_ppm = 0
         self.read_progress: Callable[[], int] = lambda: self._progress_ppm
         self.report: Callable[[int], None] = partial(setattr, self, "_progress_ppm")
@@ -60,7 +62,8 @@ class Control:
         """Cancel the run. Safe to call from any thread."""
         with self._lock:
             self.is_cancelled = True
-            stop, self._stop = self._stop, None
+            stop = self._stop
+            self._stop = None
             if stop is not None:
                 stop()
 

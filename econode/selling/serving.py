@@ -165,7 +165,8 @@ class Host:
         self._is_started = False
         self._controls: dict[str, Control] = {}
         self._lock = threading.Lock()
-        self._wall_s, self._output_bytes_max = float("inf"), INPUT_BYTES_MAX
+        self._wall_s = float("inf")
+        self._output_bytes_max = INPUT_BYTES_MAX
 
     def adopt_limits(self, limits: Mapping[str, Any]) -> None:
         """Adopt the node's limits on a task's running time and result size, so that this server and
@@ -231,8 +232,10 @@ class Host:
 
         The callback `tell` gets a report on each failure, and one report on all successful runs.
         """
-        replies, good = [], []
-        until, size = time.monotonic() + ITEMS_SECONDS, 0
+        replies = []
+        good = []
+        until = time.monotonic() + ITEMS_SECONDS
+        size = 0
         for data in items:
             outcome, ended = self._run(run, data, control.task, control)
             if isinstance(outcome, bytes):
@@ -293,7 +296,8 @@ class _Handler(BaseHTTPRequestHandler):
         if not host.is_node(self.headers.get("Authorization", "")):
             self._reply(401, b"only the node that holds this offer's secret may call it\n")
             return
-        run, length = host.find(self.path), self.headers.get("Content-Length", "")
+        run = host.find(self.path)
+        length = self.headers.get("Content-Length", "")
         if run is None:
             self._reply(404, b"unknown path: expected /, or /judge if the offer has a judge\n")
         elif not (length.isascii() and length.isdigit()):
@@ -308,7 +312,8 @@ class _Handler(BaseHTTPRequestHandler):
             self._work(run, int(length))
 
     def do_GET(self) -> None:
-        host, offset = self.server.host, self.headers.get(LOG_HEADER, "")
+        host = self.server.host
+        offset = self.headers.get(LOG_HEADER, "")
         control = host.get_control(self.headers.get(TASK_HEADER, ""))
         if not host.is_node(self.headers.get("Authorization", "")):
             self._reply(401, b"only the node that holds this offer's secret may call it\n")
@@ -341,7 +346,8 @@ class _Handler(BaseHTTPRequestHandler):
         except ValueError as error:
             self._reply(400, f"expected a pack of inputs: {error}\n".encode(), _REFUSED)
             return
-        control, replies = host.open_control(self.headers.get(TASK_HEADER, "")), []
+        control = host.open_control(self.headers.get(TASK_HEADER, ""))
+        replies = []
         with self._cancelling(control):
             if items is None:
                 outcome = host.answer(run, data, control.task, control)

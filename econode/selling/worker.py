@@ -62,7 +62,9 @@ STATUS_MEMORY = b"m"  # after this status and the next three, the process must b
 STATUS_LIMIT = b"l"
 STATUS_FLOOD = b"f"
 STATUS_STRAYS = b"s"
-STATUS_PIECE, STATUS_PROGRESS = b"p", b"%"  # sent before the reply; see `_attend`
+# sent before the reply; see `_attend`
+STATUS_PIECE = b"p"
+STATUS_PROGRESS = b"%"
 SOUND = (STATUS_OUTPUT, STATUS_RAISED, STATUS_REJECTED, STATUS_UNREACHABLE)
 
 REQUEST_TARGET = struct.Struct(">H")
@@ -248,7 +250,8 @@ class _Pipes:
     """
 
     def __init__(self, output: int | None = None) -> None:
-        self._requests, self._replies = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
+        self._requests = os.fdopen(os.dup(0), "rb")
+        self._replies = os.fdopen(os.dup(1), "wb")
         self._lock = threading.RLock()
         null = os.open(os.devnull, os.O_RDWR)
         os.dup2(null, 0)
@@ -296,7 +299,8 @@ def _attend(limits: dict[str, Any], target: str, folder: str, main: str, output:
 
     from econode.selling import calling, serving
 
-    pipes, control = _Pipes(output), Control()
+    pipes = _Pipes(output)
+    control = Control()
     control.emit = functools.partial(pipes.reply, STATUS_PIECE)
     control.report = lambda ppm: pipes.reply(STATUS_PROGRESS, COUNT.pack(ppm))
     try:
@@ -316,7 +320,8 @@ def _attend(limits: dict[str, Any], target: str, folder: str, main: str, output:
 
 def serve(limits: dict[str, Any]) -> None:
     """Answer requests until the node closes the pipe."""
-    pipes, folder = _Pipes(), os.getcwd()
+    pipes = _Pipes()
+    folder = os.getcwd()
     functions: dict[str, Callable[[bytes], bytes]] = {}
     control = Control()
     control.report = functools.partial(_write_progress, os.path.join(folder, PROGRESS_NAME))
@@ -331,7 +336,8 @@ def serve(limits: dict[str, Any]) -> None:
             status, payload = _call_several(run, data, folder) if is_several else run(data)
         del data, request
         if stray_count(STRAY_GRACE_S):
-            status, payload = STATUS_STRAYS, b"left a child process running"
+            status = STATUS_STRAYS
+            payload = b"left a child process running"
         pipes.reply(status, payload)
 
 
@@ -348,7 +354,8 @@ def _call_several(
     The run stops early at the limit of time or output, or after a failure of the machine. It also
     stops after a call that leaves files behind, so that the node can remove them before the next.
     """
-    replies, until_s = bytearray(), time.monotonic() + SEVERAL_S
+    replies = bytearray()
+    until_s = time.monotonic() + SEVERAL_S
     # Reset the folder's mtime, which a new file then changes. That is far cheaper to test than a
     # listing.
     with contextlib.suppress(OSError):

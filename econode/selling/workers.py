@@ -120,7 +120,8 @@ class _Worker:
     """One worker process. The constructor raises CannotServe if the function cannot be loaded."""
 
     def __init__(self, target: str, folder: Path, limits: dict[str, int]) -> None:
-        self._limits, self._unread = SimpleNamespace(**limits), bytearray()
+        self._limits = SimpleNamespace(**limits)
+        self._unread = bytearray()
         self._control, theirs = socket.socketpair()
         with theirs, open(os.dup(2), "wb") as output:  # keep its prints out of our standard output
             main = getattr(sys.modules["__main__"], "__file__", "")

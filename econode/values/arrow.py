@@ -68,7 +68,8 @@ def describe_arrow(value: Any, describe: Describe) -> Tree:
 
 
 def _describe(value: Any, describe: Describe) -> Tree:
-    arrow, kind = _arrow(), type(value)
+    arrow = _arrow()
+    kind = type(value)
     if isinstance(value, arrow.DataType):
         return _describe_type(value, describe)
     if kind is arrow.Field:
@@ -83,7 +84,9 @@ def _describe(value: Any, describe: Describe) -> Tree:
         return ["arrow_chunks", describe(joined)]
     if isinstance(value, arrow.Scalar):
         return ["arrow_scalar", describe(arrow.repeat(value, 1))]
-    return _describe_array(value, describe) if isinstance(value, arrow.Array) else None
+    if isinstance(value, arrow.Array):
+        return _describe_array(value, describe)
+    return None
 
 
 def _describe_type(kind: Any, describe: Describe) -> Tree:
@@ -115,7 +118,9 @@ def _pack(bits: Any) -> Any:
 
 def _split(array: Any, valid: Any) -> tuple[list[Any], list[Any]]:
     """Return an array's buffers, except the bitmap of its nulls, and its child arrays."""
-    numpy, kind, rows = import_module("numpy"), array.type, len(array)
+    numpy = import_module("numpy")
+    kind = array.type
+    rows = len(array)
 
     def read(at: int, dtype: str, first: int, count: int) -> Any:
         buffer = array.buffers()[at] or b""
@@ -123,8 +128,10 @@ def _split(array: Any, valid: Any) -> tuple[list[Any], list[Any]]:
 
     if width := _TEXTS.get(str(kind)) or _LISTS.get(type(kind).__name__):
         offsets = read(1, width, array.offset, rows + 1)
-        sizes, first = numpy.diff(offsets), int(offsets[0])
-        kept, ends = valid.repeat(sizes), numpy.append(0, (sizes * valid).cumsum()).astype(width)
+        sizes = numpy.diff(offsets)
+        first = int(offsets[0])
+        kept = valid.repeat(sizes)
+        ends = numpy.append(0, (sizes * valid).cumsum()).astype(width)
         if str(kind) in _TEXTS:
             return [ends, read(2, "u1", first, len(kept))[kept]], []
         return [ends], [array.values.slice(first, len(kept)).filter(kept)]
@@ -178,7 +185,8 @@ def _validate(value: Any) -> Any:
 
 
 def _build_array(kind: Any, rows: int, parts: tuple[Any, ...], *children: Any) -> Any:
-    arrow, numpy = _arrow(), import_module("numpy")
+    arrow = _arrow()
+    numpy = import_module("numpy")
     if isinstance(expect(kind, arrow.DataType), arrow.DictionaryType):
         raise TypeError("an Arrow array lacks its dictionary")
     if any(expect(each, numpy.ndarray).dtype.kind not in "iuf" for each in expect(parts, tuple)):

@@ -46,10 +46,13 @@ def compare_numbers(
             if not (math.isfinite(first) and math.isfinite(second)) and str(first) != str(second):
                 return f"{first} against {second}"
         finite = [pair for pair in pairs if math.isfinite(pair[0])]
-        reference, other = [pair[0] for pair in finite], [pair[1] for pair in finite]
+        reference = [pair[0] for pair in finite]
+        other = [pair[1] for pair in finite]
     allowed = tolerance * max(map(abs, reference), default=0.0)
     gap = max(map(abs, map(sub, reference, other)), default=0.0)
-    return f"numbers differ by {gap:.3g}, where {allowed:.3g} is allowed" if gap > allowed else None
+    if gap > allowed:
+        return f"numbers differ by {gap:.3g}, where {allowed:.3g} is allowed"
+    return None
 
 
 def compare_trees(reference: Tree, other: Tree, tolerance: float) -> str | None:
@@ -59,7 +62,9 @@ def compare_trees(reference: Tree, other: Tree, tolerance: float) -> str | None:
     if type(reference) is float:
         return compare_numbers((reference,), (other,), tolerance)
     if type(reference) is not list:
-        return None if reference == other else f"{_name(reference)} against {_name(other)}"
+        if reference == other:
+            return None
+        return f"{_name(reference)} against {_name(other)}"
     if len(reference) != len(other) or reference[:1] != other[:1]:
         return f"{_name(reference)} against {_name(other)}"
     match reference, other:
@@ -69,11 +74,9 @@ def compare_trees(reference: Tree, other: Tree, tolerance: float) -> str | None:
             ["array" | "scalar", str(dtype), shape, memoryview() as first],
             [_, other_dtype, other_shape, memoryview() as second],
         ) if dtype in _FLOATS and (dtype, shape) == (other_dtype, other_shape):
-            return (
-                None
-                if bytes(first) == bytes(second)
-                else _compare_floats(dtype, first, second, tolerance)
-            )
+            if bytes(first) == bytes(second):
+                return None
+            return _compare_floats(dtype, first, second, tolerance)
         case (
             ["numbers", str(dtype), memoryview() as first],
             [_, other_dtype, memoryview() as second],
@@ -97,5 +100,9 @@ def _compare_floats(
 
 def _name(node: Tree) -> str:
     if type(node) is list:
-        return f"a {node[0]!s:.20} of {len(node) - 1} parts" if node else "nothing"
-    return f"{len(node)} bytes" if type(node) is memoryview else f"{node!r:.60}"
+        if node:
+            return f"a {node[0]!s:.20} of {len(node) - 1} parts"
+        return "nothing"
+    if type(node) is memoryview:
+        return f"{len(node)} bytes"
+    return f"{node!r:.60}"

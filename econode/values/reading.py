@@ -50,7 +50,9 @@ def decode(
 
     Raises InvalidValue, or ImportError if the value needs a library that is missing.
     """
-    tree, kinds, own = read_tree(data), dict(_KINDS), classes or {}
+    tree = read_tree(data)
+    kinds = dict(_KINDS)
+    own = classes or {}
     kinds["file"] = lambda at: files[expect(at, int)]
     kinds["member"] = lambda name, key: find_member(own[name], key)
     kinds["instance"] = lambda name, items, attributes: build_instance(
@@ -68,7 +70,8 @@ def decode(
         nonlocal is_weighed
         if not is_weighed and is_inflated(tree):
             raise ValueError("the same parts appear too many times")
-        is_weighed, scopes[-1][hex(number)] = True, value
+        is_weighed = True
+        scopes[-1][hex(number)] = value
         return value
 
     kinds.update(shared=share, again=lambda number: scopes[-1][hex(number)])
@@ -151,7 +154,8 @@ def _build_objects(shape: tuple[int, ...], *items: Any) -> Any:
 
 
 def _build_records(shape: tuple[int, ...], fields: dict[str, Any], is_aligned: bool = False) -> Any:
-    shape, fields = _as_shape(shape), expect(fields, dict)
+    shape = _as_shape(shape)
+    fields = expect(fields, dict)
     if not fields or any(_as_array(each).shape[: len(shape)] != shape for each in fields.values()):
         raise ValueError("the fields of an array differ in shape")
     dtype = [(name, each.dtype, each.shape[len(shape) :]) for name, each in fields.items()]
@@ -181,7 +185,9 @@ def _build_texts(objects: Any) -> Any:
 
 
 def _build_text_scalar(text: str | bytes) -> Any:
-    return _numpy().str_(text) if type(text) is str else _numpy().bytes_(expect(text, bytes))
+    if type(text) is str:
+        return _numpy().str_(text)
+    return _numpy().bytes_(expect(text, bytes))
 
 
 def _as_shape(part: Any) -> tuple[int, ...]:
@@ -254,7 +260,8 @@ def _build_zoned(in_utc: Any, zone: datetime.tzinfo) -> Any:
 
 
 def _build_strings(has_na: bool, *texts: str | None) -> Any:
-    pandas, items = _pandas(), [expect(each, str, type(None)) for each in texts]
+    pandas = _pandas()
+    items = [expect(each, str, type(None)) for each in texts]
     return pandas.array(items, pandas.StringDtype() if has_na else "str")
 
 

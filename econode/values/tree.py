@@ -118,7 +118,8 @@ def read_tree(data: bytes) -> Tree:
     """Turn the bytes of a value into a tree, whose buffers are views. Raises InvalidValue."""
     if not data.startswith(LABEL):
         raise InvalidValue(f"expected the label {LABEL!r} first, got {data[: len(LABEL)]!r}")
-    first, view = len(LABEL) + 4, memoryview(data)
+    first = len(LABEL) + 4
+    view = memoryview(data)
     end = last = first + int.from_bytes(data[len(LABEL) : first])
 
     def take(entry: dict[str, Any]) -> memoryview:

@@ -69,7 +69,8 @@ def describe(value: Any, attach: _Attach | None = None, classes: Collection[str]
 
 class _Writer:
     def __init__(self, attach: _Attach | None, classes: Collection[str]) -> None:
-        self._attach, self._classes = attach, classes
+        self._attach = attach
+        self._classes = classes
         self._trees: dict[int, Tree] = {}
         """The tree of each mutable object, by its `id`; None while its parts are being encoded."""
         self._alive: list[Any] = []
@@ -110,7 +111,9 @@ class _Writer:
             return [kind.__name__, *sorted(map(self.describe, value), key=write_tree)]
         if kind is PosixPath:
             number = None if self._attach is None else self._attach(value)
-            return self._node("path", str(value)) if number is None else ["file", number]
+            if number is None:
+                return self._node("path", str(value))
+            return ["file", number]
         if parts := libraries.split_object(value, self._classes):
             return self._node(*parts)
         if library := _LIBRARIES.get(str(kind.__module__).partition(".")[0]):

@@ -12,7 +12,8 @@ from econode.values.tree import DTYPE, Describe, Tree, refuse, write_tree
 
 def describe_numpy(value: Any, describe: Describe) -> Tree:
     """Return the tree of a value from numpy, or None if the format does not support its class."""
-    numpy, kind = sys.modules["numpy"], type(value)
+    numpy = sys.modules["numpy"]
+    kind = type(value)
     if kind is numpy.ndarray:
         return _describe_with_layout(value, describe)
     if kind in (numpy.str_, numpy.bytes_):
@@ -47,7 +48,9 @@ def _describe_with_layout(array: Any, describe: Describe) -> Tree:
 
 def describe_array(array: Any, describe: Describe) -> Tree:
     """Return the tree of an array's type, shape and items. Raises Unsendable."""
-    numpy, dtype, shape = sys.modules["numpy"], array.dtype, ["tuple", *array.shape]
+    numpy = sys.modules["numpy"]
+    dtype = array.dtype
+    shape = ["tuple", *array.shape]
     if dtype.metadata:
         raise refuse("an array whose type has metadata")
     if dtype.kind == "O" or (dtype.kind == "T" and dtype == numpy.dtype("T")):

@@ -20,7 +20,8 @@ def describe_pandas(value: Any, describe: Describe) -> Tree:
 
 class _Writer:
     def __init__(self, describe: Describe) -> None:
-        self._pandas, self._describe = sys.modules["pandas"], describe
+        self._pandas = sys.modules["pandas"]
+        self._describe = describe
 
     def _node(self, kind: str, *parts: Any) -> Tree:
         return [kind, *map(self._describe, parts)]
@@ -29,7 +30,8 @@ class _Writer:
         return describe_array(array, self._describe)
 
     def describe(self, value: Any) -> Tree:
-        pandas, kind = self._pandas, type(value)
+        pandas = self._pandas
+        kind = type(value)
         if kind in (pandas.DataFrame, pandas.Series):
             return self._describe_table(value)
         if isinstance(value, pandas.Index):
@@ -40,11 +42,14 @@ class _Writer:
             return self._describe_column(value)
         if isinstance(value, pandas.api.extensions.ExtensionDtype):
             empty = pandas.array([], value)
-            return ["dtype", self._describe_column(empty)] if empty.dtype == value else None
+            if empty.dtype == value:
+                return ["dtype", self._describe_column(empty)]
+            return None
         return self._describe_scalar(value)
 
     def _describe_scalar(self, value: Any) -> Tree:
-        pandas, kind = self._pandas, type(value)
+        pandas = self._pandas
+        kind = type(value)
         if value is pandas.NA or value is pandas.NaT:
             return ["na" if value is pandas.NA else "nat"]
         if kind is pandas.Timestamp:
@@ -82,7 +87,8 @@ class _Writer:
     def _name_frequency(self, index: Any) -> str | None:
         if index.dtype.kind not in "Mm" or getattr(index, "freq", None) is None:
             return None
-        name, parse = str(index.freqstr), self._pandas.tseries.frequencies.to_offset
+        name = str(index.freqstr)
+        parse = self._pandas.tseries.frequencies.to_offset
         with suppress(ValueError):  # an unknown name, or one that the reader would refuse
             if FREQUENCY.fullmatch(name) and parse(name) == index.freq:
                 type(index)(index, freq=None, copy=True).freq = name
@@ -90,8 +96,11 @@ class _Writer:
         raise refuse(f"an index with the frequency {index.freq}", "set its freq to None")
 
     def _describe_column(self, column: Any) -> Tree:
-        pandas, dtype, array = self._pandas, column.dtype, getattr(column, "array", column)
-        arrays, kind = pandas.arrays, type(array)
+        pandas = self._pandas
+        dtype = column.dtype
+        array = getattr(column, "array", column)
+        arrays = pandas.arrays
+        kind = type(array)
         if isinstance(dtype, sys.modules["numpy"].dtype):
             return self._array(column.to_numpy())
         if kind is pandas.Categorical:

@@ -67,11 +67,26 @@ logger = logging.getLogger("econode.agent")
 PAYMENTS = frozenset({facts.Paid, facts.PaidAll, facts.FeesShared})
 """Facts (ledger events) that give the agent nothing to do."""
 _ROUTINE = PAYMENTS | {
-    *(facts.Charged, facts.TaskOpened, facts.BiddingOpened, facts.BidCommitted, facts.BidsClosed),
-    *(facts.BidRevealed, facts.Awarded, facts.WorkCommitted, facts.VerifiersDrawn),
-    *(facts.WorkClosed, facts.WorkRevealed, facts.DeliveryBegan, facts.OutputHeld),
-    *(facts.SampleOpened, facts.SpotChecked, facts.Progressed, facts.Accepted, facts.Settled),
-    *(facts.Metered, facts.TaskEnded),
+    facts.Charged,
+    facts.TaskOpened,
+    facts.BiddingOpened,
+    facts.BidCommitted,
+    facts.BidsClosed,
+    facts.BidRevealed,
+    facts.Awarded,
+    facts.WorkCommitted,
+    facts.VerifiersDrawn,
+    facts.WorkClosed,
+    facts.WorkRevealed,
+    facts.DeliveryBegan,
+    facts.OutputHeld,
+    facts.SampleOpened,
+    facts.SpotChecked,
+    facts.Progressed,
+    facts.Accepted,
+    facts.Settled,
+    facts.Metered,
+    facts.TaskEnded,
 }
 """Facts that give the agent work only if they change its duties."""
 _name_duty = attrgetter("kind", "task", "round", "phase", "deadline_ms", "beat_ms", "key", "output")
@@ -177,7 +192,8 @@ class Agent(Woken):
             while True:
                 with trio.move_on_after(self._finder.get_wait_s(OFFER_PAUSE_SECONDS)):
                     await self._news.wait()
-                self._news, self._seen = trio.Event(), None
+                self._news = trio.Event()
+                self._seen = None
                 if self._planner.resources is not self._offers.resources:
                     self._planner = replace(self._planner, resources=self._offers.resources)
                     self._checker.planner = self._planner
@@ -209,7 +225,8 @@ class Agent(Woken):
             return
         if self._offers.is_growing and trio.current_time() < self._began_at + _GROWING_SECONDS:
             return  # a second offer would cost a second fee
-        state, me = self._place.chain.state, self._node.key.public
+        state = self._place.chain.state
+        me = self._node.key.public
         changes = self._offers.changes
         wanted = drop_struck(state.books, me, select_offerable(state, self._offers.list_offered()))
         offered = state.get_offer(me)
@@ -230,11 +247,13 @@ class Agent(Woken):
         if state.stake.get(me, "free") < max(1, state.parameters.operation_fee):
             return  # without the fee it would block all later operations
         if self._place.account.try_submit(offer) is not None:
-            self._offered_at, self._changes = trio.current_time(), changes
+            self._offered_at = trio.current_time()
+            self._changes = changes
 
     def _start_work(self, nursery: trio.Nursery) -> list[tuple[bytes, int]]:
         """Start the runs that the duties ask for; returns the task and round of each new run."""
-        state, me = self._place.chain.state, self._node.key.public
+        state = self._place.chain.state
+        me = self._node.key.public
         for task, cause in list(self._causes.items()):
             found = state.books.tasks.get(task)
             has_failed = isinstance(self._outcomes[task], Failure)
@@ -339,7 +358,8 @@ class Agent(Woken):
 
         If `data` was decrypted from `blob` with `key`, the result is encrypted, too.
         """
-        executor, context = self._node.executor, make_context(self._place, duty)
+        executor = self._node.executor
+        context = make_context(self._place, duty)
         if duty.items > 1:
             return await run_pack(executor, duty, data, context)
         outcome = await executor.execute(duty.capability, data, duty.task, duty.lease_ms, context)
@@ -350,7 +370,9 @@ class Agent(Woken):
 
     def _submit(self, *, only_reveals: bool = False) -> None:
         place = self._place
-        account, pool, books = place.account, place.seat.core.pool, place.chain.state.books
+        account = place.account
+        pool = place.seat.core.pool
+        books = place.chain.state.books
         me = self._node.key.public
         if not (books.list_todo(me) or books.list_overdue()):
             return

@@ -43,7 +43,9 @@ class CardWriter:
         costs: Costs,
         list_specs: Callable[[], Iterable[CapabilitySpec]] = tuple,
     ) -> None:
-        self._node, self._costs, self._list_specs = node, costs, list_specs
+        self._node = node
+        self._costs = costs
+        self._list_specs = list_specs
         self._checked_ms = 0
         self._checked_costs: Costs = {}
 
@@ -99,7 +101,8 @@ class CardWriter:
         self._publish(SPECIFICATIONS, encode_specifications(sold))
 
     def _publish(self, place: Place, wanted: bytes | None) -> None:
-        me, logs = self._node.key.public, self._node.logs
+        me = self._node.key.public
+        logs = self._node.logs
         known = logs.directory.get_data(me, *place)
         is_current = wanted == (None if known is None else known.value)
         if not is_current and logs.directory.has_room(me, place, len(wanted or b"")):
@@ -125,7 +128,8 @@ class CardWriter:
 
     def _list_offered(self) -> tuple[OfferedCapability, ...]:
         """The capabilities that this node offers in any of its committees."""
-        me, places = self._node.key.public, self._node.places.values()
+        me = self._node.key.public
+        places = self._node.places.values()
         offered = {c.id: c for place in places for c in place.chain.state.get_offer(me) or ()}
         # Leave out the price per second: it changes often, and buyers read it in the committee's
         # state.

@@ -22,7 +22,8 @@ def count_commitments(place: Place, within_ms: float) -> int:
 
     An auction or a variable counts only if its commit phase ends within `within_ms`.
     """
-    state, me = place.chain.state, place.node.key.public
+    state = place.chain.state
+    me = place.node.key.public
     if state.is_banned(me):
         return 0
     until_ms = place.estimate_agreed_ms() + within_ms

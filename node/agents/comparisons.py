@@ -58,7 +58,8 @@ async def fetch_shown(
     place: Place, verifier: bytes, leaf: bytes, size: int, seconds: float
 ) -> bytes | None:
     """Fetch the output that a checker proved as Merkle `leaf`; None if unavailable in time."""
-    digest, members = leaf[-32:], place.committee.members
+    digest = leaf[-32:]
+    members = place.committee.members
     if leaf[0] != OUTPUT or size > BLOB_BYTES_MAX:
         return None
     if digest == _EMPTY:
@@ -77,15 +78,20 @@ class Comparer:
     """
 
     def __init__(self, place: Place, task: Task, duty: Duty) -> None:
-        self._place, self._task, self._duty = place, task, duty
+        self._place = place
+        self._task = task
+        self._duty = duty
 
     async def fetch_claimed(self) -> list[ItemResult]:
         """The seller's results, one for each input; empty if its output is malformed."""
-        node, duty = self._place.node, self._duty
+        node = self._place.node
+        duty = self._duty
         holders = [key for key in duty.holders if key != node.key.public]
         data = await node.blobs.fetch_stated(duty.output, duty.output_bytes, holders)
         try:
-            return decode_results(data, duty.items) if duty.items > 1 else [(OUTPUT, data)]
+            if duty.items > 1:
+                return decode_results(data, duty.items)
+            return [(OUTPUT, data)]
         except InvalidPack:
             return []
 
@@ -120,7 +126,9 @@ class Comparer:
 
     async def list_refused(self) -> tuple[bytes, ...]:
         """The checkers whose proven results are unavailable, or not close to the seller's."""
-        asked, claimed, refused = list_asked(self._task), await self.fetch_claimed(), set()
+        asked = list_asked(self._task)
+        claimed = await self.fetch_claimed()
+        refused = set()
         for check in asked:
             found = await self._fetch(check)
             is_close = claimed and found is not None
@@ -146,7 +154,8 @@ class Comparer:
 
     async def _show(self, output: bytes) -> None:
         """Push an output to f+1 members, since others may have no connection to this node."""
-        node, committee = self._place.node, self._place.committee
+        node = self._place.node
+        committee = self._place.committee
         digest = await node.blobs.store.put(output)
         others = [key for key in committee.members if key != node.key.public]
         wanted = committee.f + 1 - committee.is_member(node.key.public)

@@ -43,11 +43,15 @@ class _TaskFiles:
     """
 
     def __init__(self, place: Place, task: Task, box: bytes) -> None:
-        self._place, self._task, self._box = place, task, box
+        self._place = place
+        self._task = task
+        self._box = box
         self._opened: tuple[bytes, bytes, dict[bytes, bytes]] | None = None
 
     async def fetch(self, named: NamedFile) -> Path:
-        task, file, files = self._task, FileRef(named.root, named.size), self._place.services[Files]
+        task = self._task
+        file = FileRef(named.root, named.size)
+        files = self._place.services[Files]
         if file not in (task.terms.files or ()):
             raise RunFailed(NO_FILE, f"the task's terms do not name the file {named.name}")
         parties = [task.requester, *filter(None, [task.executor])]
@@ -60,7 +64,9 @@ class _TaskFiles:
             return await files.open_sealed(file, key, task.id)
 
     async def keep(self, path: Path) -> NamedFile:
-        task, services, make_head = self._task, self._place.services, None
+        task = self._task
+        services = self._place.services
+        make_head = None
         with _explain(f"cannot store the file {path.name}"):
             if task.terms.sealed:
                 make_head = partial(make_result_head, *(await self._open())[:2])

@@ -30,7 +30,8 @@ _AWAITED_MS = 1_000 * (SEALED_SECONDS_MAX - DEPARTURE_SECONDS_MAX)
 """A stopping node does not wait to reveal its bid in an auction whose bidding goes on for longer
 than this.
 """
-_POLL_SECONDS, _OPENED_POLL_SECONDS = 0.02, 0.1
+_POLL_SECONDS = 0.02
+_OPENED_POLL_SECONDS = 0.1
 
 
 async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
@@ -44,7 +45,8 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
     reached = [(place, agent) for place, agent in agents if _can_order(place)]
     if not reached:
         return
-    places, began_s = [place for place, _ in reached], trio.current_time()
+    places = [place for place, _ in reached]
+    began_s = trio.current_time()
     offers.close()
     with trio.move_on_after(FINISH_SECONDS):
         await _wait_released(places)
@@ -96,7 +98,8 @@ async def _wait_released(places: Sequence[Place]) -> None:
 
 
 def _is_needed(place: Place) -> bool:
-    state, me = place.chain.state, place.node.key.public
+    state = place.chain.state
+    me = place.node.key.public
     if state.is_banned(me):
         return False
     has_duty = any(duty.kind != "inventory" for duty in state.duties(me))

@@ -125,7 +125,8 @@ class Finder:
 
     def start(self, nursery: trio.Nursery, outcomes: Outcomes) -> None:
         """Start the work that the duties ask for, and forget finished tasks."""
-        state, me = self._place.chain.state, self._place.node.key.public
+        state = self._place.chain.state
+        me = self._place.node.key.public
         duties = state.duties(me)
         self._scores = {
             (task, round_): score
@@ -157,7 +158,8 @@ class Finder:
                 self._delivering[duty.task] = trio.CancelScope()
                 has_files = state.books.tasks[duty.task].delivers_files
                 nursery.start_soon(self._gather, duty.task, outcome, has_files)
-        judging, answering = [], []
+        judging = []
+        answering = []
         if any(not state.books.tasks[duty.task].checking.reruns for duty in duties):
             judging = list_judging(state, me, Findings(scores=self._scores))
             answering = list(filter(self._is_paid_enough, list_answering(state, me, self._answers)))
@@ -166,7 +168,8 @@ class Finder:
             self._runs.start(nursery, duty, self._find_score, self._keep_score)
         for duty in answering:
             self._runs.start(nursery, duty, self._find_answers, self._keep_answers)
-        former, self._beats = self._beats, {}
+        former = self._beats
+        self._beats = {}
         for duty in duties:
             if duty.kind == "beat":
                 beat = former.get((duty.task, duty.round))
@@ -233,7 +236,8 @@ class Finder:
         others = [key for key in committee.members if key != place.node.key.public]
         try:
             with self._delivering[task]:
-                digest, size = outcome.digest, outcome.size_bytes
+                digest = outcome.digest
+                size = outcome.size_bytes
                 if has_files:
                     found = await place.services[Deliveries].deliver(digest, size, others)
                     place.services[Spreader].returned.pop(task, None)
@@ -298,7 +302,8 @@ class Finder:
 
     async def _find_answers(self, duty: Duty) -> tuple[bytes | Failure, bool]:
         """Run a voting task once. Returns answers or a failure, and whether that is transient."""
-        node, task = self._place.node, self._place.chain.state.get_task(duty.task)
+        node = self._place.node
+        task = self._place.chain.state.get_task(duty.task)
         if task is None or not task.terms.votes:
             return Failure("too_late"), False
         members = [key for key in self._place.committee.members if key != node.key.public]

@@ -33,7 +33,8 @@ def check_fit(place: Place, capability: bytes, terms: TaskTerms) -> None:
     """
     if terms.needs or terms.avoid:
         require_rules(place, SINCE.needs, "a task may state needs or avoid accounts")
-    books, me = place.chain.state.books, place.node.key.public
+    books = place.chain.state.books
+    me = place.node.key.public
     if terms.needs and terms.needs.gpus and _is_native(books, capability):
         remedy = f"ask for none; work on GPUs is sold by `econode serve`; {_UNPAID}"
         raise Problem("needs-not-met", NO_GPUS, where="needs", remedy=remedy, status=409)
@@ -59,8 +60,10 @@ def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms)
 
     Sellers drop out by their `buyers` lists, by the task's needs, and by its avoided accounts.
     """
-    asked, way = (books, capability, buyer, terms), terms.verification
-    offered, is_narrowed = way, bool(terms.needs or terms.avoid)
+    asked = (books, capability, buyer, terms)
+    way = terms.verification
+    offered = way
+    is_narrowed = bool(terms.needs or terms.avoid)
     if not is_narrowed and way != "exact" and count_eligible(*asked, 1):
         return None
     if read_checking(terms).admits_any_pair:
@@ -119,7 +122,8 @@ def _explain_unmet(books: Books, serving: Sequence[bytes], terms: TaskTerms) -> 
 def _name_lack(needs: Needs, machines: Sequence[Resources]) -> str:
     nobody = "nobody who offers you this work has"
     if (most := max(each.memory_bytes for each in machines)) < needs.memory_bytes:
-        wanted, found = tell_size(needs.memory_bytes), tell_size(most, needs.memory_bytes)
+        wanted = tell_size(needs.memory_bytes)
+        found = tell_size(most, needs.memory_bytes)
         return f"{nobody} {wanted} of memory for one run; the most is {found}"
     if (most := max(each.cores for each in machines)) < needs.cores:
         return f"{nobody} {tell_count(needs.cores, 'core')}; the most is {most}"

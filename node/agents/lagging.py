@@ -13,8 +13,13 @@ from protocols.economy.operations.tasks import RevealScores
 from protocols.economy.operations.votes import OpenAnswers
 
 REVEALS = (
-    *(RevealBids, RevealWork, RevealScores, RevealAuctionBid),
-    *(OpenSamples, OpenRechecks, OpenAnswers),
+    RevealBids,
+    RevealWork,
+    RevealScores,
+    RevealAuctionBid,
+    OpenSamples,
+    OpenRechecks,
+    OpenAnswers,
 )
 _LAG_MS_MAX = 5_000
 

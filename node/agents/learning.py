@@ -30,7 +30,8 @@ BLIND_RAISE_MS = 3_600_000
 """The time between two price raises of a light node, which holds no ledger and so cannot see
 whether tasks are waiting.
 """
-TASKS_MAX, CAPABILITIES_MAX = 16_384, 256
+TASKS_MAX = 16_384
+CAPABILITIES_MAX = 256
 _PAYING = (Settled, SpotChecked, TaskEnded, AgreementCancelled, AnswersCounted, KeyWithheld)
 
 
@@ -58,7 +59,9 @@ class Learning(Woken):
 
     def __init__(self, place: Place, offers: Offers) -> None:
         super().__init__()
-        self._place, self._offers, self._me = place, offers, place.node.key.public
+        self._place = place
+        self._offers = offers
+        self._me = place.node.key.public
         self.earned: dict[bytes, Earned] = {}
         self._paying: dict[bytes, Earned] = {}
         """For each open task that this node runs or checks, the totals that its payment goes to."""
@@ -85,7 +88,8 @@ class Learning(Woken):
         self._revise(executed.time_ms)
 
     def _note(self, fact: object, task: Task, earned: Earned) -> None:
-        me, learner = self._me, self._offers.learners.get(task.capability)
+        me = self._me
+        learner = self._offers.learners.get(task.capability)
         if me == task.executor or me in task.verifiers:
             put_newest(self._paying, task.id, earned, TASKS_MAX)
         match fact:
@@ -109,7 +113,8 @@ class Learning(Woken):
         if now_ms < self._revised_ms + REVISE_MS:
             return
         self._revised_ms = now_ms
-        place, oldest = self._place, dict[bytes, int]()
+        place = self._place
+        oldest = dict[bytes, int]()
         for each in place.node.places.values() if self._offers.learners else ():
             for task in each.chain.state.books.tasks.values():
                 oldest[task.capability] = min(task.opened_ms, oldest.get(task.capability, now_ms))

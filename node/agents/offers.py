@@ -73,7 +73,10 @@ class Offers:
         me: bytes,
         states: Callable[[], list[EconomyState]],
     ) -> None:
-        self._agent, self._executor, self._me, self._states = settings.agent, executor, me, states
+        self._agent = settings.agent
+        self._executor = executor
+        self._me = me
+        self._states = states
         self._specs: dict[bytes, CapabilitySpec] = {}
         self._costs: dict[bytes, Cost] = {}
         self._strategies: dict[bytes, Strategy] = {}
@@ -173,7 +176,8 @@ class Offers:
             if (spec := make_spec(item)).id not in self._specs:
                 await self._executor.prepare_for(spec)
                 self.add(item)
-        by_name, self._are_functions_off = {item.name: item for item in entries}, not entries
+        by_name = {item.name: item for item in entries}
+        self._are_functions_off = not entries
         for spec in self._specs.values():
             if spec.target == TARGET and spec.name in by_name:
                 self.buyers.pop(spec.id, None)
@@ -222,7 +226,11 @@ class Offers:
         look = self._executor.health.is_offered
         return tuple(
             OfferedCapability(
-                *(s.id, s.name, s.version, s.verification, s.form or msgspec.UNSET),
+                s.id,
+                s.name,
+                s.version,
+                s.verification,
+                s.form or msgspec.UNSET,
                 packs=WAYS[s.verification].takes_packs or s.tolerance is not None or msgspec.UNSET,
                 tolerance=encode_tolerance(s.tolerance),
                 second_price=self._costs[s.id].second_price or msgspec.UNSET,
@@ -263,7 +271,10 @@ class Offers:
         loan = self.loans.get(item.name)
         if loan is not None and (loan.item, loan.limits) == (item, limits):
             is_same = self.is_running(loan) and loan.jobs == jobs
-            loan.jobs, loan.until, loan.is_withdrawn, loan.is_lost = jobs, until, False, False
+            loan.jobs = jobs
+            loan.until = until
+            loan.is_withdrawn = False
+            loan.is_lost = False
             if not is_same:
                 self._start(loan)
             return loan
@@ -287,7 +298,8 @@ class Offers:
         The node waits for the results of those tasks for as long as the lending program repeats
         this call.
         """
-        was_withdrawn, loan.is_withdrawn = loan.is_withdrawn, True
+        was_withdrawn = loan.is_withdrawn
+        loan.is_withdrawn = True
         loan.until = trio.current_time() + LEASE_SECONDS
         if not was_withdrawn:
             self.note_change()
@@ -358,7 +370,8 @@ class Offers:
     def _learn(self, item: config.Capability, spec: CapabilitySpec) -> None:
         self._specs[spec.id], self._costs[spec.id] = spec, make_cost(self._agent, item)
         if rate := self._costs[spec.id].second_price:
-            self.learners[spec.id], self.owner_rates[spec.id] = Learner(self._me, rate), rate
+            self.learners[spec.id] = Learner(self._me, rate)
+            self.owner_rates[spec.id] = rate
         if WAYS[spec.verification].reruns:
             self.exact[spec.id] = item
         if item.strategy is not None:

@@ -53,7 +53,8 @@ async def _order_on(place: Place) -> None:
             except EconodeError as error:
                 logger.warning(
                     "this restored member has no vote in committee %s until its log grows: %s",
-                    *(place.name, error),
+                    place.name,
+                    error,
                     extra=about("observing_stuck", committee=place.name),
                 )
                 return

@@ -49,7 +49,9 @@ async def run_pack(
         results = [each if each[0] == OUTPUT else (LEFT_OUT, b"") for each in results]
     if all(status == LEFT_OUT for status, _ in results):
         too_large = Failed(Reason.OUTPUT, "the first item's result does not fit into a pack")
-        return too_large if done.failure is None else convert_failure(done.failure)
+        if done.failure is None:
+            return too_large
+        return convert_failure(done.failure)
     blob, output = await trio.to_thread.run_sync(finish_pack, items, results)
     return blob, replace(output, run_us=done.run_us)
 

@@ -46,8 +46,10 @@ class Runs:
     def __init__(
         self, place: Place, tell_run: TellRun, wake: Callable[[], None], count_max: int
     ) -> None:
-        self._place, self._tell_run = place, tell_run
-        self._wake, self._count_max = wake, count_max
+        self._place = place
+        self._tell_run = tell_run
+        self._wake = wake
+        self._count_max = count_max
         self._scopes: dict[tuple[bytes, int], trio.CancelScope] = {}
 
     def __contains__(self, run: tuple[bytes, int]) -> bool:

@@ -48,7 +48,8 @@ class Samples:
     """
 
     def __init__(self, node: NodeContext, offers: Offers) -> None:
-        self._node, self._offers = node, offers
+        self._node = node
+        self._offers = offers
         entries = node.config.capability if node.config.agent.enabled else ()
         self._unsampled = {
             spec.id: item.sample
@@ -95,8 +96,10 @@ class Samples:
         del self._unsampled[capability]
 
     def _publish(self, own: dict[bytes, Sample]) -> None:
-        me, logs = self._node.key.public, self._node.logs
-        known, wanted = logs.directory.get_data(me, *SAMPLES), encode_samples(own) if own else None
+        me = self._node.key.public
+        logs = self._node.logs
+        known = logs.directory.get_data(me, *SAMPLES)
+        wanted = encode_samples(own) if own else None
         is_current = wanted == (None if known is None else known.value)
         if not is_current and logs.directory.has_room(me, SAMPLES, len(wanted or b"")):
             logs.append([Data(*SAMPLES, wanted)])
@@ -127,7 +130,8 @@ class Samples:
 
     def _read_others(self, capability: bytes) -> dict[bytes, Sample]:
         """The samples of the other sellers that offer the capability now."""
-        node, found = self._node, {}
+        node = self._node
+        found = {}
         for place in node.places.values():
             for agent, offered in place.chain.state.offers():
                 told = node.logs.directory.get_data(agent, *SAMPLES)

@@ -61,7 +61,8 @@ class SpotChecker:
         self.samples: dict[RunName, Sample | Failure] = {}
         self._results: dict[RunName, list[ItemResult]] = {}
         """The results of samples with a tolerance, kept until they are compared."""
-        self._place, self.planner = place, planner
+        self._place = place
+        self.planner = planner
         self._runs = Runs(place, tell_run, wake, SAMPLES_MAX)
 
     def start(self, nursery: trio.Nursery, given_up: Failure | None = None) -> None:
@@ -110,7 +111,8 @@ class SpotChecker:
     async def _check(self, task: Task, duty: Duty) -> tuple[Sample | Failure, bool]:
         """Run the duty's sample. Returns it or a failure, and whether that is transient."""
         numbers = self.planner.list_sampled(self._place.chain.state, duty)
-        known, has_form = self.samples.get(name_run(task)), task.items in numbers
+        known = self.samples.get(name_run(task))
+        has_form = task.items in numbers
         reads_output = has_form or _compares(task, duty)
         if not numbers and not reads_output:
             return Sample(()), False
@@ -140,7 +142,8 @@ class SpotChecker:
 
         The first call runs the sample. A second call compares it, once the seller has delivered.
         """
-        name, comparer = name_run(task), Comparer(self._place, task, duty)
+        name = name_run(task)
+        comparer = Comparer(self._place, task, duty)
         try:
             if duty.kind == "accept":
                 return Sample((), refused=await comparer.list_refused()), False
@@ -168,7 +171,8 @@ class SpotChecker:
         """Compare the sample `known` with the seller's results, and return it with the seller's
         leaves and a verdict added. Raises BlobUnavailable or StoreFull.
         """
-        leaves, comparer = [make_claimed_leaf(task)], Comparer(self._place, task, duty)
+        leaves = [make_claimed_leaf(task)]
+        comparer = Comparer(self._place, task, duty)
         if duty.items == 1 and known.leaves in ((), tuple(leaves)):
             return Sample(known.leaves, leaves, Finding())
         claimed = await comparer.fetch_claimed()
@@ -201,7 +205,9 @@ class SpotChecker:
             results = decode_results(data, duty.items)
         except InvalidPack:
             return []
-        return await trio.to_thread.run_sync(list_leaves, items, results) if items else []
+        if items:
+            return await trio.to_thread.run_sync(list_leaves, items, results)
+        return []
 
     async def _run(self, duty: Duty, items: list[bytes]) -> tuple[list[ItemResult] | Failed, int]:
         """The items' results, and their run time in microseconds if that is known."""
@@ -209,7 +215,9 @@ class SpotChecker:
         of_task = (duty.task, duty.lease_ms, make_context(self._place, duty))
         if duty.items > 1:
             done = await executor.execute_items(duty.capability, items, *of_task)
-            return (done, 0) if isinstance(done, Failed) else (done.results, done.run_us)
+            if isinstance(done, Failed):
+                return (done, 0)
+            return (done.results, done.run_us)
         key, data = self._place.node.seals.open_given(duty.key, items[0])
         outcome = await executor.execute(duty.capability, data, *of_task)
         if not isinstance(outcome, Failed):

@@ -52,7 +52,8 @@ async def gather_supply(
     recent awards takes a search of all tasks. With `only_to_quote` that is skipped if the sellers'
     own prices are enough for a quote.
     """
-    directory, me = place.node.logs.directory, place.node.key.public
+    directory = place.node.logs.directory
+    me = place.node.key.public
     until = trio.current_time() + PRICES_SECONDS_MAX
     while True:
         await place.look_at_market()
@@ -110,7 +111,8 @@ def quote_task(place: Place, supply: Supply, wanted: Wanted, *, is_own: bool = T
 def _read_seller(
     state: EconomyState, directory: Directory, key: bytes, capability: bytes
 ) -> Seller:
-    listed, card = directory.get_data(key, *PRICES), directory.get_card(key)
+    listed = directory.get_data(key, *PRICES)
+    card = directory.get_card(key)
     cost = None if listed is None else _decode(listed.value).get(capability)
     offered = (each for each in state.books.agents[key].capabilities if each.id == capability)
     if rate := next((each.second_price for each in offered), None):

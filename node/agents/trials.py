@@ -62,7 +62,8 @@ class Trials:
     """Runs and remembers the trials of all `exact` capabilities of a node."""
 
     def __init__(self, node: NodeContext, offers: Offers) -> None:
-        self._node, self._offers = node, offers
+        self._node = node
+        self._offers = offers
         self._begun: dict[bytes, Capability] = {}
         self._verdicts: dict[bytes, tuple[Capability, str]] = {}
         """By capability id: the config entry that was tried, and how its result differed; "" if no
@@ -87,7 +88,8 @@ class Trials:
         """
         if not self.is_pending(capability):
             return bool(self.get_difference(capability))
-        me, places = self._node.key.public, self._node.places.values()
+        me = self._node.key.public
+        places = self._node.places.values()
         agents = filter(None, (place.chain.state.get_agent(me) for place in places))
         return not any(each.id == capability for agent in agents for each in agent.capabilities)
 
@@ -150,7 +152,8 @@ class Trials:
         return ""
 
     async def _list_cases(self, capability: bytes) -> tuple[list[_Case], bool]:
-        me, places = self._node.key.public, list(self._node.places.values())
+        me = self._node.key.public
+        places = list(self._node.places.values())
         cases = [
             _Case(place, case.row, case.lease_ms, case.run_ms / 1_000)
             for place in places
@@ -167,7 +170,8 @@ class Trials:
 
         Returns None if there is nothing to compare.
         """
-        node, row = self._node, case.row
+        node = self._node
+        row = case.row
         holders = [*_split(row.holders), *case.place.committee.members]
         others = [key for key in dict.fromkeys(holders) if key != node.key.public]
         try:
@@ -190,11 +194,13 @@ class Trials:
         If this machine or the original seller left out an input, the accepted result is copied for
         that input, so that it does not count as a difference.
         """
-        node, row = self._node, case.row
+        node = self._node
+        row = case.row
         assert row.output is not None
         try:
             accepted = await node.blobs.fetch(row.output, row.output_bytes, holders)
-            items, theirs = decode_items(data, row.items), decode_results(accepted, row.items)
+            items = decode_items(data, row.items)
+            theirs = decode_results(accepted, row.items)
         except (BlobUnavailable, StoreFull, InvalidPack):
             return None
         of_task = (row.task, case.lease_ms, RunContext(row.requester))
@@ -205,7 +211,8 @@ class Trials:
         return encode_results([b if LEFT_OUT in (a[0], b[0]) else a for a, b in pairs])
 
     async def _explain(self, case: _Case, own: bytes | str) -> str:
-        row, me = case.row, self._node.key.public
+        row = case.row
+        me = self._node.key.public
         assert row.output is not None
         ours = own if isinstance(own, str) else show_digest(hashlib.sha256(own).digest())
         theirs = show_digest(row.output)

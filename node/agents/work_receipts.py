@@ -14,7 +14,8 @@ class Journal:
     """Listens to one committee's batches, and logs a receipt when a task of this node settles."""
 
     def __init__(self, place: Place) -> None:
-        self._node, self._state = place.node, place.chain.state
+        self._node = place.node
+        self._state = place.chain.state
         self._open = self._list_open()
         """This node's own tasks that have not ended."""
 

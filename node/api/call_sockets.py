@@ -28,7 +28,9 @@ class CallSockets:
     """
 
     def __init__(self, app: ASGIApp, admit: Callable[[Scope], object], idle_s_max: float) -> None:
-        self._app, self._admit, self._idle_s_max = app, admit, idle_s_max
+        self._app = app
+        self._admit = admit
+        self._idle_s_max = idle_s_max
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if (request := self._open(scope)) is None:
@@ -52,7 +54,9 @@ class CallSockets:
             self._admit(request)
         except Problem:
             return None
-        return request if b"by=call" in scope["query_string"].split(b"&") else None
+        if b"by=call" in scope["query_string"].split(b"&"):
+            return request
+        return None
 
     async def _wait(self, receive: Receive) -> bytes | None:
         with trio.move_on_after(self._idle_s_max):
@@ -66,7 +70,9 @@ class CallSockets:
         """
         key, _, body = data.partition(b"\n")
         headers = [*request["headers"], (_KEY, key), (b"content-length", b"%d" % len(body))]
-        unread, parts, has_left = [body], list[bytes](), False
+        unread = [body]
+        parts = list[bytes]()
+        has_left = False
 
         async def receive_request() -> Message:
             nonlocal has_left

@@ -104,7 +104,8 @@ class CommitteeService(TaskService):
 
     async def status(self) -> service.Status:
         await trio.lowlevel.checkpoint()
-        node, place = self._node, self._place
+        node = self._node
+        place = self._place
         core = place.seat.core
         roles = ["member" if core.is_member else "observer", *(["light"] if place.light else ())]
         if applicant := place.chain.state.books.seating.applicants.get(core.me):
@@ -158,7 +159,8 @@ class CommitteeService(TaskService):
         )
 
     def _describe_trade(self) -> service.OwnTrade:
-        state, me = self._place.chain.state, self._node.key.public
+        state = self._place.chain.state
+        me = self._node.key.public
         tasks = state.books.tasks.values()
         return service.OwnTrade(
             free=state.stake.get(me, "free"),
@@ -191,7 +193,8 @@ class CommitteeService(TaskService):
         await trio.lowlevel.checkpoint()
         if self._place.light is not None:
             return await self._ask_stake(self._place.light, account)
-        view, totals = self._place.chain.state.stake, self._place.chain.state.stake.totals()
+        view = self._place.chain.state.stake
+        totals = self._place.chain.state.stake.totals()
         known = list(view.accounts()) if account is None else [parse_peer_id(account)]
         keys, following = cut_page(known, bytes.hex, limit, cursor)
         return service.Stake(
@@ -262,7 +265,9 @@ class CommitteeService(TaskService):
 
     async def members(self) -> service.Members:
         await trio.lowlevel.checkpoint()
-        node, state, now = self._node, self._place.chain.state, self._place.committee
+        node = self._node
+        state = self._place.chain.state
+        now = self._place.committee
         connected = {link.peer for link in node.transport.links() if link.connected}
         addresses = {peer.public_key: peer.multiaddr for peer in reversed(node.list_peers())}
         votes = sorted(state.votes().items())
@@ -317,7 +322,8 @@ class CommitteeService(TaskService):
         Problems: `not-a-member`, `members-needed`, `epoch-full`, `quorum-needed`;
         `request-withdrawn` if the node had only applied for membership.
         """
-        place, me = self._place, self._node.key.public
+        place = self._place
+        me = self._node.key.public
         is_withdrawn = self.services[Application].withdraw(place)
         if me in place.chain.state.books.seating.applicants:
             ordered = await order(place, LeaveCommittee())
@@ -440,7 +446,8 @@ class CommitteeService(TaskService):
     def _check_operation(self, statement: bytes) -> None:
         """Raise `Problem` for a signed request that every member would silently drop, so that the
         caller learns of it at once."""
-        node, place = self._node, self._place
+        node = self._node
+        place = self._place
         try:
             request, parsed = parse_request(statement, place.committee)
             parsed.check(node.network)

@@ -99,7 +99,8 @@ class Contract:
     """Adds routes to `app`, and describes them in its OpenAPI document."""
 
     def __init__(self, app: FastAPI) -> None:
-        self._app, self._get_right = app, get_right
+        self._app = app
+        self._get_right = get_right
         app.openapi = self._describe  # type: ignore[method-assign]
 
     def add(

@@ -39,7 +39,8 @@ def parse_event_id(text: str) -> Start | None:
     `position.item`.
     """
     head, dot, tail = text.partition(".")
-    position, item = parse_position(head), parse_position(tail or "0")
+    position = parse_position(head)
+    item = parse_position(tail or "0")
     if position is None or item is None or bool(dot) != bool(tail):
         return None
     return Start(position, item + 1) if dot else Start(position + 1)
@@ -85,7 +86,9 @@ class LedgerSource:
     """Reads the log's entries, and its events about tasks and auctions, from `start` on."""
 
     def __init__(self, node: CommitteeService, topics: frozenset[Topic], start: Start) -> None:
-        self._node, self._topics, self._start = node, topics, start
+        self._node = node
+        self._topics = topics
+        self._start = start
 
     async def read(self) -> bytes:
         """The next events; waits for one."""

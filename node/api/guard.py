@@ -58,8 +58,10 @@ class Bucket:
     """A token bucket that refills at `rate` per second, and holds at most `size`."""
 
     def __init__(self, rate: float, size: int) -> None:
-        self._rate, self._size = rate, size
-        self._level, self._at = float(size), 0.0
+        self._rate = rate
+        self._size = size
+        self._level = float(size)
+        self._at = 0.0
 
     def take(self, now_s: float) -> bool:
         """Take one token, and return whether there was one. `now_s` is a monotonic time."""
@@ -136,7 +138,9 @@ class Tokens:
     """
 
     def __init__(self, owner: str, book: GrantBook, gate: Gate) -> None:
-        self._owner, self.book, self._gate = owner.encode(), book, gate
+        self._owner = owner.encode()
+        self.book = book
+        self._gate = gate
 
     def find(self, scope: Scope, headers: list[tuple[bytes, bytes]]) -> Grant | None:
         """Return the grant of the request's token, or None for the owner's token.

@@ -92,7 +92,8 @@ class Idempotent:
     """ASGI middleware that applies idempotency keys. Requests without a key pass through."""
 
     def __init__(self, app: ASGIApp, store: AnswerStore) -> None:
-        self._app, self._store = app, store
+        self._app = app
+        self._store = store
         self._keys = OwnKeys()
         self._secrets: dict[str, KeptAnswer] = {}
 

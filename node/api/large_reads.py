@@ -10,7 +10,8 @@ from contextlib import contextmanager
 
 from hypercorn.trio import tcp_server
 
-_USUAL_BYTES, _LARGE_BYTES = tcp_server.MAX_RECV, 1 << 20
+_USUAL_BYTES = tcp_server.MAX_RECV
+_LARGE_BYTES = 1 << 20
 _uploads: set[object] = set()
 
 

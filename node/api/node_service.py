@@ -165,7 +165,8 @@ class NodeService:
         linked.add(self._node.key.public)
         missing = []
         for place in self._node.places.values():
-            committee, seat = place.committee, place.seat
+            committee = place.committee
+            seat = place.seat
             up = len(linked.intersection(committee.members))
             if up < committee.q:
                 missing.append(

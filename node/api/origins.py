@@ -25,7 +25,8 @@ class Origins:
     """
 
     def __init__(self, app: ASGIApp, book: GrantBook) -> None:
-        self._app, self._book = app, book
+        self._app = app
+        self._book = book
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         is_model = scope["type"] == "http" and scope["path"].startswith(MODEL_APIS)

@@ -13,7 +13,8 @@ class Outlet:
     """Sends one response, whole or in pieces."""
 
     def __init__(self, send: Send, headers: Mapping[str, str]) -> None:
-        self._send, self._headers = send, headers
+        self._send = send
+        self._headers = headers
         self.has_begun = False
 
     async def write(self, data: bytes) -> None:
@@ -50,10 +51,12 @@ class Relay(Response):
         headers: Mapping[str, str] | None = None,
     ) -> None:
         super().__init__()
-        self._make, self._told = make, {"content-type": media, **(headers or {})}
+        self._make = make
+        self._told = {"content-type": media, **(headers or {})}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        outlet, problem = Outlet(send, self._told), None
+        outlet = Outlet(send, self._told)
+        problem = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch, receive, nursery.cancel_scope)
             try:

@@ -114,7 +114,8 @@ def make_app(
         servers=[{"url": "."}],  # relative to this document, so a proxy's path prefix is kept
     )
     answer_problems(app)
-    add, is_light = Contract(app).add, isinstance(node, NodeService) and node.is_light
+    add = Contract(app).add
+    is_light = isinstance(node, NodeService) and node.is_light
     for handlers in (
         NodeHandlers(node),
         StakeHandlers(node),
@@ -163,7 +164,8 @@ class Api:
         keyed = Idempotent(self.app, node.kept_answers)
         tokens = Tokens(token, node.grants, Gate(self.app.routes))
         guard = Guard(keyed, tokens, compute_body_bytes_max, hosts, limits)
-        self._guard, self._node = guard, node
+        self._guard = guard
+        self._node = node
         self._sockets = {x.route.path: x for feature in load_features() for x in feature.sockets}
         guarded = Origins(ModelErrors(guard), node.grants)
         self._models = HttpRules(ModelPort(guarded))

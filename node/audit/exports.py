@@ -99,12 +99,15 @@ def export_logs(
 
 class _Source:
     def __init__(self, connection: sqlite3.Connection, path: Path, network: bytes) -> None:
-        self._connection, self._path, self._network = connection, path, network
+        self._connection = connection
+        self._path = path
+        self._network = network
 
     def make_header(self, committee: bytes | None, author: bytes | None) -> LogsHeader:
         peers: Literal["all", "one", "none"] = "all"
         if author is not None:
-            peers, committees = "one", tuple[bytes, ...]()
+            peers = "one"
+            committees = tuple[bytes, ...]()
             if not self._read("SELECT 1 FROM log_entries WHERE author = ? LIMIT 1", author):
                 raise not_found("log", author.hex(), "this ledger has no entries of that peer")
         else:
@@ -180,7 +183,8 @@ class _Source:
                 row[0]
                 for row in self._read(
                     "SELECT data FROM records WHERE committee = ? AND position = ? ORDER BY item",
-                    *(committee, position),
+                    committee,
+                    position,
                 )
             )
             lists = (decode_list(operations), decode_list(proof))
@@ -201,7 +205,8 @@ class _Source:
     def _list_certificates(self, committee: bytes, position: int) -> Iterator[AnyRecord]:
         for (data,) in self._read(
             "SELECT data FROM certificates WHERE committee = ? AND position = ?",
-            *(committee, position),
+            committee,
+            position,
         ):
             yield CertificateRecord(committee, position, data)
 

@@ -56,10 +56,12 @@ def prove_formed(
     if about not in _SUBJECTS:
         raise _refuse("only tasks and their results can be proven outside `main`")
     # This node verified the logs itself, so its anchor need not be checked for age.
-    root, then_ms = trust.anchor, trust.anchor.time_ms
+    root = trust.anchor
+    then_ms = trust.anchor.time_ms
     facts = prove_about(path, root.network, committee, about, id_)
     best: Proven | None = None
-    known_ms, failures = 0, []
+    known_ms = 0
+    failures = []
     for show in (_show_formation, _show_state):
         try:
             members = show(path, root, committee)
@@ -70,7 +72,8 @@ def prove_formed(
             continue
         if best is None or anchor.time_ms > known_ms:
             whole = encode_formed_proof(FormedProof(members, facts))
-            best, known_ms = replace(made, proof=_spell(whole)), anchor.time_ms
+            best = replace(made, proof=_spell(whole))
+            known_ms = anchor.time_ms
         if now_ms - known_ms < root.unbonding_ms // 2:
             break
     if best is None:
@@ -117,7 +120,9 @@ def _find_formed_proof(document: bytes) -> bytes | None:
         proof = base64.b64decode(told, validate=True)
     except (msgspec.DecodeError, ValueError, RecursionError):
         return None
-    return proof if is_formed_proof(proof) and _spell(proof) == told else None
+    if is_formed_proof(proof) and _spell(proof) == told:
+        return proof
+    return None
 
 
 def read_members(proof: bytes, committee: bytes, trust: Trust, now_ms: int) -> tuple[str, Anchor]:
@@ -136,7 +141,8 @@ def read_members(proof: bytes, committee: bytes, trust: Trust, now_ms: int) -> t
     state = verify_state(bundle, trust.anchor, now_ms)
     chain = make_chain(trust.genesis, trust.genesis.make_committee())
     chain.load_state(bundle.state, state.position, state.head)
-    formed, border = chain.state.books.formed.get(committee), chain.state.get_border(committee)
+    formed = chain.state.books.formed.get(committee)
+    border = chain.state.get_border(committee)
     if formed is None or border is None:
         raise InvalidSchema("the state of `main` in the proof does not list the task's committee")
     if border.frozen:

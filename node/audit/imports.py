@@ -96,7 +96,8 @@ def import_archive(
     return merger.done
 
 
-_NAME, _FOLDER = "archive.sqlite3", ".import-"
+_NAME = "archive.sqlite3"
+_FOLDER = ".import-"
 
 
 def load_and_check(
@@ -131,7 +132,9 @@ class _Merger:
 
     def __init__(self, genesis: Genesis, header: LogsHeader, now_ms: int) -> None:
         self.done = Imported(committees=list(header.committees))
-        self._genesis, self._header, self._now_ms = genesis, header, now_ms
+        self._genesis = genesis
+        self._header = header
+        self._now_ms = now_ms
         self._network = genesis.compute_network_id()
 
     async def run(self, source: Path, target: Path) -> None:

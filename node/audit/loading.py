@@ -120,8 +120,11 @@ class _Loader:
                 self._state = (record, {})
                 await ledger.keep_state(
                     TransferBegun(
-                        *(record.committee, record.position, record.certificate),
-                        *(record.size, record.root),
+                        record.committee,
+                        record.position,
+                        record.certificate,
+                        record.size,
+                        record.root,
                     )
                 )
             case ChunkRecord():
@@ -196,7 +199,15 @@ def make_transferred(genesis: Genesis, state: StoredState, chunks: dict[int, byt
     chain = make_chain(genesis, Committee(network, state.committee, 0, members))
     chain.load_state(state.join(chunks), state.position, checkpoint.head)
     return Transferred(
-        *(state.committee, state.position, state.certificate, checkpoint.head, checkpoint.state),
-        *(state.size, state.root, state.leaves, chain.list_balances(), chain.list_tasks()),
+        state.committee,
+        state.position,
+        state.certificate,
+        checkpoint.head,
+        checkpoint.state,
+        state.size,
+        state.root,
+        state.leaves,
+        chain.list_balances(),
+        chain.list_tasks(),
         chain.list_auctions(),
     )

@@ -102,7 +102,9 @@ class ProofReader:
 
     def __init__(self, connection: sqlite3.Connection, path: Path, committee: bytes) -> None:
         check_whole(connection, path)
-        self._connection, self._path, self._committee = connection, path, committee
+        self._connection = connection
+        self._path = path
+        self._committee = committee
         self._ends = {end.entry.header.position: end for end in list_ends(connection, committee)}
 
     def prove(self, network: bytes, task: str, position: int) -> Bundle:

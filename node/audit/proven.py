@@ -168,7 +168,8 @@ def _prove_state(about: About, id_: str, proof: bytes, trust: Trust, now_ms: int
 
 
 def _describe_account(chain: Chain, id_: str) -> ProvenAccount:
-    key, state = parse_peer_id(id_), chain.state
+    key = parse_peer_id(id_)
+    state = chain.state
     view = state.stake
     return ProvenAccount(
         free=view.get(key, "free"),

@@ -113,7 +113,9 @@ async def find_target(
             continue
         if await ledger.find_certificate(committee, position + 1) is None:
             continue  # a later certificate must remain, to prove the log's head
-        return state if await ledger.count_batches(committee, 1, position) else None
+        if await ledger.count_batches(committee, 1, position):
+            return state
+        return None
     return None
 
 

@@ -82,7 +82,9 @@ class Pruner:
         done = await prune(node.ledger, target)
         logger.info(
             "committee %s: %d batches up to position %d were older than the retention",
-            *(committee.hex()[:8], done.batches, done.position),
+            committee.hex()[:8],
+            done.batches,
+            done.position,
             extra=about("ledger_pruned", position=done.position),
         )
 

@@ -108,10 +108,12 @@ class CommitteeCheck:
         last = self._states.find_begin(expected)
         begun = None if last is None else self._begin(last, application)
         if last is not None and begun is not None:
-            expected, previous = last + 1, begun
+            expected = last + 1
+            previous = begun
         self._states.finish()
         self._check_ends()
-        self._report.position, self._report.head = expected - 1, previous
+        self._report.position = expected - 1
+        self._report.head = previous
         self._check_certificates()
         self._check_projections()
 
@@ -120,7 +122,8 @@ class CommitteeCheck:
     ) -> tuple[int, bytes]:
         """Check all positions in order; returns the next position and the log's last hash."""
         replay: Replay | None = application
-        expected, previous = 0, log.GENESIS_PREVIOUS
+        expected = 0
+        previous = log.GENESIS_PREVIOUS
         for position, found in positions:
             if position != expected:
                 begun = self._begin(position - 1, application)
@@ -318,7 +321,10 @@ class CommitteeCheck:
                 self._add("records", f"{position}/{item}", "the replay gives another fact")
         header = outcome.header
         if entry is not None and entry[1:] != (
-            *(header.previous, header.time_ms, header.root, header.hash()),
+            header.previous,
+            header.time_ms,
+            header.root,
+            header.hash(),
         ):
             self._add("entries", f"{position}", "the replay gives another entry")
 
@@ -436,7 +442,8 @@ class CommitteeCheck:
             return task == expected
         if stored[1] not in self._older:
             return False
-        row, least = AuctionRow(*stored[1:]), AuctionRow(*told[1:])
+        row = AuctionRow(*stored[1:])
+        least = AuctionRow(*told[1:])
         if row.bids < least.bids:
             return False
         least = replace(least, bids=row.bids)
@@ -455,7 +462,8 @@ class CommitteeCheck:
         self, table: str, ended: tuple[str, ...], under_way: Collection[TaskRow | AuctionRow]
     ) -> None:
         """Check that the table has exactly these open rows, and the right number of ended ones."""
-        committee, marks = self._committee.id, ", ".join("?" * len(ended))
+        committee = self._committee.id
+        marks = ", ".join("?" * len(ended))
         rows = self._connection.execute(
             f"SELECT * FROM {table} WHERE committee = ? AND state NOT IN ({marks})",
             (committee, *ended),
@@ -510,7 +518,9 @@ def _join(
     batches: Iterator[Row], entries: Iterator[Row], records: Iterator[tuple[int, list[Row]]]
 ) -> Iterator[tuple[int, Found]]:
     """Rows of one position together, in ascending order; what is missing is None."""
-    batch, entry, record = next(batches, None), next(entries, None), next(records, None)
+    batch = next(batches, None)
+    entry = next(entries, None)
+    record = next(records, None)
     while batch is not None or entry is not None or record is not None:
         position = min(row[0] for row in (batch, entry, record) if row is not None)
         has = [row is not None and row[0] == position for row in (batch, entry, record)]

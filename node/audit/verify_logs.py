@@ -39,7 +39,8 @@ def check_logs(connection: sqlite3.Connection, prover: Prover, report: Reporter)
         except EconodeError as error:
             report.add("log_entries", row, str(error))
             continue
-        header, begin = entry.header, read_begin(entry)
+        header = entry.header
+        begin = read_begin(entry)
         if begin is not None:
             begins[author] = begin
         if (header.author, header.position) != (author, position):

@@ -249,7 +249,9 @@ def explain(note: Note | None = None) -> Iterator[None]:
     try:
         yield
     except Error as error:
-        kind, remedy, status = error.type, error.remedy, 503
+        kind = error.type
+        remedy = error.remedy
+        status = 503
         if isinstance(error, Refused):
             status = error.status
         elif isinstance(error, NoAnswer):
@@ -297,7 +299,9 @@ def quote(prefix: str) -> str:
 
 
 def decode(answer: Answer, kind: type[T]) -> T:
-    return cast(T, answer.content) if kind is bytes else decode_json(answer.content, kind)
+    if kind is bytes:
+        return cast(T, answer.content)
+    return decode_json(answer.content, kind)
 
 
 def decode_json(data: bytes, kind: type[T]) -> T:

@@ -70,7 +70,8 @@ class Unanswered:
     """Manages the notes in `folder` below the node's home. Each lasts at most `kept_s` seconds."""
 
     def __init__(self, home: Path, folder: str = FOLDER, kept_s: float = NOTED_S_MAX) -> None:
-        self._folder, self._kept_s = home / folder, kept_s
+        self._folder = home / folder
+        self._kept_s = kept_s
         self._group: _Group | None = None
 
     @contextlib.contextmanager

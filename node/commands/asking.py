@@ -56,7 +56,9 @@ def ask_before_start(question: str, *, has_run: bool) -> bool | None:
     If the node `has_run` before, a script may be starting it on a terminal that nobody watches, so
     the question times out and returns None.
     """
-    return ask_in_passing(question, _RESTART_SECONDS_MAX) if has_run else ask_yes(question)
+    if has_run:
+        return ask_in_passing(question, _RESTART_SECONDS_MAX)
+    return ask_yes(question)
 
 
 def confirm(risk: str, question: str, *, is_confirmed: bool) -> None:

@@ -129,8 +129,14 @@ def list_committees(home: HomeOption = None, json: JsonOption = False) -> None:
     head = ("name", "state", "members", "workers", "waiting", "this node", "credits", "id")
     rows = [
         (
-            *(item.name, _describe_state(item), len(item.members), item.workers, item.waiting),
-            *(item.role, item.own_credits, shorten(item.id)),
+            item.name,
+            _describe_state(item),
+            len(item.members),
+            item.workers,
+            item.waiting,
+            item.role,
+            item.own_credits,
+            shorten(item.id),
         )
         for item in found.committees
     ]

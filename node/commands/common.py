@@ -250,7 +250,9 @@ def shorten(text: str | None, count: int = 12) -> str:
     if text and (named := name_peers(text, count)) != text:
         return named
     id_, dot, number = (text or "").partition(".")
-    return id_[:count] + dot + number if len(id_) == 64 else (text or "")[:count]
+    if len(id_) == 64:
+        return id_[:count] + dot + number
+    return (text or "")[:count]
 
 
 if not TYPE_CHECKING:

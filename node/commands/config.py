@@ -216,4 +216,6 @@ def _render_reasons(chosen: "list[Setting]") -> list[str]:
 
 def _to_text(value: Any) -> str:
     text = json_module.dumps(value, ensure_ascii=False)
-    return text if len(text) <= _VALUE_CHARS_MAX else f"{text[:_VALUE_CHARS_MAX]}…"
+    if len(text) <= _VALUE_CHARS_MAX:
+        return text
+    return f"{text[:_VALUE_CHARS_MAX]}…"

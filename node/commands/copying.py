@@ -70,7 +70,8 @@ def complete_commands(text: str) -> str:
 
 def _find_verb(root: Any, words: list[str]) -> tuple[str, Any]:
     """The leading `words` that name a command, and that command; None if they name none."""
-    command, verb = root, ""
+    command = root
+    verb = ""
     for word in words:
         if not hasattr(command, "commands"):
             break

@@ -74,7 +74,10 @@ def find(
     head = ("agent", "score ppm", "bonded", "price", "offers", "resources")
     rows = [
         (
-            *(card.peer_id, card.score_ppm, card.bonded, card.price_hint),
+            card.peer_id,
+            card.score_ppm,
+            card.bonded,
+            card.price_hint,
             ", ".join(each.name for each in card.capabilities),
             tell_amounts(card.resources),
         )

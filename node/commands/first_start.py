@@ -101,7 +101,8 @@ def _enter_network(home: "Home") -> None:
     from node.home.folder import check_member_addresses, read_genesis_text
     from node.home.given import is_given, read_given
 
-    founders, file = read_given("FOUNDERS"), os.environ.get("ECONODE_INVITATION_FILE")
+    founders = read_given("FOUNDERS")
+    file = os.environ.get("ECONODE_INVITATION_FILE")
     if is_given("INVITATION") and not (founders and file and not Path(file).exists()):
         invitation = read_invitation(read_given("INVITATION") or "")
         check_mine(home, invitation, mine=False)
@@ -130,7 +131,8 @@ def _found(home: "Home", text: str) -> None:
     from node.home.config_file import load_config
     from node.problem import Problem
 
-    founders, network = read_founders(text), load_config(home.config_path).network
+    founders = read_founders(text)
+    network = load_config(home.config_path).network
     own = set(network.announce or list_dialable(network.listen)).intersection(founders.addresses)
     if len(own) != 1:
         raise Problem(

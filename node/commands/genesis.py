@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from node.home.folder import Home
     from protocols.genesis import Genesis
 
-BOND_DEFAULT, FREE_DEFAULT = FOUNDER_BOND, FOUNDER_FREE
+BOND_DEFAULT = FOUNDER_BOND
+FREE_DEFAULT = FOUNDER_FREE
 CREDITS_MAX = (1 << 63) - 1
 
 app = make_app("""Create a network's genesis file.
@@ -235,7 +236,8 @@ def _show(genesis: "Genesis", path: Path, as_json: bool) -> None:
     from protocols.committee import compute_faults, compute_quorum
 
     n = len(genesis.members)
-    f, q = compute_faults(n), compute_quorum(n)
+    f = compute_faults(n)
+    q = compute_quorum(n)
     sums = {
         "network": genesis.name,
         "network_id": genesis.compute_network_id().hex(),

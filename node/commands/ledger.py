@@ -36,7 +36,8 @@ if TYPE_CHECKING:
 
 ENTRIES_MAX = 256
 POSITION_MAX = (1 << 63) - 1
-CERTIFIED_S_MAX, CERTIFIED_POLL_S = 3.0, 0.05
+CERTIFIED_S_MAX = 3.0
+CERTIFIED_POLL_S = 0.05
 _DETAIL_CHARS_MAX = 160
 
 T = TypeVar("T")
@@ -76,7 +77,8 @@ def log(
 
 
 def _render(page: "LogPage") -> list[str]:
-    lines, gaps = [], list(page.not_held)
+    lines = []
+    gaps = list(page.not_held)
     for entry in page.entries:
         while gaps and gaps[0].end < entry.position:
             lines.append(_describe_gap(gaps.pop(0)))
@@ -331,4 +333,6 @@ def _render_report(document: dict[str, Any]) -> list[str]:
     ]
     findings = [(item["table"], item["row"], item["problem"]) for item in document["findings"]]
     lines = render_pairs([*pairs, ("problems", document["problems"])])
-    return [*lines, "", *render_table(("table", "row", "problem"), findings)] if findings else lines
+    if findings:
+        return [*lines, "", *render_table(("table", "row", "problem"), findings)]
+    return lines

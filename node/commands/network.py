@@ -82,7 +82,9 @@ def _list_sharing(now: "Status") -> list[tuple[str, str]]:
     from node.commands.sharing_words import describe_state, list_partners
 
     partners = list_partners(now.partners) if now.partners else []
-    return [*partners, describe_state(now.sharing)] if now.sharing else partners
+    if now.sharing:
+        return [*partners, describe_state(now.sharing)]
+    return partners
 
 
 def _list_calls(now: "Status") -> list[tuple[str, str]]:
@@ -152,7 +154,9 @@ def _tell_reach(dialable: bool | None, relays: tuple[str, ...]) -> str:
         return f"through {', '.join(relays)}"
     if dialable is None:
         return "no peer has reported yet whether it can reach this node"
-    return "directly" if dialable else "only over outgoing connections: see `econode doctor`"
+    if dialable:
+        return "directly"
+    return "only over outgoing connections: see `econode doctor`"
 
 
 _BlockOption = Annotated[
@@ -292,9 +296,14 @@ def _show_peers(home: Path | None, json: bool) -> None:
     head = ("peer", "address", "connected", "rtt ms", "in", "out", "dropped", "last error")
     rows = [
         (
-            *(peer.peer_id, peer.address, "yes" if peer.connected else "no"),
+            peer.peer_id,
+            peer.address,
+            "yes" if peer.connected else "no",
             None if peer.rtt_ms is None else f"{peer.rtt_ms:.1f}",
-            *(peer.frames_in, peer.frames_out, peer.dropped, peer.last_error),
+            peer.frames_in,
+            peer.frames_out,
+            peer.dropped,
+            peer.last_error,
         )
         for peer in found.peers
     ]

@@ -19,8 +19,12 @@ def show_usage(home: Path | None, as_json: bool) -> None:
     head = ("day", "peer", "work", "requests", "run time", "credits")
     rows = [
         (
-            *(x.day, tell_name(x.peer_id, x.name), _ROLES[x.role]),
-            *(x.requests, _tell_time(x.seconds), f"{x.credits:.2f}"),
+            x.day,
+            tell_name(x.peer_id, x.name),
+            _ROLES[x.role],
+            x.requests,
+            _tell_time(x.seconds),
+            f"{x.credits:.2f}",
         )
         for x in found.uses
     ]
@@ -28,7 +32,9 @@ def show_usage(home: Path | None, as_json: bool) -> None:
 
 
 def _tell_time(seconds: float) -> str:
-    return render_duration(1_000 * round(seconds)) if seconds >= 60 else f"{seconds:.1f}s"
+    if seconds >= 60:
+        return render_duration(1_000 * round(seconds))
+    return f"{seconds:.1f}s"
 
 
 def check_other(peer: str, home: Home) -> None:

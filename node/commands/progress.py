@@ -14,7 +14,8 @@ SHOWN_BYTES_MIN = 8 << 20
 """No progress is shown for fewer bytes: the work would end before anybody could read it."""
 LINE_S = 15.0
 """The least time between two lines of progress where there is no terminal."""
-_STEP_S, _STEPS = 0.25, 40
+_STEP_S = 0.25
+_STEPS = 40
 NOTE: ContextVar[Callable[[str], None] | None] = ContextVar("note", default=None)
 """The function that shows a text next to the current progress bar; None without a bar."""
 
@@ -55,12 +56,15 @@ class Meter:
     def __init__(
         self, show: Callable[[str], None], read_seconds: Callable[[], float] = time.monotonic
     ) -> None:
-        self._show, self._now, self._what = show, read_seconds, ""
+        self._show = show
+        self._now = read_seconds
+        self._what = ""
         self._steps = deque[tuple[float, int]](maxlen=_STEPS)
 
     def tell(self, what: str, done: int, total: int) -> None:
         """Report `done` of `total` bytes under the label `what`. `total` is 0 if it is unknown."""
-        now_s, steps = self._now(), self._steps
+        now_s = self._now()
+        steps = self._steps
         if what != self._what or (steps and done < steps[-1][1]):
             self._what = what
             steps.clear()
@@ -84,7 +88,8 @@ def show_transfer() -> Iterator[Callable[[str, int, int], None]]:
     The text appears beside the current progress bar, or else on a line of its own. Without a
     terminal a line is printed every LINE_S seconds.
     """
-    told_s, width = time.monotonic(), 0
+    told_s = time.monotonic()
+    width = 0
 
     def write(text: str) -> None:
         nonlocal told_s, width

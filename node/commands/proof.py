@@ -92,7 +92,9 @@ def _read_name(about: Asked, text: str) -> str:
     if about == "cell":  # cell names are case-sensitive
         return "/".join(filter(None, read_cell_name(text)))
     try:
-        return read_peer(text) if about in ("account", "reputation") else read_subject(text)
+        if about in ("account", "reputation"):
+            return read_peer(text)
+        return read_subject(text)
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="ID") from None
 
@@ -146,7 +148,8 @@ def verify(
 
     found = open_home(home).load_genesis() if genesis is None else read_genesis(genesis)
     trusted = make_anchor(found) if anchor is None else read_anchor(anchor)
-    trust, now_ms = Trust(found, trusted), time.time_ns() // 1_000_000
+    trust = Trust(found, trusted)
+    now_ms = time.time_ns() // 1_000_000
     receipt = read_receipt(file)
     if receipt is not None:
         checked = verify_receipt(file, receipt, trust, now_ms, result)
@@ -175,7 +178,8 @@ def _render_receipt(receipt: "Receipt", checked: "Checked") -> list[str]:
 
 def _describe_poll(proven: "Proven") -> list[tuple[str, object]]:
     (fact,) = proven.facts
-    options, winner = fact["terms"]["options"], fact["winner"]
+    options = fact["terms"]["options"]
+    winner = fact["winner"]
     return [
         ("question", fact["terms"]["question"]),
         ("opened by", fact["opener"]),

@@ -98,7 +98,9 @@ def _list_kinds(kind: Any) -> tuple[Any, ...]:
 @_name_cause
 def _read_whole(value: str | int, least: int, most: int) -> int:
     """Parse a whole number within bounds. A default is an int already, and passes unchanged."""
-    return value if isinstance(value, int) else read_whole(value, least, most)
+    if isinstance(value, int):
+        return value
+    return read_whole(value, least, most)
 
 
 @_name_cause
@@ -117,7 +119,9 @@ def read_text(value: str) -> str:
 def read_id(value: str) -> str:
     """Clean up a pasted id or name: strip blanks and a trailing "…", and make hex lower case."""
     text = _check_left(tidy(read_text(value)).removesuffix("…").removesuffix("..."), value)
-    return text.lower() if not set(text.lower()) - set("0123456789abcdef") else text
+    if not set(text.lower()) - set("0123456789abcdef"):
+        return text.lower()
+    return text
 
 
 @_name_cause

@@ -151,8 +151,14 @@ def _render_period(period: ScorePeriod) -> list[str]:
     head = ("position", "task", "round", "grade", "rater", "amount", "good", "bad", "counted ppm")
     rows = [
         (
-            *(receipt.position, shorten(receipt.task), max(receipt.round, 0), receipt.grade),
-            *(shorten(receipt.rater, PEER_CHARS), receipt.amount, receipt.good, receipt.bad),
+            receipt.position,
+            shorten(receipt.task),
+            max(receipt.round, 0),
+            receipt.grade,
+            shorten(receipt.rater, PEER_CHARS),
+            receipt.amount,
+            receipt.good,
+            receipt.bad,
             receipt.counted_ppm,
         )
         for receipt in period.receipts

@@ -6,7 +6,8 @@ from node.client.client import NodeClient, connect
 from node.home.folder import Home
 from node.problem import Problem
 
-_START_SECONDS_MAX, _LOOK_SECONDS = 60.0, 0.2
+_START_SECONDS_MAX = 60.0
+_LOOK_SECONDS = 0.2
 
 
 def find_node(home: Home) -> NodeClient | None:

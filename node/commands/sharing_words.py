@@ -45,7 +45,9 @@ def tell_name(peer_id: str, name: str | None) -> str:
     by the end of its PeerId.
     """
     is_chosen = name is not None and not name.startswith("~")
-    return str(name) if is_chosen else f"{name or ''} …{peer_id[-8:]}".lstrip()
+    if is_chosen:
+        return str(name)
+    return f"{name or ''} …{peer_id[-8:]}".lstrip()
 
 
 def _describe_links(found: PartnerList) -> str:

@@ -91,7 +91,8 @@ def show_stake(
         raise typer.BadParameter("--certificates needs a PEERID: the account to prove")
     with open_client(home, committee) as client:
         account = None if account is None else resolve_peer(client, account)
-        stake, crossing = client.stake(account), client.crossings()
+        stake = client.stake(account)
+        crossing = client.crossings()
         facts = client.stake_facts(account, limit, cursor) if certificates and account else None
     head = ("account", "free", "bonded", "leaving", "locked", "escrow")
     rows = [
@@ -140,7 +141,10 @@ def _render_crossings(found: "Crossings") -> list[str]:
         head = ("bridge to", "sent", "arrived", "its epoch", "known until", "state")
         borders = [
             (
-                *(b.committee, b.sent, b.arrived, b.epoch),
+                b.committee,
+                b.sent,
+                b.arrived,
+                b.epoch,
                 datetime.fromtimestamp(b.stale_ms // 1000, UTC).isoformat(),
                 "FROZEN" if b.frozen else "open",
             )
@@ -276,7 +280,9 @@ def _cross(
             )
     arrived = "" if now.imported_position is None else now.imported_position
     pairs = [
-        *(("paid", amount), ("to", to), ("in", now.target)),
+        ("paid", amount),
+        ("to", to),
+        ("in", now.target),
         (f"position in {now.source}", now.exported_position),
         (f"position in {now.target}", arrived),
     ]

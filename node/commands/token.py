@@ -187,7 +187,11 @@ def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
     head = ("name", "may", "limit", "spent", "reserved", "expires", "last used")
     rows = [
         (
-            *(each.name, each.may, _render_limit(each), each.spent, each.reserved),
+            each.name,
+            each.may,
+            _render_limit(each),
+            each.spent,
+            each.reserved,
             "expired" if each.expired else tell_day(each.expires_ms),
             tell_day(each.used_ms),
         )
@@ -253,4 +257,6 @@ def _render_limit(token: "Token") -> str:
         return ""
     if token.limit is None:
         return "all of this node's credits"
-    return f"{token.limit}/{token.period}" if token.period else f"{token.limit} in all"
+    if token.period:
+        return f"{token.limit}/{token.period}"
+    return f"{token.limit} in all"

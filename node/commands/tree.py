@@ -77,7 +77,9 @@ class _Root(Group):
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         own = super().get_command(ctx, cmd_name)
         plugin = _find_plugins().get(cmd_name)
-        return own if own is not None or plugin is None else _load_plugin(plugin)
+        if own is not None or plugin is None:
+            return own
+        return _load_plugin(plugin)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """List the commands in titled groups, below the "Commands" line that programs look for."""
@@ -186,10 +188,13 @@ def choose_branch(arguments: Sequence[str]) -> typer.Typer:
     """
     if list(arguments) == ["--version"] or (arguments and _HELP_WORDS.issuperset(arguments)):
         return _make_outline(app)
-    branch, named = copy(app), arguments[:1]
+    branch = copy(app)
+    named = arguments[:1]
     branch.registered_commands = [each for each in app.registered_commands if each.name in named]
     branch.registered_groups = [each for each in app.registered_groups if each.name in named]
-    return branch if branch.registered_commands or branch.registered_groups else app
+    if branch.registered_commands or branch.registered_groups:
+        return branch
+    return app
 
 
 def _make_outline(whole: typer.Typer) -> typer.Typer:
@@ -202,7 +207,8 @@ def _make_outline(whole: typer.Typer) -> typer.Typer:
         command.callback = lambda: None
     for group in outline.registered_groups:
         group.typer_instance = bare = copy(cast(typer.Typer, group.typer_instance))
-        bare.registered_commands, bare.registered_groups = [], []
+        bare.registered_commands = []
+        bare.registered_groups = []
     return outline
 
 

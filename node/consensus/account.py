@@ -71,7 +71,9 @@ class Ordered:
 
     def settle(self, position: int, facts: tuple[Fact, ...], rejected: Rejected | None) -> None:
         """Record that the operation was executed in the batch at `position`."""
-        self.position, self.facts, self.rejected = position, facts, rejected
+        self.position = position
+        self.facts = facts
+        self.rejected = rejected
         self._done.set()
 
     def lose(self, reason: str) -> None:
@@ -133,7 +135,9 @@ class Account:
     def count_waiting_s(self) -> float:
         """How long the oldest operation has waited to be executed; 0 without one."""
         oldest = next(iter(self._ordered.values()), None)
-        return 0.0 if oldest is None else trio.current_time() - oldest.submitted_at
+        if oldest is None:
+            return 0.0
+        return trio.current_time() - oldest.submitted_at
 
     async def submit(self, body: AnyBody) -> Ordered:
         """Sign and send an operation with this `body`, without waiting for its execution.
@@ -213,7 +217,8 @@ class Account:
         while True:
             with trio.CancelScope(deadline=self._spreading.deadline) as self._spreading:
                 await trio.sleep_forever()
-            self._spreading, self._is_quick = trio.CancelScope(), False
+            self._spreading = trio.CancelScope()
+            self._is_quick = False
             self._driver.post(self._send_unsent)
 
     def _give_up_unfunded(self) -> None:
@@ -224,7 +229,8 @@ class Account:
         """
         if not self._ordered:
             return
-        application, account = self._seat.core.application, self._submitter.account
+        application = self._seat.core.application
+        account = self._submitter.account
         following = min((o.request.operation for o in self._ordered.values()), key=_get_nonce)
         is_unfunded = (
             not self._seat.catch_up.is_behind()
@@ -291,7 +297,8 @@ class Account:
         requests, self._unsent, core = self._unsent, [], self._seat.core
         if not self._is_for_primary(requests, now_ms):
             earlier = [each for each in self._unspread if each.digest in self._ordered]
-            self._unspread, self._spreading.deadline = [], math.inf
+            self._unspread = []
+            self._spreading.deadline = math.inf
             return self._send([*earlier, *requests], now_ms)
         if not self._unspread:
             self._spreading.deadline = trio.current_time() + SPREAD_SECONDS

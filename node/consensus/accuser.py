@@ -14,7 +14,10 @@ class Accuser:
     """Accuses offenders in one committee, each only once: a bond can be lost only once."""
 
     def __init__(self, chain: Chain, seat: Seat, account: Account, me: bytes) -> None:
-        self._chain, self._seat, self._account, self._me = chain, seat, account, me
+        self._chain = chain
+        self._seat = seat
+        self._account = account
+        self._me = me
         self._accused: dict[bytes, Ordered] = {}
 
     def accuse(self, offender: bytes, body: Accuse | AccuseCommittee) -> None:

@@ -57,7 +57,8 @@ class Confirmer:
     """Syncs the ledger when a signature is due, then calls `tell(committee, synced position)`."""
 
     def __init__(self, ledger: Ledger, tell: Callable[[bytes, int], None]) -> None:
-        self._ledger, self._tell = ledger, tell
+        self._ledger = ledger
+        self._tell = tell
         self._due: dict[bytes, int] = {}
         self._waiting: dict[bytes, tuple[int, float]] = {}
         """By committee: its newest unsynced position, and the time at which to sync it."""
@@ -79,7 +80,9 @@ class Confirmer:
         while True:
             with self._alarm:
                 await trio.sleep_forever()
-            now, reached, self._due = trio.current_time(), self._due, {}
+            now = trio.current_time()
+            reached = self._due
+            self._due = {}
             for committee, (position, at) in list(self._waiting.items()):
                 if at <= now and committee not in reached:
                     reached[committee] = position

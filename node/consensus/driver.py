@@ -223,7 +223,8 @@ class Driver:
             self._transport.on_frames = self._hurry
             while True:
                 await self._wait()
-                left, self._left = self._left, None
+                left = self._left
+                self._left = None
                 if isinstance(left, Exception):
                     raise left
                 step = self._handle_chunk() if left is None else left
@@ -291,7 +292,8 @@ class Driver:
         while True:
             with self._alarm:
                 await trio.sleep_forever()
-            self._alarm, self._alarm_ms = trio.CancelScope(), None
+            self._alarm = trio.CancelScope()
+            self._alarm_ms = None
             self._transport.inbound.wake()
 
     def _handle_chunk(self) -> Step:
@@ -314,7 +316,8 @@ class Driver:
         return step
 
     def _handle_frame(self, inbound: Inbound, now_ms: int, step: Step) -> None:
-        began, peer = time.perf_counter(), inbound.peer
+        began = time.perf_counter()
+        peer = inbound.peer
         try:
             message = self._decode(inbound)
             if self._transport.is_stranger(peer) and not isinstance(message, FROM_STRANGERS):

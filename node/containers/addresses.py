@@ -12,7 +12,12 @@ _WIDE_ROUTE_BITS = 7
 """A route with a longer prefix leads to one of the owner's networks. VPNs split the default."""
 _REQUEST = struct.Struct("=IHH8xBB6xIHH")  # nlmsghdr, rtmsg and one rtattr
 _RESPONSE = struct.Struct("=4xH11xB5xB")  # the message's type, the prefix length, the route's type
-_ROUTE, _GET_ROUTE, _IS_REQUEST, _MATCHING_ENTRY, _DESTINATION, _UNICAST = 24, 26, 1, 0x2000, 1, 1
+_ROUTE = 24
+_GET_ROUTE = 26
+_IS_REQUEST = 1
+_MATCHING_ENTRY = 0x2000
+_DESTINATION = 1
+_UNICAST = 1
 
 
 def is_public(text: str) -> bool:

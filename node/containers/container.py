@@ -22,7 +22,9 @@ from node.machine.priority import Priority, apply_priority
 from node.native import folders
 
 START_SECONDS_MAX = 60.0
-_POLL_S, _DISK_POLL_S, _BRIEF_S = 0.1, 1.0, 0.001
+_POLL_S = 0.1
+_DISK_POLL_S = 1.0
+_BRIEF_S = 0.001
 _POLL_SHARE, _SLOWEST_POLL_S = 0.003, 0.5
 """Polls take this share of a core, but are never further apart than this."""
 _FROZEN_CPU_S = 1.0
@@ -36,7 +38,10 @@ class Container:
     """A running command. Its limits are enforced, and its proxy answers, only during `wait`."""
 
     def __init__(self, spec: Spec, outer: Bubblewrap, processes: Processes, disk: Disk) -> None:
-        self._spec, self._outer, self._processes, self._disk = spec, outer, processes, disk
+        self._spec = spec
+        self._outer = outer
+        self._processes = processes
+        self._disk = disk
         self.pid = outer.process.pid
         """The process from which all the container's processes descend."""
         self.services: list[Callable[[], Awaitable[None]]] = [self._watch_disk]
@@ -62,7 +67,8 @@ class Container:
         """Stop or resume all processes."""
         if self._has_ended or is_frozen == self._is_frozen:
             return
-        self._is_frozen, self._frozen_at_cpu_s = is_frozen, None
+        self._is_frozen = is_frozen
+        self._frozen_at_cpu_s = None
         if is_frozen:
             self._stop_all()
             return

@@ -27,7 +27,8 @@ class Disk:
     """The growth of one container's folder and `temporary` folders. Use it in trio's threads."""
 
     def __init__(self, spec: Spec, temporary: Sequence[Path]) -> None:
-        self._spec, self._folders = spec, [spec.folder, *temporary]
+        self._spec = spec
+        self._folders = [spec.folder, *temporary]
         self._reserves = [folders.Reserve(spec.folder)]
         if spec.scratch.stat().st_dev != spec.folder.stat().st_dev:
             self._reserves.append(folders.Reserve(spec.scratch))
@@ -57,7 +58,8 @@ class Disk:
                 self._changed_bytes += found.st_size
             return False
 
-        began_s, self._changed_bytes = time.thread_time(), 0
+        began_s = time.thread_time()
+        self._changed_bytes = 0
         size = folders.measure(self._folders, entries_max, is_counted)
         self._walk_at_s = time.monotonic() + (time.thread_time() - began_s) / _WALK_SHARE
         return size
@@ -78,7 +80,8 @@ class Disk:
 
     def check(self, unnamed: Unnamed | None) -> None:
         """Raise RunFailed beyond the limit. `unnamed` is None once the command has ended."""
-        loss, limit = self._measure_loss(), self._spec.disk_bytes
+        loss = self._measure_loss()
+        limit = self._spec.disk_bytes
         held = 0
         if unnamed is not None:
             held = sum((unnamed.mapped_on_disk | unnamed.open_on_disk).values())

@@ -115,7 +115,9 @@ async def _try_command(
         spec.folder.mkdir(parents=True)
         async with open_container(spec, reading, writing, writing) as container:
             code = await container.wait(trio.current_time)
-        return f"a trial in a container ended with {code}: {_read_rest(reading)}" if code else ""
+        if code:
+            return f"a trial in a container ended with {code}: {_read_rest(reading)}"
+        return ""
     except RunFailed as failure:
         return failure.detail
     except OSError as error:

@@ -30,8 +30,12 @@ def _run_kernel() -> int:
         if code := getattr(driver, name)(*arguments):
             sys.exit(f"{name} failed with the CUDA error {code}")
 
-    device, result, memory = ctypes.c_int(), ctypes.c_int(), ctypes.c_uint64()
-    context, module, function = ctypes.c_void_p(), ctypes.c_void_p(), ctypes.c_void_p()
+    device = ctypes.c_int()
+    result = ctypes.c_int()
+    memory = ctypes.c_uint64()
+    context = ctypes.c_void_p()
+    module = ctypes.c_void_p()
+    function = ctypes.c_void_p()
     size = ctypes.c_size_t(ctypes.sizeof(result))
     call("cuInit", 0)
     call("cuDeviceGet", ctypes.byref(device), 0)

@@ -12,7 +12,10 @@ import sys
 
 STAGE = "/tmp"
 """The folder in which bubblewrap finds a root node's private files, each under its index."""
-_NEW_MOUNTS, _BIND, _RECURSIVE, _SLAVE = 0x20000, 0x1000, 0x4000, 0x80000
+_NEW_MOUNTS = 0x20000
+_BIND = 0x1000
+_RECURSIVE = 0x4000
+_SLAVE = 0x80000
 
 
 def _stage(sources: list[str]) -> None:
@@ -31,7 +34,8 @@ def _stage(sources: list[str]) -> None:
     opened = [os.open(source, os.O_PATH) for source in sources]
     mount("tmpfs", STAGE, 0)
     for index, descriptor in enumerate(opened):
-        source, target = f"/proc/self/fd/{descriptor}", f"{STAGE}/{index}"
+        source = f"/proc/self/fd/{descriptor}"
+        target = f"{STAGE}/{index}"
         if os.path.isdir(source):
             os.mkdir(target)
         else:

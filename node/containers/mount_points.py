@@ -36,7 +36,8 @@ def prepare_point(mount: Mount, outer: Mount, cleanup: ExitStack | None) -> None
                 path.touch(exist_ok=False)
             cleanup.callback(_remove_if_empty, outer.source, names[:depth])
             hand_over(path)
-        expected, found = "a folder" if is_folder else "a file", _name_kind(path)
+        expected = "a folder" if is_folder else "a file"
+        found = _name_kind(path)
         if found != expected:
             place = "/".join((outer.target, *names[:depth]))
             detail = f"cannot mount {mount.target!r}: expected {expected} at {place!r}, got {found}"

@@ -81,7 +81,8 @@ async def listen_inside(pid: int) -> trio.SocketListener:
 
 async def serve(listener: trio.SocketListener) -> None:
     """Answer a container's connections until cancelled. Raises RunFailed."""
-    slots, lookups = trio.Semaphore(CONNECTIONS_MAX), trio.CapacityLimiter(_LOOKUPS)
+    slots = trio.Semaphore(CONNECTIONS_MAX)
+    lookups = trio.CapacityLimiter(_LOOKUPS)
 
     async def answer(client: trio.SocketStream) -> None:
         with suppress(OSError, trio.BrokenResourceError), client.socket:

@@ -14,9 +14,11 @@ SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 SYSTEM_FOLDERS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32")
 HIDDEN_FOLDERS = ("/usr/src", "/usr/local/src", "/usr/local/etc", "/usr/local/var")
 """The parts of SYSTEM_FOLDERS that hold the owner's own files. A container sees them empty."""
-HOME, START_SCRIPT = "/run/container/home", "/run/container/start"
+HOME = "/run/container/home"
+START_SCRIPT = "/run/container/start"
 _RESERVED = (*SYSTEM_FOLDERS, "/etc", "/proc", "/sys", "/dev", "/run/container")
-_LONGEST_PATH, _LONGEST_NAME = 2_048, 255
+_LONGEST_PATH = 2_048
+_LONGEST_NAME = 255
 
 
 class Mount(NamedTuple):

@@ -28,8 +28,13 @@ _ABSENT = """
 _IGNORED = "sched_setaffinity:203:122 ioprio_set:251:30"
 """Calls that do nothing and report success, since OpenMP and MPI end if they cannot pin threads."""
 _NEWEST_CALL = 456
-_LOAD, _IF_EQUAL, _IF_ABOVE = 0x20, 0x15, 0x25
-_ALLOW, _ERROR, _END, _ALL = 0x7FFF0000, 0x00050000, 0x80000000, 0xFFFFFFFF
+_LOAD = 0x20
+_IF_EQUAL = 0x15
+_IF_ABOVE = 0x25
+_ALLOW = 0x7FFF0000
+_ERROR = 0x00050000
+_END = 0x80000000
+_ALL = 0xFFFFFFFF
 _NEW_NAMESPACES = 0x7E020000
 _FAMILIES = (1, 2, 10, 16)  # Unix, IPv4, IPv6 and netlink; vsock would reach the hypervisor
 _TYPING = (0x5412, 0x541C, 0x5423)  # TIOCSTI, TIOCLINUX, TIOCSETD
@@ -40,7 +45,8 @@ _SET_DUMPABLE = 4
 @cache
 def build_filter(machine: str) -> bytes:
     """Build the BPF program for the architecture `machine`."""
-    refusal, absence = _ERROR | errno.EPERM, _ERROR | errno.ENOSYS
+    refusal = _ERROR | errno.EPERM
+    absence = _ERROR | errno.ENOSYS
     sockets = choose([(0, _ALL, _FAMILIES)], _ALLOW, _ERROR | errno.EAFNOSUPPORT)
     bodies = {
         _REFUSED: [answer(refusal)],

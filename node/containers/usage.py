@@ -21,7 +21,8 @@ class Usage:
     """A container's totals. A poll reads counters; a rarer survey walks page tables and files."""
 
     def __init__(self, spec: Spec, processes: Processes) -> None:
-        self._spec, self._processes = spec, processes
+        self._spec = spec
+        self._processes = processes
         self.memory_bytes = 0
         self.cpu_s = 0.0
         self.unnamed = Unnamed({}, {}, {})
@@ -58,7 +59,8 @@ class Usage:
         self.cpu_s = max(self.cpu_s, ticks / os.sysconf("SC_CLK_TCK"))
 
     def _check_memory(self, members: list[Process]) -> None:
-        pages, other = {}, self._processes.measure_shared_folder()
+        pages = {}
+        other = self._processes.measure_shared_folder()
         for each in members:
             sizes = read_sizes(f"{each.folder}/status")
             pages[each] = sizes.get(b"RssAnon", 0) + sizes.get(b"VmSwap", 0)
@@ -80,7 +82,8 @@ class Usage:
 
     def _survey(self, pages: dict[Process, int]) -> None:
         began_s = time.thread_time()
-        unnamed, denials = Unnamed({}, {}, {}), Counter[int]()
+        unnamed = Unnamed({}, {}, {})
+        denials = Counter[int]()
         self._overlap_bytes = 0
         for each, size in pages.items():
             if not size:
@@ -96,7 +99,8 @@ class Usage:
             raise RunFailed("crashed", "a process cannot be measured; make its program readable")
         for inode, size in unnamed.in_memory.items():  # pages outlive a mapping that shrinks
             unnamed.in_memory[inode] = max(size, self.unnamed.in_memory.get(inode, 0))
-        self.unnamed, self._denials = unnamed, denials
+        self.unnamed = unnamed
+        self._denials = denials
         # A mapping may be mostly untouched, but it holds no more than all shared memory.
         machine = read_sizes("/proc/meminfo")
         possible = machine[b"Shmem"] + machine[b"SwapTotal"] - machine[b"SwapFree"]

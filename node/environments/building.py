@@ -202,7 +202,8 @@ class Builder:
             raise
 
     async def _hold(self, request: _Request, python: Interpreter, fill: Fill) -> Path:
-        wanted, lock = request.wanted, request.lock
+        wanted = request.wanted
+        lock = request.lock
 
         def plan() -> Plan:
             parts = conda.plan_downloads(self._cache, wanted)
@@ -223,7 +224,8 @@ class Builder:
         prefixes.write_scripts(scripts, site, request.wanted)
 
     async def _prepare_virtual(self, request: _Request, path: str) -> Prepared:
-        wanted, lock = request.wanted, request.lock
+        wanted = request.wanted
+        lock = request.lock
         assert lock is not None
         python = await self._pythons.find(lock.python, wanted.patch)
         site = f"prefix/lib/python{lock.python}/site-packages"

@@ -43,7 +43,9 @@ class Installed:
         """The container's path for a path within the folder; empty for any other."""
         real = Path(self._folder, path).resolve()
         top = Path(self._folder).resolve()
-        return str(self._folder / real.relative_to(top)) if real.is_relative_to(top) else ""
+        if real.is_relative_to(top):
+            return str(self._folder / real.relative_to(top))
+        return ""
 
     def keep_inside(self, paths: list[str]) -> list[str]:
         """Locate the paths within the folder, and note the other ones as left out."""

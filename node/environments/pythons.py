@@ -67,7 +67,9 @@ def _find_installed(python: str) -> list[Interpreter]:
 def locate_inside(interpreter: Interpreter) -> Path:
     """The interpreter's path in a container. It leaves `bin` free, which may be the buyer's too."""
     path = Path(interpreter.executable)
-    return path if is_system_path(str(path)) else path.parent.parent / "libexec" / path.name
+    if is_system_path(str(path)):
+        return path
+    return path.parent.parent / "libexec" / path.name
 
 
 def list_mounts(interpreter: Interpreter, empty: Path) -> list[Mount]:

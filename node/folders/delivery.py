@@ -214,7 +214,9 @@ class Delivery:
             return CODE
         if present.kind is not Kind.DELETED:
             return "" if self._may_replace(present) else YOURS
-        return "" if kind is FileKind.DATA or entry.path.startswith(self._outputs) else UNKNOWN
+        if kind is FileKind.DATA or entry.path.startswith(self._outputs):
+            return ""
+        return UNKNOWN
 
     def _classify(self, entry: Entry, content: bytes) -> FileKind:
         name = os.fsdecode(entry.path)

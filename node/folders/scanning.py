@@ -22,7 +22,8 @@ from node.version import get_version
 from protocols.programs import manifest
 from protocols.programs.manifest import Entry, Kind
 
-IGNORE_FILE, RESULTS = ".econodeignore", "econode-results"
+IGNORE_FILE = ".econodeignore"
+RESULTS = "econode-results"
 SECRET = "it may hold a secret"
 _UNLISTED = chunking.CACHES | {RESULTS.encode(), IGNORE_FILE.encode()}
 _SEARCHED_BYTES = 1 << 20
@@ -150,7 +151,9 @@ class Project:
                 return found.include
             # Only a line that spells out its name sends a hidden file or a secret.
             named = lines[found.index].removeprefix("!").strip().rstrip("/").rpartition("/")[2]
-            return False if os.fsencode(named) == os.path.basename(path.rstrip(b"/")) else None
+            if os.fsencode(named) == os.path.basename(path.rstrip(b"/")):
+                return False
+            return None
 
         return match
 

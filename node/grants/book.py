@@ -50,7 +50,8 @@ class GrantBook:
 
     def __init__(self, store: GrantStore, path: Path) -> None:
         """Load the tokens and holds from `store`. Raises Problem."""
-        self._store, self._path = store, path
+        self._store = store
+        self._path = path
         grants, holds = store.read()
         self._grants = {grant.id: grant for grant in grants}
         self.holds: dict[bytes, list[Hold]] = {}
@@ -77,7 +78,8 @@ class GrantBook:
 
     def find(self, secret: bytes) -> Grant:
         """The valid token with this secret. Raises Problem with status 401."""
-        digest, now_ms = hashlib.sha256(secret).digest(), read_clock_ms()
+        digest = hashlib.sha256(secret).digest()
+        now_ms = read_clock_ms()
         found = [each for each in self._grants.values() if hmac.compare_digest(each.digest, digest)]
         if not found:
             raise unauthorised()
@@ -126,7 +128,8 @@ class GrantBook:
 
         Returns its secret and its record.
         """
-        now_ms, holding = read_clock_ms(), self.list()
+        now_ms = read_clock_ms()
+        holding = self.list()
         same = [grant for grant in holding if grant.name == order.name]
         if same and not same[0].has_expired(now_ms):
             raise Problem(
@@ -319,8 +322,10 @@ class GrantBook:
         self._store.close()
 
     def _take_changes(self) -> Changes:
-        grants, self._changed = self._changed, set()
-        keys, self._changed_holds = self._changed_holds, set()
+        grants = self._changed
+        self._changed = set()
+        keys = self._changed_holds
+        self._changed_holds = set()
         holds = {
             (hold.operation, hold.item): hold
             for operation in {operation for operation, _ in keys}

@@ -96,7 +96,7 @@ def list_parts(place: Place, body: AnyBody) -> list[Part]:
     return [part for part in (fee, *_list_more(place, body)) if part.most or part.kind == "auction"]
 
 
-def _list_more(place: Place, body: AnyBody) -> list[Part]:
+def _list_more(place: Place, body: AnyBody) -> list[Part]:  # noqa: C901 (one branch for each type)
     state = place.chain.state
     match body:
         case Transfer() | Export() | Bond():
@@ -185,7 +185,8 @@ def name_subject(place: Place, part: Part, nonce: int, index: int) -> bytes:
     `index` is the part's number among those of its kind. A pool of credits that several tasks share
     has the id of the first task.
     """
-    network, me = place.node.network, place.node.key.public
+    network = place.node.network
+    me = place.node.key.public
     if part.subject or part.kind not in ("task", "pool", "auction", "variable"):
         return part.subject
     if part.kind == "auction":

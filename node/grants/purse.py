@@ -86,7 +86,8 @@ async def reserving(place: Place, parts: list[Part]) -> AsyncIterator[Keep]:
         return
     book, grant = asker
     await book.check_writable()
-    amount, is_held = sum(part.most for part in parts), False
+    amount = sum(part.most for part in parts)
+    is_held = False
 
     async def hold(ordered: Ordered) -> None:
         nonlocal is_held
@@ -108,7 +109,8 @@ async def _keep_nothing(_: Ordered) -> None:
 
 
 def _make_holds(place: Place, grant: Grant, parts: list[Part], ordered: Ordered) -> Iterator[Hold]:
-    operation, counted = ordered.request.operation, Counter[str]()
+    operation = ordered.request.operation
+    counted = Counter[str]()
     for item, part in enumerate(parts):
         yield Hold(
             operation=ordered.request.digest,

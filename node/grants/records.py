@@ -68,7 +68,9 @@ class Grant(msgspec.Struct, kw_only=True):
 
     def get_next_ms(self) -> int | None:
         """When the next period begins."""
-        return None if self.period is None else self.began_ms + PERIODS_MS[self.period]
+        if self.period is None:
+            return None
+        return self.began_ms + PERIODS_MS[self.period]
 
 
 class Hold(msgspec.Struct, kw_only=True):

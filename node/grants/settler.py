@@ -40,7 +40,8 @@ class Settler(Woken):
     """
 
     def __init__(self, node: NodeContext, book: GrantBook) -> None:
-        self._node, self._book = node, book
+        self._node = node
+        self._book = book
         super().__init__()
         self._unseen: set[bytes] = set()
         """Operations whose nonce had been used at the last pass, although the settler has not seen
@@ -66,7 +67,8 @@ class Settler(Woken):
         This cannot wait for the next pass: a cell may serve as a lock that is released and retaken
         at once. Of a token's several holds for the same deposit, only the newest is kept.
         """
-        changed, seen = {(fact.owner, fact.name) for fact in facts}, set()
+        changed = {(fact.owner, fact.name) for fact in facts}
+        seen = set()
         holds = [x for holds in self._book.holds.values() for x in holds if x.kind == "cell"]
         for hold in sorted(holds, key=lambda each: -each.nonce):
             is_changed = CellShare.decode(hold.subject)[:2] in changed
@@ -103,7 +105,8 @@ class Settler(Woken):
             self._news = trio.Event()
 
     async def _look(self) -> None:
-        former, self._unseen = self._unseen, set()
+        former = self._unseen
+        self._unseen = set()
         for operation in list(self._book.holds):
             holds = self._book.holds.get(operation, [])  # it may be settled meanwhile
             place = self._node.places.get(holds[0].committee) if holds else None
@@ -147,8 +150,10 @@ class Settler(Woken):
         operation took its nonce, and its holds are released.
         """
         await place.flush()
-        ledger, me = self._node.ledger, self._node.key.public
-        operation, since = hold.operation, hold.position
+        ledger = self._node.ledger
+        me = self._node.key.public
+        operation = hold.operation
+        since = hold.position
         position = await find_operation(ledger, place.id, me, operation, since)
         is_unknown = position is None and await has_gap(ledger, place.id, since)
         rejected = set()
@@ -171,7 +176,8 @@ class Settler(Woken):
 
     def _has_ended(self, place: Place, hold: Hold, holds: list[Hold]) -> bool:
         """Whether the hold's cost is final. `holds` are all holds of its operation."""
-        state, me = place.chain.state, self._node.key.public
+        state = place.chain.state
+        me = self._node.key.public
         match hold.kind:
             case "task":
                 return state.get_task(hold.subject) is None
@@ -201,7 +207,9 @@ class Settler(Woken):
         if await has_gap(self._node.ledger, place.id, hold.position):
             return hold.most
         facts = await self._read_facts(place, hold)
-        return sum(_sum_paid(fact, self._node.key.public) for fact in facts) if facts else hold.most
+        if facts:
+            return sum(_sum_paid(fact, self._node.key.public) for fact in facts)
+        return hold.most
 
     def _has_later(self, hold: Hold) -> bool:
         """Whether a later bid in the same auction has replaced this hold's bid."""

@@ -18,7 +18,8 @@ def unauthorised() -> Problem:
 
 def explain_end(grant: Grant) -> Problem:
     """The error for a token that was revoked or has expired."""
-    is_revoked, at_ms = grant.revoked_ms is not None, grant.revoked_ms or grant.expires_ms or 0
+    is_revoked = grant.revoked_ms is not None
+    at_ms = grant.revoked_ms or grant.expires_ms or 0
     return Problem(
         "token-revoked" if is_revoked else "token-expired",
         f"the API token {grant.name!r} {'was revoked' if is_revoked else 'expired'} at"

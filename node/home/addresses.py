@@ -44,7 +44,9 @@ class WebAddress(NamedTuple):
     @property
     def authority(self) -> str:
         """Host and port as HTTP writes them."""
-        return f"[{self.host}]:{self.port}" if self.kind == "ip6" else f"{self.host}:{self.port}"
+        if self.kind == "ip6":
+            return f"[{self.host}]:{self.port}"
+        return f"{self.host}:{self.port}"
 
 
 def is_websocket(address: str) -> bool:
@@ -80,7 +82,8 @@ def read_address(text: str) -> str:
     Accepts multiaddrs such as /ip4/192.0.2.7/tcp/4710 and /dns4/node.example/tcp/443/wss, and the
     forms 192.0.2.7:4710, [2001:db8::7]:4710, node.example:4710 and wss://node.example.
     """
-    plain, above = tidy(text), ""
+    plain = tidy(text)
+    above = ""
     if plain.startswith("/"):
         found = _TCP.fullmatch(plain)
         if found is None:
@@ -88,7 +91,10 @@ def read_address(text: str) -> str:
                 f"{text!r} is not an address: only TCP is supported, /ip4/HOST/tcp/PORT, and"
                 " WebSocket, with /ws or /wss after that"
             )
-        kind, host, port, above = found[1], found[2], found[3], found[4] or ""
+        kind = found[1]
+        host = found[2]
+        port = found[3]
+        above = found[4] or ""
     elif url := _URL.fullmatch(plain):
         above = f"/{url[1].lower()}"
         kind, host, port = _split(url[2] + (url[3] or (":80" if above == "/ws" else ":443")), text)

@@ -94,7 +94,8 @@ def list_new_offers(
                 remedy="set it to true, or leave --offer out",
                 status=409,
             )
-    names, chosen = list(dict.fromkeys(names)), None if buyers is None else split_buyers([buyers])
+    names = list(dict.fromkeys(names))
+    chosen = None if buyers is None else split_buyers([buyers])
     if chosen and (offered := [name for name in names if name in known]):
         raise Problem(
             "already-configured",

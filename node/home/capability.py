@@ -205,7 +205,9 @@ def make_spec(item: Capability) -> CapabilitySpec:
     version, specification = renew_promise(item.target, item.version, item.specification)
     interpreter = OWN
     if isinstance(item, OtherPython):
-        version, specification, interpreter = item.version, item.specification, item.interpreter
+        version = item.version
+        specification = item.specification
+        interpreter = item.interpreter
     try:
         is_command = item.kind == "command" and isinstance(item.target, tuple)
         command = parse_command(item.target if is_command else (), item.params or ())

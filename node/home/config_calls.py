@@ -8,7 +8,8 @@ from typing import Annotated
 
 from node.home.config_section import Credits, Meta, Section
 
-SERVERS_MAX, JOBS_MAX = 16, 256
+SERVERS_MAX = 16
+JOBS_MAX = 256
 PRICE_IN, PRICE_OUT = 1_000, 4_000
 """The default prices of a million input tokens and a million output tokens, in credits."""
 CACHED_PARTS = 20

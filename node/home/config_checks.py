@@ -241,7 +241,8 @@ def _check_on_demand(config: Config, number: int, place: Place) -> None:
         where = place(("capability", number, "linger"))
         _check_duration(item.linger, where)
         if not item.on_demand:
-            detail, remedy = "only an offer on demand lingers", "add `on_demand = true`"
+            detail = "only an offer on demand lingers"
+            remedy = "add `on_demand = true`"
             raise Problem("invalid-config", detail, where=where, remedy=remedy)
 
 
@@ -272,10 +273,12 @@ def _check_capability(item: Capability, number: int, place: Place) -> None:
             where=place(("capability", number, "programs")),
             remedy="remove the key",
         )
-    key, form = "answers", '"yes,no", "number", "text", or nothing without votes'
+    key = "answers"
+    form = '"yes,no", "number", "text", or nothing without votes'
     try:
         check_answers(item.name, item.verification, item.answers)
-        key, form = "tolerance", "a number from 0 to 1, and leave out verification"
+        key = "tolerance"
+        form = "a number from 0 to 1, and leave out verification"
         check_tolerance(item.name, item.verification, item.tolerance)
         key, form = "target", _FORMS[item.kind]
         spec = make_spec(item)
@@ -328,7 +331,8 @@ def find_missing(
 
             check_fitness(folder, bool(item.programs))
     except Problem as problem:
-        detail, where = f"capability {item.name}: {problem.detail}", find_place("target")
+        detail = f"capability {item.name}: {problem.detail}"
+        where = find_place("target")
         return Problem(problem.type, detail, where=where, remedy=problem.remedy)
     for key, target in (("target", item.target), ("judge", item.judge)):
         fault = None if target is None else find_flaw(target, folder)

@@ -150,7 +150,8 @@ def load_settings(
     Raises Problem as `load_config` does.
     """
     config, origins = _load(path, environment, flags)
-    settings, lines = [], find_lines(_read(path))
+    settings = []
+    lines = find_lines(_read(path))
     for name, section in _get_sections().items():
         values = getattr(config, name)
         for field in _get_fields(section).values():

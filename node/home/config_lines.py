@@ -47,7 +47,8 @@ def _split(text: str) -> Iterator[tuple[int, str, dict[str, Any]]]:
 
     A statement that spans lines can end only on a line with a closing bracket or quotes.
     """
-    statement, first = "", 1
+    statement = ""
+    first = 1
     for number, line in enumerate(text.split("\n"), 1):
         if not statement:
             first = number

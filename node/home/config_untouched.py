@@ -28,7 +28,8 @@ def drop_untouched(values: dict[str, Any], text: str) -> None:
     """Remove the unchanged old defaults from `values`, the content of the valid TOML `text`."""
     if not any(comment in text for _, comment in _WRITTEN.values()):
         return
-    lines, numbers = ["", "", *(line.strip() for line in text.split("\n"))], find_lines(text)
+    lines = ["", "", *(line.strip() for line in text.split("\n"))]
+    numbers = find_lines(text)
     for (section, key), (value, comment) in _WRITTEN.items():
         number = numbers.get((section, key))
         if number is None or not isinstance(values[section], dict):

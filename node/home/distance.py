@@ -49,7 +49,9 @@ def find_host_distance(text: str) -> Distance:
     if any(host in each for each in _VPN):
         return Distance.VPN
     if host.version == 6:
-        return Distance.IPV6 if host in _GLOBAL_IPV6 and "%" not in text else Distance.UNUSABLE
+        if host in _GLOBAL_IPV6 and "%" not in text:
+            return Distance.IPV6
+        return Distance.UNUSABLE
     is_special = host.is_link_local or host.is_multicast or host.is_reserved or not host.packed[0]
     return Distance.UNUSABLE if is_special else Distance.IPV4
 

@@ -60,7 +60,8 @@ class FileCommand:
                 raise InvalidParameter(f"unknown parameter {name[:32]!r}; the command has {known}")
             _check(name, value, self.params[name][1])
         values = {name: given.get(name, default) for name, (default, _) in self.params.items()}
-        words, names = [self.words[0]], dict[str, str]()
+        words = [self.words[0]]
+        names = dict[str, str]()
         for word in self.words[1:]:
             file = _FILE.fullmatch(word)
             text = file[3] if file else word
@@ -115,6 +116,7 @@ def _check(name: str, value: str, rule: str) -> None:
         except re.error as error:
             raise InvalidParameter(f"{name}: the pattern {rule} is invalid: {error}") from None
     else:
-        wanted, is_valid = f"one of {rule}", value in rule.split(",")
+        wanted = f"one of {rule}"
+        is_valid = value in rule.split(",")
     if not is_valid:
         raise InvalidParameter(f"{name}: expected {wanted}, got {value[:64]!r}")

@@ -325,7 +325,9 @@ class Home:
             text = read_text(self.port_path, SMALL_FILE_BYTES_MAX).strip()
         except (OSError, Problem):
             return 0
-        return int(text) if text.isascii() and text.isdigit() and int(text) < 1 << 16 else 0
+        if text.isascii() and text.isdigit() and int(text) < 1 << 16:
+            return int(text)
+        return 0
 
     def remove_info(self) -> None:
         self.info_path.unlink(missing_ok=True)

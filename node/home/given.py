@@ -27,7 +27,8 @@ def read_given(name: str, environment: Mapping[str, str] | None = None) -> str |
     """The value of ECONODE_`name` or of its file; None if neither is set. Raises Problem."""
     environment = os.environ if environment is None else environment
     variable = f"{PREFIX}{name}"
-    text, path = environment.get(variable), environment.get(f"{variable}_FILE")
+    text = environment.get(variable)
+    path = environment.get(f"{variable}_FILE")
     if not path:
         return text or None
     where = f"environment variable {variable}_FILE"

@@ -16,8 +16,11 @@ from node.machine.files import write_atomic
 from node.problem import Problem
 from node.text.json_text import can_be_seen
 
-FILE, HEARD_FILE = "names.json", "heard-names.json"
-NAMES_MAX, NAME_CHARS_MAX, FILE_BYTES_MAX = 10_000, 32, 4 << 20
+FILE = "names.json"
+HEARD_FILE = "heard-names.json"
+NAMES_MAX = 10_000
+NAME_CHARS_MAX = 32
+FILE_BYTES_MAX = 4 << 20
 _PEER = re.compile("12D3KooW[1-9A-HJ-NP-Za-km-z]{44}")
 _RESERVED = ("all", "self", "anyone", "nobody")
 
@@ -63,7 +66,8 @@ def read_names(home: Path, file: str = FILE) -> dict[str, str]:
     except (FileNotFoundError, NotADirectoryError):
         return {}
     except (OSError, ValueError, RecursionError) as error:
-        detail, remedy = f"cannot read the names: {error}", "correct the file, or delete it"
+        detail = f"cannot read the names: {error}"
+        remedy = "correct the file, or delete it"
         raise Problem("invalid-names", detail, where=str(path), remedy=remedy, status=409) from None
     return found
 
@@ -105,5 +109,6 @@ def _check_free(names: dict[str, str], name: str) -> None:
         remedy = f"choose another, or free it: `econode name remove {name}`"
         raise Problem("name-taken", f"{name} is the name of {other}", remedy=remedy, status=409)
     if len(names) >= NAMES_MAX:
-        detail, remedy = f"a home has at most {NAMES_MAX} names", "remove some"
+        detail = f"a home has at most {NAMES_MAX} names"
+        remedy = "remove some"
         raise Problem("too-many-names", detail, remedy=remedy, status=409)

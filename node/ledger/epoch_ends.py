@@ -52,7 +52,8 @@ async def read_ends(
     The result stays within `bytes_max` and `count_max`.
     """
     found: list[EpochEnd] = []
-    size, after = 0, await find_beginning(ledger, committee, epoch)
+    size = 0
+    after = await find_beginning(ledger, committee, epoch)
     for wanted in count(epoch):
         end = await _read_end(ledger, committee, wanted, after)
         if end is None:

@@ -49,7 +49,8 @@ class ExcerptStore:
     """Stores the updates that a light node has accepted, each in one transaction."""
 
     def __init__(self, ledger: Ledger, committee: bytes) -> None:
-        self._ledger, self._committee = ledger, committee
+        self._ledger = ledger
+        self._committee = committee
         self._tip = CommitteeTip(0, log.GENESIS_PREVIOUS, CHAIN_START)
 
     async def load(self) -> Brief | None:
@@ -141,7 +142,8 @@ def read_history(
         ).fetchall()
         until = positions[-1][0] if len(positions) == PAGE_ENTRIES_MAX else until
         found = _find_items(connection, committee, account, tasks, (after, until))
-        entries, size = [], 0
+        entries = []
+        size = 0
         for position in sorted(found):
             entries.append(_read_entry(connection, committee, account, position, found[position]))
             size += sum(map(len, (*entries[-1].facts, *entries[-1].operations)))

@@ -68,7 +68,8 @@ def walk_formed(connection: sqlite3.Connection, path: Path, main: bytes) -> Iter
     """Yield the committees that `main` formed, directly or indirectly, each once and after its
     parent. Only formations that the ledger holds are found. Raises Problem.
     """
-    seen, waiting = {main}, deque([("", main)])
+    seen = {main}
+    waiting = deque([("", main)])
     pruned = (
         "SELECT position, item, data FROM formations WHERE committee = ?1 UNION "
         if has_ends(connection)  # the tables `formations` and `epoch_ends` came together

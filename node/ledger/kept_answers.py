@@ -51,7 +51,8 @@ class AnswerStore:
     def __init__(
         self, ledger: Ledger, list_tokens: Callable[[], Iterable[int]] | None = None
     ) -> None:
-        self._ledger, self._list_tokens = ledger, list_tokens
+        self._ledger = ledger
+        self._list_tokens = list_tokens
         self._room: dict[tuple[str, bool], float] = {}
         """For each holder's routine keys, and for its other keys: the share of the bound that may
         still be written before old keys are deleted again.

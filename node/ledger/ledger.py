@@ -168,7 +168,8 @@ class Ledger(LedgerReader):
         """
         self._wake = trio.Event()
         self._hurry = trio.Event()
-        self._gathering, self._gathering_until = trio.CancelScope(), 0.0
+        self._gathering = trio.CancelScope()
+        self._gathering_until = 0.0
         self._progress = trio.Event()
         self._closing = False
         self._failure: LedgerError | None = None
@@ -290,8 +291,11 @@ class Ledger(LedgerReader):
 
         def build() -> Statements:
             tip = CommitteeTip(
-                *(state.position, state.head, state.digest),
-                *(project_tasks(state.tasks), project_auctions(state.auctions)),
+                state.position,
+                state.head,
+                state.digest,
+                project_tasks(state.tasks),
+                project_auctions(state.auctions),
             )
             self._tips[state.committee] = tip
             return build_begin(state)

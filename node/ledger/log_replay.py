@@ -18,7 +18,8 @@ _DELETE = "DELETE FROM log_entries WHERE author = ? AND position < ?"
 
 async def replay_log(ledger: Ledger, author: bytes, replica: Replica) -> AsyncGenerator[Change]:
     """Merge the stored log of `author` into `replica`, yielding changes. Raises ReplicaFull."""
-    expected, begin = 0, None
+    expected = 0
+    begin = None
     async with aclosing(_read(ledger, author)) as entries:
         async for proven in entries:
             if proven.entry.header.position == expected:

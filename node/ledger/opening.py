@@ -35,8 +35,12 @@ STALE_TABLE = (
 )
 """The committees whose projections (derived tables) need a rebuild. Created on first use."""
 UNWRITABLE = (
-    *(OverflowError, TypeError, ValueError),
-    *(sqlite3.IntegrityError, sqlite3.InterfaceError, sqlite3.ProgrammingError),
+    OverflowError,
+    TypeError,
+    ValueError,
+    sqlite3.IntegrityError,
+    sqlite3.InterfaceError,
+    sqlite3.ProgrammingError,
 )
 """The errors that a row's content can cause, unlike a full disk or a damaged file."""
 ROWS_AT_ONCE = (32, 4)

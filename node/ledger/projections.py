@@ -53,7 +53,8 @@ class Projection(Generic[Row]):
     ) -> None:
         self._open: dict[bytes, Row] = dict(rows)
         self._changed: dict[bytes, Row] = {}
-        self._get_id, self._ended = get_id, ended
+        self._get_id = get_id
+        self._ended = ended
         self._fold: Callable[[Row | None, Fact, int], Row | None] = fold
 
     def apply(self, fact: Fact, time_ms: int) -> None:

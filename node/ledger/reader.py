@@ -78,7 +78,9 @@ class LedgerReader:
         rows = await self._fetch(
             "SELECT hash FROM records WHERE committee = ? AND position > ? AND position <= ? "
             "ORDER BY position DESC, item DESC LIMIT 1",
-            *(committee, begins[-1].position if begins else -1, last),
+            committee,
+            begins[-1].position if begins else -1,
+            last,
         )
         if rows:
             return bytes(rows[0][0])
@@ -86,15 +88,20 @@ class LedgerReader:
             return CHAIN_START
         rows = await self._fetch(
             "SELECT hash FROM chain_starts WHERE committee = ? AND position = ?",
-            *(committee, begins[-1].position),
+            committee,
+            begins[-1].position,
         )
-        return bytes(rows[0][0]) if rows else read_checkpoint(begins[-1].certificate).state
+        if rows:
+            return bytes(rows[0][0])
+        return read_checkpoint(begins[-1].certificate).state
 
     async def count_batches(self, committee: bytes, first: int, last: int) -> int:
         """How many batches are held from position `first` to `last`."""
         rows = await self._fetch(
             "SELECT count(*) FROM batches WHERE committee = ? AND position BETWEEN ? AND ?",
-            *(committee, first, last),
+            committee,
+            first,
+            last,
         )
         return int(rows[0][0])
 
@@ -141,7 +148,8 @@ class LedgerReader:
         rows = await self._fetch(
             f"SELECT * FROM snapshots WHERE committee = ? AND {where} "
             "ORDER BY position DESC LIMIT ?",
-            *(committee, count),
+            committee,
+            count,
         )
         return [StoredState(*row) for row in rows]
 
@@ -199,7 +207,9 @@ class LedgerReader:
 
         `after` is (position, item) of the last fact of the page before.
         """
-        tables, where, values = "records r", ["r.committee = ?"], [committee]
+        tables = "records r"
+        where = ["r.committee = ?"]
+        values = [committee]
         # Without an index hint SQLite scans all records, because their order saves it a sort.
         if task is not None:
             tables += " INDEXED BY records_by_task"
@@ -252,7 +262,8 @@ class LedgerReader:
     async def get_certificate(self, committee: bytes, position: int) -> bytes | None:
         rows = await self._fetch(
             "SELECT data FROM certificates WHERE committee = ? AND position = ?",
-            *(committee, position),
+            committee,
+            position,
         )
         return rows[0][0] if rows else None
 
@@ -261,7 +272,8 @@ class LedgerReader:
         rows = await self._fetch(
             "SELECT position, data FROM certificates WHERE committee = ? AND position >= ? "
             "ORDER BY position LIMIT 1",
-            *(committee, position),
+            committee,
+            position,
         )
         return (rows[0][0], rows[0][1]) if rows else None
 
@@ -272,7 +284,10 @@ class LedgerReader:
         rows = await self._fetch(
             "SELECT position, previous, time_ms, root FROM entries WHERE committee = ? "
             "AND position BETWEEN ? AND ? ORDER BY position LIMIT ?",
-            *(committee, first, last, count_max),
+            committee,
+            first,
+            last,
+            count_max,
         )
         return [log.Header(committee, *row) for row in rows]
 
@@ -299,7 +314,9 @@ class LedgerReader:
         rows = await self._fetch(
             "SELECT position, data FROM certificates WHERE committee = ? AND position >= ? "
             "ORDER BY position LIMIT ?",
-            *(committee, start, min(count_max, READ_COUNT_MAX)),
+            committee,
+            start,
+            min(count_max, READ_COUNT_MAX),
         )
         return [(row[0], row[1]) for row in rows]
 
@@ -326,7 +343,11 @@ class LedgerReader:
         rows = await self._fetch(
             "SELECT * FROM tasks WHERE committee = ? AND task > ? AND (?3 IS NULL OR state = ?3) "
             "AND (?4 IS NULL OR requester = ?4) ORDER BY task LIMIT ?5",
-            *(committee, after or b"", state, requester, min(count_max, READ_COUNT_MAX)),
+            committee,
+            after or b"",
+            state,
+            requester,
+            min(count_max, READ_COUNT_MAX),
         )
         return [TaskRow(*row[1:]) for row in rows]
 
@@ -337,7 +358,9 @@ class LedgerReader:
             "ON t.committee = r.committee AND t.task = r.task WHERE r.committee = ? "
             "AND r.kind = 'task_opened' AND r.position <= ? "
             "ORDER BY r.position DESC, r.item DESC LIMIT ?",
-            *(committee, last, count_max),
+            committee,
+            last,
+            count_max,
         )
         return [TaskRow(*row[1:]) for row in reversed(rows)]
 
@@ -346,7 +369,9 @@ class LedgerReader:
         rows = await self._fetch(
             "SELECT price / items FROM tasks WHERE committee = ? AND capability = ? "
             "AND price IS NOT NULL ORDER BY opened_ms DESC LIMIT ?",
-            *(committee, capability, min(count_max, READ_COUNT_MAX)),
+            committee,
+            capability,
+            min(count_max, READ_COUNT_MAX),
         )
         return [row[0] for row in rows]
 
@@ -354,7 +379,8 @@ class LedgerReader:
         """At most two tasks whose id in hex begins with `prefix`."""
         rows = await self._fetch(
             "SELECT * FROM tasks WHERE committee = ? AND task BETWEEN ? AND ? LIMIT 2",
-            *(committee, *compute_id_range(prefix)),
+            committee,
+            *compute_id_range(prefix),
         )
         return [TaskRow(*row[1:]) for row in rows]
 
@@ -363,7 +389,8 @@ class LedgerReader:
         rows = await self._fetch(
             "SELECT * FROM tasks WHERE committee = ? AND state NOT IN "
             f"({make_marks(ENDED_STATES)})",
-            *(committee, *ENDED_STATES),
+            committee,
+            *ENDED_STATES,
         )
         return [TaskRow(*row[1:]) for row in rows]
 
@@ -386,7 +413,11 @@ class LedgerReader:
             "SELECT * FROM auctions WHERE committee = ? AND auction > ? "
             "AND (?3 IS NULL OR state = ?3) AND (?4 IS NULL OR opener = ?4) "
             "ORDER BY auction LIMIT ?5",
-            *(committee, after or b"", state, opener, min(count_max, READ_COUNT_MAX)),
+            committee,
+            after or b"",
+            state,
+            opener,
+            min(count_max, READ_COUNT_MAX),
         )
         return [AuctionRow(*row[1:]) for row in rows]
 
@@ -394,7 +425,8 @@ class LedgerReader:
         """At most two general auctions whose id in hex begins with `prefix`."""
         rows = await self._fetch(
             "SELECT * FROM auctions WHERE committee = ? AND auction BETWEEN ? AND ? LIMIT 2",
-            *(committee, *compute_id_range(prefix)),
+            committee,
+            *compute_id_range(prefix),
         )
         return [AuctionRow(*row[1:]) for row in rows]
 
@@ -403,7 +435,8 @@ class LedgerReader:
         rows = await self._fetch(
             "SELECT * FROM auctions WHERE committee = ? AND state NOT IN "
             f"({make_marks(auctions.ENDED_STATES)})",
-            *(committee, *auctions.ENDED_STATES),
+            committee,
+            *auctions.ENDED_STATES,
         )
         return [AuctionRow(*row[1:]) for row in rows]
 
@@ -414,7 +447,9 @@ class LedgerReader:
         rows = await self._fetch(
             "SELECT account, bucket, amount FROM balances WHERE committee = ?1 "
             "AND (?2 IS NULL OR account = ?2) AND (amount != 0 OR ?3) ORDER BY account, bucket",
-            *(committee, account, int(with_zero)),
+            committee,
+            account,
+            int(with_zero),
         )
         return {(row[0], row[1]): row[2] for row in rows}
 
@@ -432,7 +467,9 @@ class LedgerReader:
         rows = await self._fetch(
             "SELECT data, proof FROM log_entries WHERE author = ? AND position >= ? "
             "ORDER BY position LIMIT ?",
-            *(author, start, min(count_max, READ_COUNT_MAX)),
+            author,
+            start,
+            min(count_max, READ_COUNT_MAX),
         )
         try:
             return [
@@ -470,7 +507,9 @@ class LedgerReader:
             " AND position < coalesce((SELECT min(position) FROM entries WHERE committee = ?1"
             " AND time_ms > ?2 AND time_ms <= (SELECT time_ms FROM entries WHERE committee = ?1"
             " ORDER BY position DESC LIMIT 1)), ?3)",
-            *(committee, until_ms, U63_MAX),
+            committee,
+            until_ms,
+            U63_MAX,
         )
         position: int | None = rows[0][0]
         return position
@@ -479,7 +518,8 @@ class LedgerReader:
         """The newest fundings (payments for tasks in another committee), encoded, oldest first."""
         rows = await self._fetch(
             "SELECT data FROM fundings WHERE is_open OR NOT ?1 ORDER BY rowid DESC LIMIT ?2",
-            *(int(only_open), min(count_max, READ_COUNT_MAX)),
+            int(only_open),
+            min(count_max, READ_COUNT_MAX),
         )
         return [row[0] for row in reversed(rows)]
 
@@ -513,7 +553,8 @@ class LedgerReader:
 
     async def _load_batches(self, committee: bytes, rows: list[Any]) -> Iterator[ExecutedBatch]:
         sql = "SELECT position, data FROM records WHERE committee = ? AND position BETWEEN ? AND ?"
-        items, ends = defaultdict(list), (rows[0][0], rows[-1][0]) if rows else (1, 0)
+        items = defaultdict(list)
+        ends = (rows[0][0], rows[-1][0]) if rows else (1, 0)
         for position, data in await self._fetch(f"{sql} ORDER BY position, item", committee, *ends):
             items[position].append(data)
         return (load_batch(committee, row, items[row[0]]) for row in rows)
@@ -521,14 +562,16 @@ class LedgerReader:
     async def _read_items(self, committee: bytes, position: int) -> list[bytes]:
         rows = await self._fetch(
             "SELECT data FROM records WHERE committee = ? AND position = ? ORDER BY item",
-            *(committee, position),
+            committee,
+            position,
         )
         return [row[0] for row in rows]
 
     async def _read_header(self, committee: bytes, position: int) -> log.Header | None:
         rows = await self._fetch(
             "SELECT previous, time_ms, root FROM entries WHERE committee = ? AND position = ?",
-            *(committee, position),
+            committee,
+            position,
         )
         return log.Header(committee, position, *rows[0]) if rows else None
 

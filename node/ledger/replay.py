@@ -86,7 +86,8 @@ async def _load_newest(ledger: Ledger, path: Path, chain: Chain) -> StoredState 
 
     A damaged snapshot is skipped, unless it follows a gap in the log: then the start fails.
     """
-    genesis, committee = (chain.dump_state(), 0, chain.get_head()), chain.get_committee()
+    genesis = (chain.dump_state(), 0, chain.get_head())
+    committee = chain.get_committee()
     for state in await ledger.read_snapshots(committee.id):
         is_unreadable = False
         try:

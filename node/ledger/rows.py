@@ -209,9 +209,12 @@ class Rows:
 
     def add_batch(self, batch: ExecutedBatch, tip: CommitteeTip) -> None:
         """Add the rows of `batch`, which must follow `tip`, and advance `tip` past the batch."""
-        committee, position, header = batch.committee, batch.position, batch.entry.header
+        committee = batch.committee
+        position = batch.position
+        header = batch.entry.header
         tip.position, tip.head = position, header.hash()
-        operations, proof = encode_list(batch.operations), encode_list(batch.proof)
+        operations = encode_list(batch.operations)
+        proof = encode_list(batch.proof)
         self.add("batches", (committee, position, batch.digest, batch.time_ms, operations, proof))
         self.add(
             "entries",
@@ -277,6 +280,11 @@ def load_batch(committee: bytes, row: tuple[Any, ...], items: list[bytes]) -> Ex
     """Build a batch from its columns of `batches` and `entries`, and its records."""
     position, digest, time_ms, operations, proof, *entry = row
     return ExecutedBatch(
-        *(committee, position, digest, time_ms, decode_list(operations), decode_list(proof)),
+        committee,
+        position,
+        digest,
+        time_ms,
+        decode_list(operations),
+        decode_list(proof),
         log.Entry(log.Header(committee, position, *entry), tuple(items)),
     )

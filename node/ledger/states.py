@@ -163,12 +163,18 @@ def build_snapshot(snapshot: Snapshot, retention_ms: int = 0) -> Statements:
     """Statements that store a snapshot made by this node, and delete old ones. With `retention_ms`,
     some old snapshots are kept as points up to which the log can be pruned.
     """
-    committee, position = snapshot.committee, snapshot.position
+    committee = snapshot.committee
+    position = snapshot.position
     chunks = cut(snapshot.state)
     leaves = hash_chunks(chunks)
     row = (
-        *(committee, position, "own", snapshot.certificate, len(snapshot.state)),
-        *(StateTree(leaves).root, leaves),
+        committee,
+        position,
+        "own",
+        snapshot.certificate,
+        len(snapshot.state),
+        StateTree(leaves).root,
+        leaves,
     )
     return [
         (_INSERT_SNAPSHOT, [row]),
@@ -187,8 +193,13 @@ def _forget_old(committee: bytes, retention_ms: int) -> tuple[str, list[tuple[An
 def build_coming(begun: TransferBegun) -> Statements:
     """Statements that begin a snapshot's download, and drop any other unfinished one."""
     row = (
-        *(begun.committee, begun.position, "coming", begun.certificate),
-        *(begun.size, begun.root, b""),
+        begun.committee,
+        begun.position,
+        "coming",
+        begun.certificate,
+        begun.size,
+        begun.root,
+        b"",
     )
     return [
         *((sql, [(begun.committee,)]) for sql in _FORGET_COMING),
@@ -204,8 +215,13 @@ def build_begin(state: Transferred) -> Statements:
     """
     committee = state.committee
     row = (
-        *(committee, state.position, "begin", state.certificate, state.size),
-        *(state.root, state.leaves),
+        committee,
+        state.position,
+        "begin",
+        state.certificate,
+        state.size,
+        state.root,
+        state.leaves,
     )
     return [
         (_INSERT_SNAPSHOT, [row]),

@@ -50,7 +50,9 @@ async def run_in_thread(
     """
     if not connection._running:
         raise ValueError("the connection to the ledger's database is closed")
-    database, token, has_ended = connection._conn, trio.lowlevel.current_trio_token(), trio.Event()
+    database = connection._conn
+    token = trio.lowlevel.current_trio_token()
+    has_ended = trio.Event()
     results: list[T] = []
     errors: list[BaseException] = []
 

@@ -18,7 +18,8 @@ from node.text.causes import name_cause
 logger = logging.getLogger("econode.readers")
 
 TOLD_MAX = 64
-AGAIN_S, AGAIN_S_MAX = 1.0, 600.0
+AGAIN_S = 1.0
+AGAIN_S_MAX = 600.0
 
 
 def is_fatal(error: Exception) -> bool:
@@ -42,7 +43,10 @@ class Troubles:
         logger.error(
             "a part of this node (%s) failed on position %d of the log of committee %s: %s; the"
             " node goes on without it",
-            *(reader, position, committee.hex()[:8], said),
+            reader,
+            position,
+            committee.hex()[:8],
+            said,
             exc_info=error if isinstance(error, Exception) else None,
             extra=about("reader_failed", reader=reader, position=position),
         )
@@ -62,7 +66,8 @@ class Troubles:
         """Run a part of the node that consensus does not need. Where it fails, that is an alarm,
         and it is started again after a pause. A ledger that has failed still ends the node."""
         named = getattr(part, "func", part)  # of a `partial`
-        name, pause_s = getattr(named, "__qualname__", "a part").removesuffix(".run"), AGAIN_S
+        name = getattr(named, "__qualname__", "a part").removesuffix(".run")
+        pause_s = AGAIN_S
         while True:
             try:
                 await part(*arguments)
@@ -74,7 +79,9 @@ class Troubles:
                     raise
                 logger.exception(
                     "%s failed: %s; it is started again in %g s",
-                    *(name, name_cause(error), pause_s),
+                    name,
+                    name_cause(error),
+                    pause_s,
                     extra=about("part_failed", part=name),
                 )
                 self._alarms[name, b""] = (
@@ -97,7 +104,8 @@ class Parts:
     """Starts tasks as a nursery does, but the failure of one does not end the others."""
 
     def __init__(self, nursery: trio.Nursery, troubles: Troubles) -> None:
-        self._nursery, self._troubles = nursery, troubles
+        self._nursery = nursery
+        self._troubles = troubles
 
     def start_soon(self, part: Callable[..., Awaitable[object]], *arguments: object) -> None:
         """See `Troubles.contain`."""

@@ -149,7 +149,10 @@ class Views:
             self._subscription = document.observe(self._hear)
         for watch in self._watches:
             watch.lose()
-        self._document, self._next, self._start, self._facts = document, start, start, 0
+        self._document = document
+        self._next = start
+        self._start = start
+        self._facts = 0
         self._peers.lose()
 
     async def _fold_entries(self) -> None:
@@ -261,7 +264,8 @@ class _PeerPart:
     """
 
     def __init__(self, logs: PeerLogs, announce: Callable[[], None]) -> None:
-        self._logs, self._announce = logs, announce
+        self._logs = logs
+        self._announce = announce
         self._cards: dict[bytes, None] = {}
         self._data: dict[tuple[bytes, Place], None] = {}
         self._is_listening = False
@@ -286,11 +290,13 @@ class _PeerPart:
         for author, place in self._data:
             register = directory.get_data(author, *place)
             document.apply_data(author, *place, None if register is None else register.value)
-        self._cards, self._data = {}, {}
+        self._cards = {}
+        self._data = {}
 
     def lose(self) -> None:
         """Make the next `fold_into` rescan all authors."""
-        self._cards, self._data = {}, {}
+        self._cards = {}
+        self._data = {}
         self._is_lost = True
 
     def _hear(self, touched: Touched) -> None:

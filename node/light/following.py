@@ -67,8 +67,12 @@ class Following:
         ledger: Ledger,
         logs: LightLogs,
     ) -> None:
-        self._chain, self._driver, self._transport = chain, driver, transport
-        self._ledger, self.logs, self._me = ledger, logs, core.me
+        self._chain = chain
+        self._driver = driver
+        self._transport = transport
+        self._ledger = ledger
+        self.logs = logs
+        self._me = core.me
         self.seat = LightSeat(core, self.is_current)
         self.on_members: Callable[[], None] = lambda: None
         """Called when the members have changed."""
@@ -83,8 +87,10 @@ class Following:
         self.met: dict[bytes, None] = {}
         """Peers that the members have confirmed to be accounts."""
         self._meetings = trio.CapacityLimiter(MEETINGS_MAX)
-        self._changed, self._news = trio.Event(), trio.Event()
-        self._looking, self._looked_s = trio.Lock(), float("-inf")
+        self._changed = trio.Event()
+        self._news = trio.Event()
+        self._looking = trio.Lock()
+        self._looked_s = float("-inf")
         self._current_s = trio.current_time()
         self._lost = 0
         """A log position that this node has seen, but that the committee's only member has lost
@@ -96,7 +102,8 @@ class Following:
 
     async def load(self) -> None:
         """Resume where the ledger ends. Raises EconodeError."""
-        committee, brief = self._follower.committee, await self._store.load()
+        committee = self._follower.committee
+        brief = await self._store.load()
         for end in await read_kept(self._ledger, committee.id):
             committee = light.follow_end(committee, end)
         self.seat.enter(committee)
@@ -271,7 +278,8 @@ class Following:
 
     def _drive(self) -> None:
         follower = self._follower
-        sends, follower.sends = follower.sends, []
+        sends = follower.sends
+        follower.sends = []
         for send in sends:
             self._driver.send(send)
         self._updates += follower.updates
@@ -318,7 +326,8 @@ class Following:
             self._news = trio.Event()
             await self._enter_epochs()
             await self._ledger.wait_room(0)
-            updates, self._updates = self._updates, deque()
+            updates = self._updates
+            self._updates = deque()
             for update in updates:
                 self._keep(update)
             if updates:
@@ -332,7 +341,8 @@ class Following:
             self._announce()
 
     async def _enter_epochs(self) -> None:
-        ends, self._follower.ends = self._follower.ends, []
+        ends = self._follower.ends
+        self._follower.ends = []
         if ends:
             committee = self._follower.committee
             await self._ledger.change([build_ends(committee.id, ends)])
@@ -341,7 +351,8 @@ class Following:
             self.on_members()
 
     def _keep(self, update: Update) -> None:
-        brief, had_brief = update.brief, self._excerpt.brief is not None
+        brief = update.brief
+        had_brief = self._excerpt.brief is not None
         self._excerpt.apply(brief)
         for id_, _ in brief.tasks:
             put_newest(self._requesters, id_, self._excerpt.tasks[id_].requester, REQUESTERS_MAX)
@@ -371,7 +382,11 @@ class Following:
 def _to_executed(part: BriefedEntry) -> Executed:
     batch = to_batch(part)
     return Executed(
-        *(batch.committee, batch.position, batch.digest, batch.time_ms, batch.operations),
+        batch.committee,
+        batch.position,
+        batch.digest,
+        batch.time_ms,
+        batch.operations,
         operation_digests=tuple(hashlib.sha256(data).digest() for data in batch.operations),
         proof=(),
         entry=batch.entry,

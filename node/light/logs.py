@@ -106,7 +106,8 @@ class LightLogs(Logs):
         """Send a member the entries of this node's log that it lacks. If it holds more of them than
         this node does, fetch those instead.
         """
-        me, replica = self._key.public, self.replica
+        me = self._key.public
+        replica = self.replica
         if held > replica.get_count(me):
             if replica.get_count(me):
                 self._want_own(member, held)

@@ -36,7 +36,8 @@ class Accounts(Generic[C]):
     def __init__(
         self, is_reserved: Callable[[bytes], bool], is_bonded: Callable[[bytes], bool]
     ) -> None:
-        self._is_reserved, self._is_bonded = is_reserved, is_bonded
+        self._is_reserved = is_reserved
+        self._is_bonded = is_bonded
         self._held: dict[bytes, list[C]] = {}
         self._keys: dict[C, bytes] = {}
         self._warnings = RateLimit(1 / _WARNING_SECONDS, 1)
@@ -48,7 +49,8 @@ class Accounts(Generic[C]):
         """Register a new inbound connection of the account `key`, and return the connections that
         the caller must close. If the account is refused, that is the new connection itself.
         """
-        room, losers = count_room(), []
+        room = count_room()
+        losers = []
         if key in self._held:
             if len(self._keys) - len(self._held) >= room * SPARES_SHARE:
                 losers = self._held[key][:1]
@@ -88,6 +90,7 @@ class Accounts(Generic[C]):
                 remedy = "raise the limit on open files (ulimit -n; LimitNOFILE= of a service)"
             logger.warning(
                 "refuses further accounts, because %d are connected: %s",
-                *(room, remedy),
+                room,
+                remedy,
                 extra=about("accounts_refused"),
             )

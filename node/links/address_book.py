@@ -60,7 +60,8 @@ class AddressBook:
     passed on, stored, and offered as peers to dial."""
 
     def __init__(self, network: bytes, judge: Callable[[bytes], Standing]) -> None:
-        self._network, self._judge = network, judge
+        self._network = network
+        self._judge = judge
         self._entries: dict[bytes, Entry] = {}
         self._confirmed: dict[bytes, int] = {}
         """The `version` at which each peer's present record was confirmed, in ascending order."""

@@ -38,7 +38,8 @@ class Backlog:
         """
         if not self._has_frames:
             return True
-        now, connection = trio.current_time(), self._connection
+        now = trio.current_time()
+        connection = self._connection
         if self._asked_at is None:
             self._asked_at = now
             connection.ping(now)
@@ -46,5 +47,6 @@ class Backlog:
             return False
         if now < self._asked_at + (1 + REST_ROUND_TRIPS) * connection.rtt():
             return False
-        self._has_frames, self._asked_at = False, None
+        self._has_frames = False
+        self._asked_at = None
         return True

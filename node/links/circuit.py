@@ -78,7 +78,9 @@ class RelayedStream(ReadWriteCloser):
         `peer_place` is the peer's own address as the relay sees it, or empty if the relay did not
         report one.
         """
-        self._stream, self.address, self.peer_place = stream, address, peer_place
+        self._stream = stream
+        self.address = address
+        self.peer_place = peer_place
 
     @property
     def carrier(self) -> Any:

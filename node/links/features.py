@@ -21,7 +21,8 @@ class Features:
     """Announces and probes features. `prefix` begins the protocol ids of this network."""
 
     def __init__(self, host: Host, prefix: str) -> None:
-        self._host, self._prefix = host, prefix
+        self._host = host
+        self._prefix = prefix
         self._known: WeakKeyDictionary[Any, dict[str, tuple[bool, float]]] = WeakKeyDictionary()
         """For each connection and feature: whether the peer has it, and when that expires."""
         self._asking: WeakKeyDictionary[Any, trio.Lock] = WeakKeyDictionary()

@@ -20,7 +20,9 @@ class FrameViolation(Exception):
 
 def cut_frames(data: bytes | bytearray, size_max: int = FRAME_BYTES_MAX) -> tuple[list[bytes], int]:
     """The complete frames that `data` begins with, and where they end. Raises FrameViolation."""
-    frames, at, end = [], 0, len(data)
+    frames = []
+    at = 0
+    end = len(data)
     while end - at >= _LENGTH_BYTES:
         start = at + _LENGTH_BYTES
         size = int.from_bytes(data[at:start])
@@ -37,7 +39,8 @@ class FrameSplitter:
     """Cuts received chunks into frames; holds at most one unfinished frame."""
 
     def __init__(self, size_max: int = FRAME_BYTES_MAX) -> None:
-        self._buffer, self._size_max = bytearray(), size_max
+        self._buffer = bytearray()
+        self._size_max = size_max
 
     @property
     def is_partial(self) -> bool:

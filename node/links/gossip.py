@@ -51,7 +51,9 @@ GOSSIP_QUEUE_MAX = 1024
 TOPICS_MAX = 64
 TOPIC_CHARS_MAX = 128
 HEARTBEAT_SECONDS = 1
-MESH_DEGREE, MESH_DEGREE_LOW, MESH_DEGREE_HIGH = 6, 4, 12
+MESH_DEGREE = 6
+MESH_DEGREE_LOW = 4
+MESH_DEGREE_HIGH = 12
 SEEN_SECONDS = 120
 HOUSEKEEPING_SECONDS = 30.0
 
@@ -198,7 +200,8 @@ class GuardedPubsub(Pubsub):
             if self._is_subscribed_to_msg(message):
                 await self._accept_message(peer_id, message, limits.messages)
         if rpc.HasField("control"):
-            seen, stored = self.seen_messages.cache, self.router.mcache.msgs
+            seen = self.seen_messages.cache
+            stored = self.router.mcache.msgs
             control = clean(rpc.control, self.topic_ids, seen, stored)
             await self.router.handle_rpc(rpc_pb2.RPC(control=control), peer_id)
 

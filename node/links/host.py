@@ -185,9 +185,12 @@ class GuardedSwarm(Swarm):
         super().__init__(*args, **options)
         self.is_kept_out = is_kept_out
         self.auto_connector: Any = NoAutoConnector()
-        self._is_reserved, self._is_account = is_reserved, is_account
-        self._on_inbound, self._on_violation = on_inbound, on_violation
-        self.sharing, shares = Sharing(), (OTHERS_SHARE, STRANGERS_SHARE, OTHERS_SHARE)
+        self._is_reserved = is_reserved
+        self._is_account = is_account
+        self._on_inbound = on_inbound
+        self._on_violation = on_violation
+        self.sharing = Sharing()
+        shares = (OTHERS_SHARE, STRANGERS_SHARE, OTHERS_SHARE)
         paces = [Turnstile(each, OTHERS_BURST_SECONDS / each, self.sharing) for each in shares]
         self._handshake_pace, self._stranger_pace, self._account_pace = paces
         self._pending: dict[_Pending, None] = {}  # oldest first, as all dicts here
@@ -293,7 +296,9 @@ class GuardedSwarm(Swarm):
         """The rate limiter for reading from this peer; None for members, which are not limited."""
         if self._is_reserved(key):
             return None
-        return self._account_pace if self._is_account(key) else self._stranger_pace
+        if self._is_account(key):
+            return self._account_pace
+        return self._stranger_pace
 
     def _admit(self, key: bytes, connection: SwarmConn) -> bool:
         """Give an inbound connection a slot, displacing another if necessary; False if refused.
@@ -532,7 +537,8 @@ class Host:
             raise DialError(
                 f"{address}: the host name cannot be resolved: {name_cause(error)}"
             ) from error
-        reason, kind = "", DialError
+        reason = ""
+        kind = DialError
         for place in places:
             reason = f"{address}: no answer in {DIAL_SECONDS_MAX:.0f} s"
             with trio.move_on_after(DIAL_SECONDS_MAX):

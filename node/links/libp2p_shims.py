@@ -85,7 +85,8 @@ _init_tcp_stream_as_shipped = io_trio.TrioTCPStream.__init__
 def _init_tcp_stream(self: Any, stream: trio.SocketStream) -> None:
     _init_tcp_stream_as_shipped(self, stream)
     self._received = bytearray()
-    self.pace, self.has_spoken = None, False
+    self.pace = None
+    self.has_spoken = False
 
 
 async def _read_tcp_stream(self: Any, n: int | None = None) -> bytes:

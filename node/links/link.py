@@ -77,7 +77,8 @@ class Link:
         redialled every few seconds even after a long absence.
         """
         self._is_awaited = is_awaited
-        self._is_patient, self._was_turned_away = is_patient, False
+        self._is_patient = is_patient
+        self._was_turned_away = False
         self.peer = peer
         self._on_change = on_change
         self._on_refused = on_refused
@@ -179,21 +180,25 @@ class Link:
         """
         failures = 0
         lost_at = trio.current_time()
-        is_hurried, hurried_at = False, -math.inf
+        is_hurried = False
+        hurried_at = -math.inf
         try:
             while True:
                 connection = host.get_connection(self.peer)
                 if not self.addresses and (connection is None or not allow(self.peer)):
                     return
                 self._poked = trio.Event()
-                began, streams = trio.current_time(), self._streams
+                began = trio.current_time()
+                streams = self._streams
                 with trio.CancelScope() as self._scope:
                     await self._hold(host, protocol, connection)
-                now, was_up = trio.current_time(), self._streams > streams
+                now = trio.current_time()
+                was_up = self._streams > streams
                 if is_hurried and not was_up:
                     self._on_refused()
                 if was_up and now - began > SETTLED_SECONDS:
-                    failures, lost_at = 0, now
+                    failures = 0
+                    lost_at = now
                 elif not is_hurried:
                     failures += 1
                 if now - lost_at > STALE_SECONDS:
@@ -212,7 +217,8 @@ class Link:
             self.drops += self.queue.clear()
 
     async def _hold(self, host: Host, protocol: str, connection: Any) -> None:
-        stream, self._was_turned_away = None, False
+        stream = None
+        self._was_turned_away = False
         try:
             if connection is None:
                 connection = await dial_any(host, self.peer, self.addresses)
@@ -289,7 +295,8 @@ class Link:
                 nursery.start_soon(self._seek_direct, host)
             while True:
                 while not self.queue:
-                    self._queued, self._idle = trio.Event(), stream
+                    self._queued = trio.Event()
+                    self._idle = stream
                     try:
                         await self._queued.wait()
                     finally:

@@ -25,8 +25,10 @@ class Polled:
     """
 
     def __init__(self, fd: int, read: Callable[[float], None], after: Callable[[], None]) -> None:
-        self.read, self.after = read, after
-        self._fd, self._selector = fd, _find_selector()
+        self.read = read
+        self.after = after
+        self._fd = fd
+        self._selector = _find_selector()
         self._has_ended = trio.Event()
         self._error: Exception | None = None
         if (former := self._selector.get_map().get(fd)) is not None:

@@ -119,7 +119,8 @@ class Puncher:
 
         `asked` is the stream of the peer's request, or None if this node initiates the attempt.
         """
-        stream, name = asked, compute_peer_id(peer)
+        stream = asked
+        name = compute_peer_id(peer)
         try:
             below = find_tcp(relayed.muxed_conn.secured_conn)
             target = read_place(below.peer_place)
@@ -183,7 +184,8 @@ def read_place(address: bytes) -> Place:
     found = _PLACE.fullmatch(str(Multiaddr(address))) if address else None
     if found is None:
         raise ValueError("the relay does not say where the peer is")
-    host, port = ipaddress.IPv4Address(found[1]), int(found[2])
+    host = ipaddress.IPv4Address(found[1])
+    port = int(found[2])
     is_local = host.is_loopback or host.is_link_local or host.is_unspecified
     if is_local or host.is_multicast or host.is_reserved or port < PORT_MIN:
         raise ValueError(f"no peer can be reached directly at {host} port {port}")

@@ -10,8 +10,10 @@ class RateLimit:
     """A token bucket. `take` uses one token at the time `now` (seconds); False if none is left."""
 
     def __init__(self, per_second: float, burst: int) -> None:
-        self._per_second, self._burst = per_second, burst
-        self._tokens, self._at = float(burst), 0.0
+        self._per_second = per_second
+        self._burst = burst
+        self._tokens = float(burst)
+        self._at = 0.0
 
     def take(self, now: float) -> bool:
         if self._at:
@@ -28,7 +30,8 @@ class Pace:
 
     def __init__(self, per_second: float, burst_seconds: float = 1.0) -> None:
         """After an idle period, `burst_seconds` worth of the rate passes at once."""
-        self._per_second, self._burst_seconds = per_second, burst_seconds
+        self._per_second = per_second
+        self._burst_seconds = burst_seconds
         self._free_at = -math.inf
 
     def owe(self, count: float) -> None:

@@ -102,13 +102,17 @@ class Reach:
         list_linked: Callable[[], Iterable[bytes]] = tuple,
         allow: Callable[[bytes], bool] = lambda _peer: False,
     ) -> None:
-        self._host, self._list_members, self._list_own = host, list_members, list_own
-        self._list_linked, self._allow = list_linked, allow
+        self._host = host
+        self._list_members = list_members
+        self._list_own = list_own
+        self._list_linked = list_linked
+        self._allow = allow
         self._own: tuple[str, ...] = ()
         self._answers: dict[bytes, bool] = {}
         self._members: Container[bytes] = ()
         self._answers_end = 0.0
-        self._unanswered, self._refused = _Refusals(), _Refusals()
+        self._unanswered = _Refusals()
+        self._refused = _Refusals()
         self._places: dict[bytes, _Place] = {}
         self._asking: set[bytes] = set()
         self._guests_rate = RateLimit(GUEST_ANSWERS_PER_SECOND_MAX, GUEST_ANSWERS_BURST_MAX)
@@ -175,9 +179,11 @@ class Reach:
             )
 
     async def _look(self) -> None:
-        now, own = trio.current_time(), tuple(self._list_own())
+        now = trio.current_time()
+        own = tuple(self._list_own())
         if now >= self._answers_end or own != self._own:
-            self._own, self._answers_end = own, now + ANSWERS_SECONDS
+            self._own = own
+            self._answers_end = now + ANSWERS_SECONDS
             self._answers.clear()
         self._members = members = self._list_members()
         async with trio.open_nursery() as nursery:
@@ -306,7 +312,8 @@ class Reach:
     # -- places at relays ------------------------------------------------------------------
 
     async def _keep_places(self, members: dict[bytes, str]) -> None:
-        now, linked = trio.current_time(), self._list_relays(members)
+        now = trio.current_time()
+        linked = self._list_relays(members)
         for relay, place in tuple(self._places.items()):
             if relay not in linked or place.connection.is_closed:
                 del self._places[relay]

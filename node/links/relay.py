@@ -97,8 +97,11 @@ class Relay:
         allow: Callable[[bytes], bool],
         is_dialable: Callable[[], bool],
     ) -> None:
-        self._host, self._limits = host, limits
-        self._is_member, self._allow, self._is_dialable = is_member, allow, is_dialable
+        self._host = host
+        self._limits = limits
+        self._is_member = is_member
+        self._allow = allow
+        self._is_dialable = is_dialable
         self._places: dict[bytes, float] = {}  # when each reservation expires
         self._circuits: dict[_Circuit, None] = {}  # oldest first
         self._paces: WeakValueDictionary[bytes, Pace] = WeakValueDictionary()

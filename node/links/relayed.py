@@ -25,7 +25,8 @@ from node.links.host import DIAL_SECONDS_MAX, DialError, Host, make_peer_id, rea
 from node.links.relay_pass import show_pass
 from node.text.causes import name_cause
 
-RENEW_SECONDS_MIN, RENEW_SECONDS_MAX = 30.0, 600.0
+RENEW_SECONDS_MIN = 30.0
+RENEW_SECONDS_MAX = 600.0
 
 
 async def dial(

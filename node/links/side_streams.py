@@ -82,8 +82,13 @@ class SideStreams:
         on_away: Callable[[bytes], None],
         compresses: bool = False,
     ) -> None:
-        self._host, self._protocol, self._allow, self._faults = host, protocol, allow, faults
-        self._frame_bytes_max, self._on_frame, self._on_away = frame_bytes_max, on_frame, on_away
+        self._host = host
+        self._protocol = protocol
+        self._allow = allow
+        self._faults = faults
+        self._frame_bytes_max = frame_bytes_max
+        self._on_frame = on_frame
+        self._on_away = on_away
         self._outboxes: dict[bytes, _Outbox] = {}
         self._readers: dict[bytes, trio.CancelScope] = {}
         self._declined: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
@@ -177,7 +182,9 @@ class SideStreams:
         return True
 
     async def _write(self, peer: bytes, outbox: _Outbox) -> None:
-        connection, stream, is_idle = self._host.get_connection(peer), None, False
+        connection = self._host.get_connection(peer)
+        stream = None
+        is_idle = False
         began_s = trio.current_time()
         try:
             opened = await self._host.open_stream(connection, *self._offered)
@@ -205,7 +212,8 @@ class SideStreams:
             self._on_away(peer)
 
     async def _read(self, net_stream: Any, may_expand: bool = False) -> None:
-        peer, stream = read_public_key(net_stream.muxed_conn.peer_id), net_stream.muxed_stream
+        peer = read_public_key(net_stream.muxed_conn.peer_id)
+        stream = net_stream.muxed_stream
         if peer is not None and self.meet is not None and not self._allow(peer):
             await self.meet(peer)
         if peer is None or not self._allow(peer):
@@ -246,7 +254,8 @@ async def _keep_time(outbox: _Outbox) -> None:
                 await trio.sleep(PATIENT_SECONDS)
                 outbox.patient = trio.Event()
                 outbox.news.set()
-        outbox.is_over, outbox.is_idle = outbox.is_idle, True
+        outbox.is_over = outbox.is_idle
+        outbox.is_idle = True
         outbox.news.set()
 
 

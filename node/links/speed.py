@@ -12,7 +12,8 @@ BULK_BYTES = 32 << 10
 """Smaller writes say more about a line's delay than about its speed."""
 VALID_SECONDS = 600.0
 """Estimates expire: a line that was once slow might otherwise never be tried again."""
-_SAMPLES_NEEDED, _SAMPLES_KEPT = 4, 32
+_SAMPLES_NEEDED = 4
+_SAMPLES_KEPT = 32
 _DELIVERY_RATE = struct.Struct("=160xQ")
 """The field `tcpi_delivery_rate` of Linux's `struct tcp_info`."""
 

@@ -109,7 +109,8 @@ class BoundedStream(YamuxStream):
 
     async def write(self, data: bytes) -> None:
         """Hand `data` to the connection; waits for the peer's window. Raises MuxedStreamError."""
-        sent, total = 0, len(data)
+        sent = 0
+        total = len(data)
         view = memoryview(data)
         pause_at = _TURN_BYTES
         while sent < total:

@@ -138,15 +138,19 @@ class Transport:
         list_own: Callable[[], Iterable[str]] | None = None,
         is_bonded: Callable[[bytes], bool] = lambda _key: False,
     ) -> None:
-        self._seed, self._listen, self._frame_bytes_max = seed, list(listen), frame_bytes_max
-        self._allow, self._is_member_key = allow, is_member
+        self._seed = seed
+        self._listen = list(listen)
+        self._frame_bytes_max = frame_bytes_max
+        self._allow = allow
+        self._is_member_key = is_member
         self.public_key = PrivateKey(seed).public
         self.protocol = f"/econode/1/{network_id.hex()[:16]}/frames"
         self._links: dict[bytes, Link] = {}
         self._unflushed: dict[bytes, Link] | None = None
         self._readers: dict[bytes, trio.CancelScope] = {}
         self._others_bytes = 0  # upper estimate of the bytes queued for non-members
-        self._bans, self.faults = Bans(), Faults()
+        self._bans = Bans()
+        self.faults = Faults()
         self._host = Host(
             seed,
             is_reserved=lambda peer: self.is_member(peer) or peer in self.reach.standalone.wanted,
@@ -309,7 +313,9 @@ class Transport:
     def estimate_speed(self, peer: bytes) -> int:
         """The bytes a second at which bulk data has lately gone to a peer; 0 if unknown."""
         connection = self._host.get_connection(peer)
-        return 0 if connection is None else int(connection.muxed_conn.speed.estimate_data_rate())
+        if connection is None:
+            return 0
+        return int(connection.muxed_conn.speed.estimate_data_rate())
 
     def find_dialled(self, peer: bytes) -> str:
         """The address at which this node dialled an open connection to a peer; empty if none."""
@@ -507,7 +513,8 @@ class Transport:
         name = who if isinstance(who, str) else compute_peer_id(who)
         logger.warning(
             "peer %s is banned for %.0f s: it sent too many invalid messages",
-            *(name, KEPT_OUT_SECONDS),
+            name,
+            KEPT_OUT_SECONDS,
             extra=about("kept_out", peer=name, seconds=KEPT_OUT_SECONDS),
         )
         return True
@@ -603,7 +610,8 @@ class Transport:
             frames, _ = cut_frames(data, size_max)
         except FrameViolation:
             return 0  # `_read` meets the same violation, and ends the stream
-        taken, is_member = 0, self.is_member(peer)
+        taken = 0
+        is_member = self.is_member(peer)
         for frame in frames:
             item = Inbound(peer, frame)
             if not (is_member and self.inbound.put_first(item, len(frame))):

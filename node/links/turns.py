@@ -23,7 +23,8 @@ OTHERS_BURST_SECONDS = 0.02
 DEBT_SECONDS_MAX = 0.5
 """The cap on non-members' time debt. More than this is probably a stall of the machine."""
 KNOWN_MAX = 2_048
-FIRST_MAX, FIRST_BYTES_MAX = 16, 4_096
+FIRST_MAX = 16
+FIRST_BYTES_MAX = 4_096
 PAUSE_SECONDS_MIN = 0.0001
 ROOM_SECONDS = 0.25
 """The longest time before a producer that waits for queue space tries again."""
@@ -53,7 +54,8 @@ class _Lane(Generic[T]):
 
     def __init__(self, count_max: int, bytes_max: int) -> None:
         self._waiting: dict[bytes, _Waiting[T]] = {}
-        self._free_count, self._free_bytes = count_max, bytes_max
+        self._free_count = count_max
+        self._free_bytes = bytes_max
         self._taken: dict[bytes, float] = {}
         """The handling time that each peer has used, in seconds. A peer that was idle is raised to
         `_level`, the time of the peers served lately, so that it cannot save up turns.
@@ -112,7 +114,8 @@ class Turns(Generic[T]):
         """Members may queue `count_max` items and `bytes_max` bytes in all. Non-members together
         may queue `count_max` items, too, but only OTHERS_SHARE of `bytes_max`.
         """
-        self._is_member, self._read_seconds = is_member, read_seconds
+        self._is_member = is_member
+        self._read_seconds = read_seconds
         self._members: _Lane[T] = _Lane(count_max, bytes_max)
         self._others: _Lane[T] = _Lane(count_max, int(bytes_max * OTHERS_SHARE))
         self._first_max = min(FIRST_MAX, count_max // 4)

@@ -26,7 +26,8 @@ FRAME_BYTES_MIN bytes, apart from a burst of FRAMES_BURST_MAX empty ones.
 
 Honest peers stay within it, because a Noise message has 19 bytes or more.
 """
-_READ_BYTES, _PACED_BYTES = 64 * 1024, 4 * 1024
+_READ_BYTES = 64 * 1024
+_PACED_BYTES = 4 * 1024
 _READ_SECONDS = 0.0005
 _NO_UPGRADE = b"This is the WebSocket port of an Econode node: it serves no pages.\n"
 
@@ -44,7 +45,8 @@ class Framing:
     def __init__(self, host: str = "") -> None:
         self._ws = WSConnection(ConnectionType.CLIENT if host else ConnectionType.SERVER)
         self._owed = self._ws.send(events.Request(host, "/")) if host else b""
-        self._is_client, self._head_bytes = bool(host), 0
+        self._is_client = bool(host)
+        self._head_bytes = 0
         self._pong: events.Pong | None = None
         self._credit = FRAMES_BURST_MAX * FRAME_BYTES_MIN
         self._end = ""
@@ -53,8 +55,10 @@ class Framing:
     def take_owed(self) -> bytes:
         """Bytes that must go out before any others: this end's part of the HTTP exchange, or the
         answer to the newest ping."""
-        owed, self._owed = self._owed, b""
-        pong, self._pong = self._pong, None
+        owed = self._owed
+        self._owed = b""
+        pong = self._pong
+        self._pong = None
         return owed if pong is None or self._end else owed + self._ws.send(pong)
 
     def wrap(self, data: bytes) -> bytes:
@@ -103,7 +107,8 @@ class Framing:
 
     def _accept(self, event: events.Event) -> None:
         if isinstance(event, events.Request):
-            self._owed, self.is_open = self._ws.send(events.AcceptConnection()), True
+            self._owed = self._ws.send(events.AcceptConnection())
+            self.is_open = True
         elif isinstance(event, events.AcceptConnection):
             self.is_open = True
         elif isinstance(event, events.RejectConnection):
@@ -140,12 +145,15 @@ class WebSocketStream(ReadWriteCloser):
         self, stream: trio.SocketStream, host: str = "", tls: trio.abc.Stream | None = None
     ) -> None:
         """`host` as for `Framing`. `tls` runs on `stream`."""
-        self.stream, self.tls, self.framing = stream, tls, Framing(host)
+        self.stream = stream
+        self.tls = tls
+        self.framing = Framing(host)
         self.pace: Pace | None = None
         self.has_spoken = False
         self._outer = tls or stream
         self._received = bytearray()
-        self._read_lock, self._write_lock = trio.Lock(), trio.Lock()
+        self._read_lock = trio.Lock()
+        self._write_lock = trio.Lock()
 
     async def open(self) -> None:
         """Make the HTTP exchange, unless it is over. Raises ConnectionClosedError."""

@@ -28,7 +28,8 @@ from node.links.speed import BULK_BYTES, read_delivery_rate
 from node.links.websocket import WebSocketStream
 
 LIBRARY_VARIABLE = "ECONODE_LIBRARY_LINKS"
-READ_BYTES, PACED_BYTES = 64 * 1024, 8 * 1024
+READ_BYTES = 64 * 1024
+PACED_BYTES = 8 * 1024
 _BULK_READ_BYTES = 512 * 1024
 _PACED_FRAMES_BYTES = 32 * 1024
 PLAIN_BYTES_MAX = 65_535 - 16
@@ -84,7 +85,9 @@ def find_relay(secured: Any) -> str:
 def measure_rate(secured: Any) -> int:
     """The connection's delivery rate in bytes a second; 0 if unknown, as through a relay."""
     below = find_tcp(secured)
-    return 0 if isinstance(below, RelayedStream) else read_delivery_rate(below.stream.socket)
+    if isinstance(below, RelayedStream):
+        return 0
+    return read_delivery_rate(below.stream.socket)
 
 
 def cut(secured: Any) -> None:
@@ -139,7 +142,8 @@ class DirectWire:
         tcp._received.clear()
 
     async def read(self, pace: Pace | None = None) -> bytes:
-        data, self._plain = self._plain, b""
+        data = self._plain
+        self._plain = b""
         while not data:
             await trio.lowlevel.wait_readable(self._socket)
             data = self.read_now(pace)
@@ -185,7 +189,9 @@ class DirectWire:
                 return b""
             received = bytes(self._partial)
             self._partial.clear()
-        parts, at, end = [], 0, len(received)
+        parts = []
+        at = 0
+        end = len(received)
         self._due = _LENGTH_BYTES
         while end - at >= _LENGTH_BYTES:
             start = at + _LENGTH_BYTES

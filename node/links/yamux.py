@@ -87,7 +87,8 @@ node, and sends pings itself.
 """
 _CALLER_PHASES = 8
 """Callers are checked in this many staggered groups, to keep each loop iteration short."""
-IDLE_PINGS_PER_SECOND_MAX, IDLE_PINGS_BURST_MAX = 2.0, 4
+IDLE_PINGS_PER_SECOND_MAX = 2.0
+IDLE_PINGS_BURST_MAX = 4
 SILENCE_SECONDS_MAX, CALLER_SILENCE_SECONDS_MAX = 4.0, 12.0
 """A connection is closed after this many seconds of silence.
 
@@ -116,7 +117,8 @@ class BoundedYamux(Yamux):
     def __init__(self, secured_conn: Any, peer_id: ID, **options: Any) -> None:
         super().__init__(secured_conn, peer_id, **options)
         send, receive = trio.open_memory_channel[YamuxStream](INBOUND_STREAMS_MAX)
-        self.new_stream_send_channel, self.new_stream_receive_channel = send, receive
+        self.new_stream_send_channel = send
+        self.new_stream_receive_channel = receive
         self._wire = open_wire(secured_conn)
         self.speed = Speed()
         self.dialled = ""
@@ -225,7 +227,8 @@ class BoundedYamux(Yamux):
             try:
                 await polled.wait()
             finally:
-                self._is_idle, self._polled = False, None
+                self._is_idle = False
+                self._polled = None
 
     def _take_pings(self, buffer: bytearray, now: float) -> bool:
         """Handle and remove the pings and pongs at the start of `buffer`, within a rate limit.
@@ -251,17 +254,22 @@ class BoundedYamux(Yamux):
 
         The wait comes before the parsing, or all idle peers could be served at the same moment.
         """
-        self.last_heard, has_more = math.inf, True  # while we wait, the peer is not timed out
+        # while we wait, the peer is not timed out
+        self.last_heard = math.inf
+        has_more = True
         while has_more:
             await pace.wait(READ_SECONDS)
-            began, size, self._opened = time.thread_time(), len(buffer), 0
+            began = time.thread_time()
+            size = len(buffer)
+            self._opened = 0
             has_more = self._parse(buffer, TURN_FRAMES_MAX)
             later = (size - len(buffer)) * BYTE_SECONDS + self._opened * STREAM_SECONDS
             pace.owe(time.thread_time() - began + later)
 
     def _parse(self, buffer: bytearray, frames_left: float = math.inf) -> bool:
         """Handle and remove whole frames from `buffer`. True if it stopped at `frames_left`."""
-        at, end = 0, len(buffer)
+        at = 0
+        end = len(buffer)
         while end - at >= HEADER_SIZE and (frames_left := frames_left - 1) >= 0:
             version, kind, flags, stream_id, length = HEADER.unpack_from(buffer, at)
             if version != 0 or kind > TYPE_GO_AWAY:
@@ -417,11 +425,15 @@ class BoundedYamux(Yamux):
     async def _watch(self) -> None:
         phase = self.peer_id.to_bytes()[-1] % _CALLER_PHASES / _CALLER_PHASES
         while True:
-            ping_s, rtt_s, end_s = PING_INTERVAL_SECONDS, RTT_INTERVAL_SECONDS, SILENCE_SECONDS_MAX
+            ping_s = PING_INTERVAL_SECONDS
+            rtt_s = RTT_INTERVAL_SECONDS
+            end_s = SILENCE_SECONDS_MAX
             due = find_beat(ping_s)
             if self._ping_sent_at and not self.is_initiator_value and self.find_pace() is not None:
-                ping_s, rtt_s = _CALLER_PING_SECONDS, _CALLER_RTT_SECONDS
-                due, end_s = find_beat(ping_s, phase), CALLER_SILENCE_SECONDS_MAX
+                ping_s = _CALLER_PING_SECONDS
+                rtt_s = _CALLER_RTT_SECONDS
+                due = find_beat(ping_s, phase)
+                end_s = CALLER_SILENCE_SECONDS_MAX
             await trio.sleep_until(due)
             if (now := trio.current_time()) - due > STALL_SECONDS:
                 self.last_heard = now

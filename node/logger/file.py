@@ -33,7 +33,8 @@ class _Log(logging.handlers.RotatingFileHandler):
 
     def __init__(self, path: Path, error: TextIO | None, terminal: Terminal | None = None) -> None:
         super().__init__(path, maxBytes=LOG_BYTES_MAX, backupCount=LOG_FILES_KEPT, delay=True)
-        self._error, self._terminal = error, terminal
+        self._error = error
+        self._terminal = terminal
         self._room = 0.0
         """The bytes that still fit in the file before it is rotated."""
         self.is_holding = self._is_failing = False
@@ -53,7 +54,8 @@ class _Log(logging.handlers.RotatingFileHandler):
 
     def write_held(self) -> None:
         """Write the buffered records. If one destination fails, the other still gets the lines."""
-        records, self._held = self._held, []
+        records = self._held
+        self._held = []
         made = list(map(self._make_line, records))
         shown = lines = "".join(made)
         if self._terminal is not None and not self._is_failing:
@@ -68,16 +70,24 @@ class _Log(logging.handlers.RotatingFileHandler):
 
     def _tell_failure(self, error: Exception) -> None:
         """Report on standard error that the file cannot be written, once until it works again."""
-        stream, self.stream = self.stream, None
+        stream = self.stream
+        self.stream = None
         with contextlib.suppress(OSError, ValueError):
             if stream is not None:
                 stream.close()
-        was_failing, self._is_failing = self._is_failing, True
+        was_failing = self._is_failing
+        self._is_failing = True
         if not was_failing:
             reason = getattr(error, "strerror", None) or error
             text = "%s cannot be written: %s; lines go to standard error alone until it can"
             record = logger.makeRecord(
-                *(logger.name, logging.ERROR, __file__, 0, text, (self.baseFilename, reason), None),
+                logger.name,
+                logging.ERROR,
+                __file__,
+                0,
+                text,
+                (self.baseFilename, reason),
+                None,
                 extra=about("log_not_written"),
             )
             with contextlib.suppress(OSError, ValueError):
@@ -106,7 +116,8 @@ class _Log(logging.handlers.RotatingFileHandler):
         """Close the file, so that the next line opens the log's path afresh."""
         self.acquire()
         try:
-            stream, self.stream = self.stream, None
+            stream = self.stream
+            self.stream = None
             if stream is not None:
                 with contextlib.suppress(OSError):  # writing the next line reports the error
                     stream.close()

@@ -33,15 +33,19 @@ class ForeignRecords(logging.Filter):
             return True
         now_s = self._clock_s()
         if now_s - self._window_s >= 60:
-            self._window_s, self._passed = now_s, 0
+            self._window_s = now_s
+            self._passed = 0
         if self._passed >= RECORDS_PER_MINUTE_MAX:
             self._dropped += 1
             return False
         self._passed += 1
-        record.exc_info, record.exc_text, record.stack_info = None, None, None
+        record.exc_info = None
+        record.exc_text = None
+        record.stack_info = None
         if self._dropped:
             record.msg = f"{record.getMessage()} ({self._dropped} such messages before it dropped)"
-            record.args, self._dropped = None, 0
+            record.args = None
+            self._dropped = 0
         return True
 
 

@@ -128,7 +128,9 @@ def _plain(value: Any) -> Any:
         return value.hex()
     if isinstance(value, (list, tuple)):
         kept = [_plain(item) for item in value[:IDS_MAX]]
-        return [*kept, f"and {len(value) - IDS_MAX} more"] if len(value) > IDS_MAX else kept
+        if len(value) > IDS_MAX:
+            return [*kept, f"and {len(value) - IDS_MAX} more"]
+        return kept
     if value is None or isinstance(value, (int, float)):
         return value
     text = str(value)[:TEXT_CHARS_MAX]
@@ -142,4 +144,6 @@ def _render(value: Any) -> str:
     if text.isascii() and text.isalnum():  # the usual case: ids, names, numbers
         return text
     text = escape(text)
-    return json.dumps(text, ensure_ascii=False) if not text or " " in text or '"' in text else text
+    if not text or " " in text or '"' in text:
+        return json.dumps(text, ensure_ascii=False)
+    return text

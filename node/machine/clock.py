@@ -17,7 +17,8 @@ CLOCK_FILE_VARIABLE = "ECONODE_CLOCK_FILE"
 
 def read_clock_ms() -> int:
     """This node's reading of the time, in milliseconds since 1970."""
-    now_ms, file = time.time_ns() // 1_000_000, _find_file()
+    now_ms = time.time_ns() // 1_000_000
+    file = _find_file()
     return now_ms if file is None else now_ms + _read_ahead_ms(file)
 
 

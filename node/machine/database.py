@@ -56,7 +56,8 @@ def explain_damage(error: Exception, path: Path, what: str, verb: str) -> Proble
 
     `verb` is the command with which the owner can create new entries.
     """
-    reason, remedy = str(error), ""
+    reason = str(error)
+    remedy = ""
     if isinstance(error, OSError | sqlite3.Error):
         reason, remedy = explain(error, path)
     return Problem(

@@ -60,7 +60,8 @@ def explain(error: OSError | sqlite3.Error, path: Path) -> tuple[str, str]:
         return (error.strerror if isinstance(error, OSError) else None) or str(error), ""
     reason, remedy = _WORDS[kind]
     if kind == "damaged":
-        reason, remedy = f"{reason} ({error})", _DAMAGED.get(path.name.split(".")[0], "")
+        reason = f"{reason} ({error})"
+        remedy = _DAMAGED.get(path.name.split(".")[0], "")
     return reason, remedy
 
 

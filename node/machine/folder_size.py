@@ -14,7 +14,9 @@ def measure_folder(path: Path, seconds: float) -> tuple[int, bool]:
     Hard links count once.
     """
     blocks: dict[tuple[int, int], int] = {}
-    folders, is_whole, end = [str(path)], True, time.monotonic() + seconds
+    folders = [str(path)]
+    is_whole = True
+    end = time.monotonic() + seconds
     while folders:
         try:
             with suppress(FileNotFoundError), os.scandir(folders.pop()) as entries:

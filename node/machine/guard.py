@@ -32,8 +32,12 @@ share. A negative value is minus the number of a signal to forward to the progra
 CANNOT_RUN = 126
 """The exit code that shells use for a program that cannot be run."""
 PASSED_ON = (
-    *(signal.SIGINT, signal.SIGTERM, signal.SIGHUP),
-    *(signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2),
+    signal.SIGINT,
+    signal.SIGTERM,
+    signal.SIGHUP,
+    signal.SIGQUIT,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
 )
 """The signals that are forwarded to the program.
 
@@ -75,8 +79,10 @@ class _Witness:
 
 class _Guard:
     def __init__(self, starter: int) -> None:
-        self._starter, self._until = starter, 0.0
-        self._session, self._group = os.getsid(0), os.getpgrp()
+        self._starter = starter
+        self._until = 0.0
+        self._session = os.getsid(0)
+        self._group = os.getpgrp()
         self._heard: dict[int, float] = {}
         self._woken, waking = os.pipe()
         for descriptor in (self._woken, waking):

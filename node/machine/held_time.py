@@ -23,13 +23,15 @@ class HeldTime:
     """
 
     def __init__(self, pid: int, cores: int) -> None:
-        self._pid, self._cores = pid, cores
+        self._pid = pid
+        self._cores = cores
         self._threads: dict[str, tuple[int, int]] = {}
         """By thread: the nanoseconds that it had run and waited at the last reading."""
         self._processes: list[str] = []
         self._read_threads()
         self._ran_ns = self._waited_ns = 0
-        self._ticks_before, self._ticked_ns = self._count_ticks(), 0
+        self._ticks_before = self._count_ticks()
+        self._ticked_ns = 0
         self._began_ns = time.monotonic_ns()
 
     def read_s(self, frozen_s: float = 0.0) -> float:

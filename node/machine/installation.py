@@ -42,7 +42,9 @@ _COMPARE = {">=": operator.ge, "<": operator.lt, "==": operator.eq}
 def find_shared(path: str) -> Path:
     """Find a data file or folder: at `path` in a source tree, else in the wheel's share/econode."""
     in_tree = _TREE / path
-    return in_tree if _is_source_tree() and in_tree.exists() else _find_share() / Path(path).name
+    if _is_source_tree() and in_tree.exists():
+        return in_tree
+    return _find_share() / Path(path).name
 
 
 def _is_source_tree() -> bool:

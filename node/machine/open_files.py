@@ -17,7 +17,8 @@ LIMIT_MAX = 65_536
 KEPT_SHARE, KEPT_MAX = 4, 256
 """The node's reserve is a quarter of the limit, but at most KEPT_MAX descriptors."""
 _MACOS_MAX = 10_240
-_OWN_FILES, _SPARE_SHARE = 1_024, 8
+_OWN_FILES = 1_024
+_SPARE_SHARE = 8
 LOOK_SECONDS = 0.1
 TOLD_SECONDS = 60.0
 """How long the alarm stays on after a shortage."""

@@ -14,11 +14,13 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-CGROUPS, MEMBERSHIP = Path("/sys/fs/cgroup"), Path("/proc/self/cgroup")
+CGROUPS = Path("/sys/fs/cgroup")
+MEMBERSHIP = Path("/proc/self/cgroup")
 GROUP_NAME = "econode-guests"
 _NICEST = 19
 _IOPRIO_SET = {"x86_64": 251, "aarch64": 30}
-_IOPRIO_PROCESS, _IOPRIO_IDLE = 1, 3 << 13
+_IOPRIO_PROCESS = 1
+_IOPRIO_IDLE = 3 << 13
 _AUTOGROUP_TRIES, _AUTOGROUP_PAUSE_S = 100, 0.11
 """Retries for setting an autogroup's priority: Linux allows ten such changes a second, for all
 ordinary users together.
@@ -99,7 +101,8 @@ def find_parent_group() -> Path | None:
         return None
     paths = {name: path for _, names, path in lines for name in names.split(",")}
     tree = "cpu" if "cpu" in paths else ""  # version 2 has one tree, without a name
-    own, found = PurePosixPath(paths.get(tree, "/").lstrip("/")), None
+    own = PurePosixPath(paths.get(tree, "/").lstrip("/"))
+    found = None
     for left, parent in zip((own, *own.parents), own.parents, strict=False):
         if any(_read(CGROUPS / tree / left / name) not in ("", "max", "-1") for name in _LIMITS):
             break

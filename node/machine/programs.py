@@ -49,9 +49,13 @@ def find_fault(target: str | tuple[str, ...], folder: Path) -> str | None:
         )
     if isinstance(target, tuple):
         program = resolve_program(target[0], folder) if target else ""
-        return None if shutil.which(program) else f"there is no program {program}"
+        if shutil.which(program):
+            return None
+        return f"there is no program {program}"
     module = target.partition(":")[0]
-    return None if _has_module(module, folder) else f"there is no Python module {module}"
+    if _has_module(module, folder):
+        return None
+    return f"there is no Python module {module}"
 
 
 def resolve_program(program: str, folder: Path) -> str:
@@ -71,7 +75,8 @@ def _has_module(name: str, folder: Path) -> bool:
 def _find_module(name: str, folder: Path) -> importlib.machinery.ModuleSpec | None:
     """Find a module as a worker process would, without importing its parents. Raises OSError."""
     places: list[str] | None = [_PROJECT, str(folder), *sys.path, *site.getsitepackages()]
-    done, found = "", None
+    done = ""
+    found = None
     for part in name.split("."):
         done = f"{done}.{part}" if done else part
         found = None if places is None else importlib.machinery.PathFinder.find_spec(done, places)
@@ -91,7 +96,9 @@ def _find_flaw_inside(source: Path, version: tuple[int, int], name: str) -> str 
     except (OSError, ValueError, RecursionError):  # a run will show any error
         return None
     names = set(_list_names(tree))
-    return None if name in names or names & _ANY_NAME else f"{source} has no function {name}"
+    if name in names or names & _ANY_NAME:
+        return None
+    return f"{source} has no function {name}"
 
 
 def _list_names(tree: ast.AST) -> Iterator[str]:

@@ -25,7 +25,8 @@ class Turn:
     """
 
     def __init__(self, allowance_s: float) -> None:
-        self._allowance_s, self._used_s = allowance_s, 0.0
+        self._allowance_s = allowance_s
+        self._used_s = 0.0
         self._since_s: float | None = None
         self.must_end = trio.Event()
         """Set when another buyer is waiting; no further input of this pack is begun in this

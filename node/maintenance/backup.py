@@ -54,7 +54,10 @@ WITH_KEY = ("node.key", "api.token")
 """Files that let their holder act as the node. They are in a backup only on request."""
 DISPOSABLE = (
     *("lock", "node.json", "node.log*", "files", "scratch", "native", "solver", "__pycache__"),
-    *("*.sqlite3-wal", "*.sqlite3-shm", "*.sqlite3.schema-*", HEARD_FILE),
+    "*.sqlite3-wal",
+    "*.sqlite3-shm",
+    "*.sqlite3.schema-*",
+    HEARD_FILE,
     *("successor.new", "successor.pending"),  # no backup is made while the second exists
 )
 """Patterns of the files that a node recreates or does not need.
@@ -245,7 +248,8 @@ def read_tips(ledger: sqlite3.Connection) -> tuple[Tip, ...]:
             (committee, position),
         ).fetchone()
         if begin is not None:
-            position, head = begin[0], read_checkpoint(begin[1]).head
+            position = begin[0]
+            head = read_checkpoint(begin[1]).head
         tips.append(Tip(committee.hex(), position, head.hex()))
     return tuple(tips)
 

@@ -32,7 +32,8 @@ SMALL_PARTS = {
     "unanswered.json": 16 << 20,
 }
 """The files that are read into memory whole, each with its largest size."""
-VOTES, LEDGER = "votes.sqlite3", "ledger.sqlite3"
+VOTES = "votes.sqlite3"
+LEDGER = "ledger.sqlite3"
 _OF_FEATURES = [name for each in load_features() for name in each.databases]
 DATABASES = (VOTES, *_OF_FEATURES, LEDGER, "grants.sqlite3", "a2a.sqlite3")
 """The databases, in the order in which they are copied from a running node.
@@ -103,13 +104,15 @@ class BackupWriter:
     """Writes files into a backup's tar archive, and notes each one for the archive's manifest."""
 
     def __init__(self, file: BinaryIO, progress: Progress) -> None:
-        self._file, self._progress = file, progress
+        self._file = file
+        self._progress = progress
         self.parts: list[Part] = []
         self.blobs = self.blob_bytes = 0
 
     def add(self, name: str, source: BinaryIO, size: int) -> None:
         """Add `size` bytes of `source`. Raises InvalidBackup when it has fewer."""
-        digest, done = hashlib.sha256(), 0
+        digest = hashlib.sha256()
+        done = 0
         self._file.write(_make_header(name, size))
         while done < size:
             data = source.read(min(READ_BYTES, size - done))
@@ -137,7 +140,8 @@ class BackupWriter:
 
 def _make_header(name: str, size: int) -> bytes:
     info = tarfile.TarInfo(name)
-    info.size, info.mode = size, 0o600
+    info.size = size
+    info.mode = 0o600
     return info.tobuf(tarfile.GNU_FORMAT, "ascii", "strict")
 
 
@@ -145,8 +149,10 @@ class Member:
     """One file inside a backup archive that is being read. Its bytes can be read only once."""
 
     def __init__(self, name: str, size: int, file: BinaryIO) -> None:
-        self.name, self.size = name, size
-        self._file, self._left = file, size
+        self.name = name
+        self.size = size
+        self._file = file
+        self._left = size
         self._digest = hashlib.sha256()
 
     def read_chunks(self) -> Iterator[bytes]:
@@ -193,7 +199,8 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
             take(member)
             digest = member.finish()
             if blob := BLOB.fullmatch(member.name):
-                blobs, blob_bytes = blobs + 1, blob_bytes + member.size
+                blobs = blobs + 1
+                blob_bytes = blob_bytes + member.size
                 if digest != blob[1]:
                     raise InvalidBackup(
                         f"the content of {member.name} does not match its name, which is the hash"

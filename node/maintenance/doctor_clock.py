@@ -35,7 +35,8 @@ def check_clock(home: Home) -> Iterator[Finding]:
             yield Finding("clock", "ok", "not compared: the node is not running")
         return
     with closing(client.connect(home)) as node:
-        members, status = node.members().members, node.status()
+        members = node.members().members
+        status = node.status()
     yield from judge_clocks(members, is_member="member" in status.roles)
     yield judge_agreed(status.agreed_time_ms - read_clock_ms())
 

@@ -40,7 +40,8 @@ _TCP = re.compile(r"/(ip4|ip6|dns|dns4|dns6)/([^/]+)/tcp/(\d+)(?:/.*)?")
 
 def check_ports(home: Home) -> Iterator[Finding]:
     """Check that a running node answers on its ports, or that a stopped node's ports are free."""
-    config, info = read_config(home), home.load_info()
+    config = read_config(home)
+    info = home.load_info()
     if is_locked(home) and info is not None:
         for address in info.listen:
             host, port = parse_tcp(address)
@@ -65,8 +66,11 @@ def check_ports(home: Home) -> Iterator[Finding]:
 
 def check_reachable(home: Home) -> Iterator[Finding]:
     """Check that the addresses that others dial lead to where this node listens."""
-    config, info, genesis = read_config(home), home.load_info(), home.load_genesis()
-    peer_id, is_running = home.load_peer_id(), is_locked(home)
+    config = read_config(home)
+    info = home.load_info()
+    genesis = home.load_genesis()
+    peer_id = home.load_peer_id()
+    is_running = is_locked(home)
     listen = info.listen if info is not None and is_running else config.network.listen
     told = [m.address for m in genesis.members if m.peer == peer_id and m.address]
     dialled = [*config.network.announce, *told] or [find_dialable(item) for item in listen]
@@ -105,7 +109,8 @@ def check_reachable(home: Home) -> Iterator[Finding]:
             yield Finding("reachable", "ok", f"others dial {address}, {verdict}")
     if is_running:
         with closing(client.connect(home)) as node:
-            status, peers = node.status(), node.peers().peers
+            status = node.status()
+            peers = node.peers().peers
         relayed = sum(peer.connected and peer.address.endswith("/p2p-circuit") for peer in peers)
         yield from _judge_reach(status, relayed)
         yield _judge_nat(status)
@@ -158,7 +163,9 @@ def check_peers(home: Home) -> Iterator[Finding]:
         yield Finding("peers", "warn", "the node is not running", "econode start")
         return
     with closing(client.connect(home)) as node:
-        status, peers, members = node.status(), node.peers().peers, node.members().members
+        status = node.status()
+        peers = node.peers().peers
+        members = node.members().members
     others = [member for member in members if member.peer_id != status.peer_id]
     missing = [member.peer_id for member in others if not member.connected]
     reached = len(others) - len(missing)
@@ -291,7 +298,9 @@ def _try_bind(host: str, port: int) -> str:
             return ""
     except OSError as error:
         is_taken = error.errno == errno.EADDRINUSE
-        return "another program listens there" if is_taken else error.strerror or str(error)
+        if is_taken:
+            return "another program listens there"
+        return error.strerror or str(error)
     except UnicodeError:
         return "no host has such a name"
 

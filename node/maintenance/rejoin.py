@@ -85,8 +85,10 @@ def find_split(home: Home) -> Split:
 
 def read_loss(home: Home, split: Split) -> Loss:
     """The payments and operations that this node would drop by adopting the peer's ledger."""
-    me, where = home.load_public_key(), (bytes.fromhex(split.committee), split.position)
-    credits, payments = 0, list[LostPayment]()
+    me = home.load_public_key()
+    where = (bytes.fromhex(split.committee), split.position)
+    credits = 0
+    payments = list[LostPayment]()
     with closing(connect_readonly(home.ledger_path)) as ledger:
         batches = ledger.execute(
             "SELECT position, time_ms, operations FROM batches "

@@ -127,7 +127,8 @@ def _check_free(home: Home) -> None:
 
 def _check_room(source: Path, folder: Path) -> None:
     try:
-        needed, free = source.stat().st_size, shutil.disk_usage(folder).free
+        needed = source.stat().st_size
+        free = shutil.disk_usage(folder).free
     except OSError as error:
         raise Problem(
             "unreadable", f"cannot read the backup: {error.strerror}", where=str(source)

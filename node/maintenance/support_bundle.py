@@ -94,7 +94,9 @@ def _try(make: Any) -> Any:
 
 def _add(tar: tarfile.TarFile, name: str, data: bytes) -> None:
     info = tarfile.TarInfo(f"econode-debug/{name}")
-    info.size, info.mtime, info.mode = len(data), int(time.time()), PRIVATE_MODE
+    info.size = len(data)
+    info.mtime = int(time.time())
+    info.mode = PRIVATE_MODE
     tar.addfile(info, io.BytesIO(data))
 
 
@@ -204,7 +206,9 @@ def _hide_target(target: Any) -> Any:
     if target is None:
         return None
     if not isinstance(target, str):
-        return [target[0], *([REMOVED] * (len(target) - 1))] if target else target
+        if target:
+            return [target[0], *([REMOVED] * (len(target) - 1))]
+        return target
     if "://" not in target:
         return target
     return hide_secrets(target)

@@ -30,7 +30,8 @@ class Absences:
         """An alarm for each member that has long been disconnected. It is raised only if this node
         is a member, and the other members form a quorum that could vote the absent one out.
         """
-        node, now_ms = self._node, read_timer_ms()
+        node = self._node
+        now_ms = read_timer_ms()
         near = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
         return [
             _explain(place, member, silent_ms)

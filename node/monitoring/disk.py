@@ -50,14 +50,16 @@ class DiskWatch:
         if not self._looks:
             return math.inf
         (begin_ms, before), (end_ms, now) = self._looks[0], self._looks[-1]
-        lost, passed_ms = before - now, end_ms - begin_ms
+        lost = before - now
+        passed_ms = end_ms - begin_ms
         if lost <= 0 or passed_ms < MEASURED_MS_MIN:
             return math.inf
         return now * passed_ms / lost / 1_000
 
     def list_alarms(self) -> list[str]:
         """An alarm if the disk is nearly full, or will be soon."""
-        left_s, free = self.compute_left_s(), self._looks[-1][1] if self._looks else math.inf
+        left_s = self.compute_left_s()
+        free = self._looks[-1][1] if self._looks else math.inf
         if left_s >= LEFT_S_MIN and free >= FREE_BYTES_MIN:
             return []
         when = f", and will be full in {left_s / DAY_S:.1f} days at this rate" * (left_s < math.inf)

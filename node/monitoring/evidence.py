@@ -112,7 +112,9 @@ class Docket:
             logger.error(
                 "ALARM: committee %s certified two conflicting logs at position %d; this node"
                 " takes no part in it any more (econode evidence show %s)",
-                *(place.name, case.claim.position, case.claim.id.hex()[:16]),
+                place.name,
+                case.claim.position,
+                case.claim.id.hex()[:16],
                 extra=about(
                     "committee_forked",
                     committee=place.name,
@@ -136,7 +138,8 @@ class Docket:
 
     def on_votes(self, place: Place, seen: Equivocation) -> None:
         """Handle two contradicting votes that this node saw itself: it accuses at once."""
-        first, second = seen.first.data, seen.second.data
+        first = seen.first.data
+        second = seen.second.data
         offence = self.note_votes(place, first, second)
         if offence is not None:
             place.accuser.accuse(offence.offender, Accuse(first, second))
@@ -342,7 +345,8 @@ class Docket:
 
         Members take turns in an order derived from the offence's id. Non-members come last.
         """
-        me, courts = self._node.key.public, self._list_courts(claim)
+        me = self._node.key.public
+        courts = self._list_courts(claim)
         members = courts[0].committee.members if courts else ()
         order = sorted(members, key=lambda key: sha256(claim.id + key).digest())
         turn = order.index(me) if me in order else len(order)
@@ -356,7 +360,8 @@ class Docket:
 
     def _accuse(self, case: Case) -> None:
         """Submit the evidence to each committee that can still punish the offence."""
-        claim, told = case.claim, case.evidence
+        claim = case.claim
+        told = case.evidence
         case.due_s = trio.current_time() + AGAIN_SECONDS
         if self.is_punished(claim):
             case.due_s = float("inf")
@@ -397,4 +402,6 @@ class Docket:
 
 
 def _name(claim: Claim) -> str:
-    return compute_peer_id(claim.offender) if claim.kind == "votes" else claim.offender.hex()
+    if claim.kind == "votes":
+        return compute_peer_id(claim.offender)
+    return claim.offender.hex()

@@ -140,7 +140,8 @@ def tell_submitted(request: Request, committee: Committee, name: str) -> None:
 
 
 def _list_subjects(request: Request, committee: Committee) -> dict[str, Any]:
-    operation, body = request.operation, request.operation.body
+    operation = request.operation
+    body = request.operation.body
     items: Sequence[HasTask] = ()
     match body:
         case OpenTasks():

@@ -211,7 +211,8 @@ class Telemetry:
     """
 
     def __init__(self, node: NodeContext, disk: DiskWatch) -> None:
-        self._node, self._disk = node, disk
+        self._node = node
+        self._disk = disk
         self._by_name = {metric.name: metric for metric in list_metrics()}
         self._meters: dict[bytes, PlaceMeter] = {}
         self._registry = CollectorRegistry()
@@ -267,7 +268,9 @@ class Telemetry:
 
 
 def _read_consensus(place: Place) -> Iterator[Sample]:
-    core, committee, label = place.seat.core, place.committee, (place.name,)
+    core = place.seat.core
+    committee = place.committee
+    label = (place.name,)
     is_leader = core.is_member and committee.get_primary(core.view) == core.me
     is_observing = core.memory.is_observing() or not core.is_member
     yield "econode_consensus_view", label, core.view
@@ -288,7 +291,8 @@ def _read_consensus(place: Place) -> Iterator[Sample]:
 
 
 def _read_account(place: Place) -> Iterator[Sample]:
-    state, me = place.chain.state, place.node.key.public
+    state = place.chain.state
+    me = place.node.key.public
     for bucket in ("free", "bonded", "locked", "escrow"):
         yield "econode_account_credits", (place.name, bucket), state.stake.get(me, bucket)
     score = state.reputation.score_ppm(me) / PPM

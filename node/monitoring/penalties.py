@@ -73,7 +73,9 @@ class Penalties(Woken):
 
     def __init__(self, place: Place, get_name: Callable[[bytes], str | None]) -> None:
         super().__init__()
-        self._place, self._get_name, self._me = place, get_name, place.node.key.public
+        self._place = place
+        self._get_name = get_name
+        self._me = place.node.key.public
         self._events: deque[_Event] = deque(maxlen=EVENTS_MAX)
         self._results: dict[bytes, tuple[str, str]] = {}
         """For each strike's task, this node's result and the others', as display texts."""
@@ -161,7 +163,8 @@ class Penalties(Woken):
         )
 
     def _explain_ban(self) -> str:
-        slashed, cause = self._slashed, "an outvoted result or contradicting votes"
+        slashed = self._slashed
+        cause = "an outvoted result or contradicting votes"
         if slashed is not None and slashed.task is not None:
             cause = f"an outvoted result in task {slashed.task.hex()[:12]} (`econode task show`)"
         elif slashed is not None:
@@ -191,7 +194,8 @@ class Penalties(Woken):
                 yield _Event(position, time_ms, burned, text)
 
     def _describe(self, fact: Fact, burned: int) -> str | None:
-        account, subject = f"this account{self._where}", (fact.subject or b"").hex()[:12]
+        account = f"this account{self._where}"
+        subject = (fact.subject or b"").hex()[:12]
         match fact:
             case facts.Slashed(offender=self._me):
                 self._slashed = fact
@@ -219,7 +223,8 @@ class Penalties(Woken):
 
     async def _recall(self) -> None:
         """Load the penalties from before this start, out of the ledger's newest facts."""
-        ledger, state = self._place.node.ledger, self._place.chain.state
+        ledger = self._place.node.ledger
+        state = self._place.chain.state
         if self._me not in state.books.agents:
             return
         earlier: list[_Event] = []
@@ -235,7 +240,8 @@ class Penalties(Woken):
 
     async def _show(self, strike: Strike) -> tuple[str, str]:
         """This node's result and the accepted one as texts; digests if encrypted or unavailable."""
-        node, digests = self._place.node, _show_digests(strike)
+        node = self._place.node
+        digests = _show_digests(strike)
         await self._place.flush()
         row = await node.ledger.get_task(self._place.id, strike.task)
         failures = (BlobAbsent, BlobError, BlobUnavailable, StoreFull)

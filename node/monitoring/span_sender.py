@@ -92,7 +92,9 @@ class _Ids(RandomIdGenerator):
         return self.trace_id
 
     def generate_span_id(self) -> int:
-        return super().generate_span_id() if self.span_id is None else self.span_id
+        if self.span_id is None:
+            return super().generate_span_id()
+        return self.span_id
 
 
 def _make_context(trace_id: int, parent: bytes) -> Context:

@@ -36,11 +36,13 @@ def open_sender(peer_id: str) -> "SpanSender | None":
 
         return SpanSender(peer_id)
     except ModuleNotFoundError:
-        reason, remedy = "the extra `otel` is not installed", describe_extra("otel")
+        reason = "the extra `otel` is not installed"
+        remedy = describe_extra("otel")
     except (ImportError, AttributeError, TypeError) as error:  # from an incompatible version
         reason, remedy = f"the extra `otel` does not work: {error}", describe_extra("otel")
     except ValueError as error:
-        reason, remedy = str(error), "correct the environment variables OTEL_*"
+        reason = str(error)
+        remedy = "correct the environment variables OTEL_*"
     logger.warning("no spans are sent: %s; %s", reason, remedy, extra=about("spans_off"))
     return None
 

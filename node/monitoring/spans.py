@@ -86,7 +86,8 @@ class TaskSpans:
     finished span to `send`."""
 
     def __init__(self, node: NodeContext, send: Callable[[Span], None]) -> None:
-        self._node, self._send = node, send
+        self._node = node
+        self._send = send
         self._tasks: dict[bytes, _Task] = {}
 
     async def load(self) -> None:
@@ -149,7 +150,8 @@ class TaskSpans:
 
     def _follow(self, task: _Task, row: TaskRow, at_ns: int) -> None:
         """Send the span of the state that the task has left, and at its end the task's own span."""
-        before, task.row = task.row, row
+        before = task.row
+        task.row = row
         if (before.state, before.round) == (row.state, row.round):
             return
         root = make_root_id(row.task)

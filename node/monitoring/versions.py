@@ -55,7 +55,8 @@ class Announcer:
         Logs once if the committee has moved to rules that this program lacks.
         """
         place = self._place
-        state, me = place.chain.state, place.node.key.public
+        state = place.chain.state
+        me = place.node.key.public
         outdated = explain_outdated(place)
         if outdated is not None:
             if not self._is_outdated:
@@ -124,4 +125,6 @@ def _name_release(state: EconomyState, needed: int) -> str:
         if told.semantics >= needed and told.program
     )
     version = f"a release of Econode that supports version {needed}"
-    return f"{version} (members run {programs.most_common(1)[0][0]})" if programs else version
+    if programs:
+        return f"{version} (members run {programs.most_common(1)[0][0]})"
+    return version

@@ -39,7 +39,8 @@ _SYSTEM_WRITES = re.compile(r"/(proc|sys|dev|var/cache/fontconfig)/|.*/__pycache
 _SHARED_MEMORY = re.compile(r"/dev/shm/(?!sem\.|__KMP_)")
 """Named shared memory, except what multiprocessing and OpenMP create for themselves."""
 _TEMPORARY_FOLDERS = ("/tmp/", "/var/tmp/", "/dev/shm/")
-_OPENAT2, _RESOLVE_IN_ROOT = 437, 0x10
+_OPENAT2 = 437
+_RESOLVE_IN_ROOT = 0x10
 
 Admit = Callable[[str, bool], None]
 """Called before an access in the working folder, with its path and whether it empties the file."""
@@ -147,7 +148,9 @@ class AccessWatch:
     def _judge_writable(self, thread: int, kind: str, path: str, name: str) -> list[Failure]:
         if kind != READ and not self._exists(thread, os.path.join(os.path.dirname(path), "")):
             return [(WRITE, name)]
-        return [] if kind == WRITE or self._exists(thread, path) else [(kind, name)]
+        if kind == WRITE or self._exists(thread, path):
+            return []
+        return [(kind, name)]
 
     def _judge_outside(self, thread: int, kind: str, path: str, name: str) -> list[Failure]:
         return [(READ if kind == READ else WRITE, name)]

@@ -79,9 +79,12 @@ def serve(config: dict[str, Any]) -> None:
     # Let SIGXFSZ kill the process. Python ignores that signal, so exceeding the file size limit
     # would look like an exception of the buyer's function.
     signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
-    reading, writing = _renumber(config["requests"]), _renumber(config["replies"])
+    reading = _renumber(config["requests"])
+    writing = _renumber(config["replies"])
     with open(reading, "rb") as requests, open(writing, "wb") as replies:
-        function, folder, news = None, os.getcwd(), select.poll()
+        function = None
+        folder = os.getcwd()
+        news = select.poll()
         news.register(reading, select.POLLIN)
         while head := requests.read(COUNT.size):
             has_layout, count = divmod(COUNT.unpack(head)[0], HAS_LAYOUT)
@@ -148,7 +151,8 @@ def _answer(
 
     A call that leaves files ends the request, so that the node can collect or remove them.
     """
-    until_s, sent = time.monotonic() + TURN_S, 0
+    until_s = time.monotonic() + TURN_S
+    sent = 0
     for number, arguments in enumerate(calls, 1):
         os.chdir(folder)
         try:

@@ -30,8 +30,16 @@ truncation (Linux 6.2)."""
 NOBODY = 65_534
 """The user and group id under which functions run if the node runs as root."""
 
-_EXECUTE, _WRITE_FILE, _READ_FILE, _LIST, _REMOVE_FOLDER, _REMOVE_FILE = 1, 2, 4, 8, 16, 32
-_MAKE_FOLDER, _MAKE_FILE, _MOVE, _TRUNCATE = 1 << 7, 1 << 8, 1 << 13, 1 << 14
+_EXECUTE = 1
+_WRITE_FILE = 2
+_READ_FILE = 4
+_LIST = 8
+_REMOVE_FOLDER = 16
+_REMOVE_FILE = 32
+_MAKE_FOLDER = 1 << 7
+_MAKE_FILE = 1 << 8
+_MOVE = 1 << 13
+_TRUNCATE = 1 << 14
 _OF_FILES = _READ_FILE | _WRITE_FILE | _TRUNCATE
 READ = _READ_FILE | _LIST
 RUN = READ | _EXECUTE
@@ -56,13 +64,24 @@ scripts, which may contain secrets.
 _HELPER_FOLDERS = ("/lib", "/lib64", "/usr/lib", "/usr/lib64", "/usr/libexec")
 """The folders of the dynamic loader, and of helper programs that other programs start."""
 _PROGRAM_DATA = ("/usr/share", "/usr/include", "/etc/fonts")
-_SECCOMP, _SET_FILTER, _NEW_LISTENER = "seccomp:317:277", 1, 8
-_CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
-_SET_PDEATHSIG, _SET_SECUREBITS, _SET_CHILD_SUBREAPER, _SET_NO_NEW_PRIVS = 1, 28, 36, 38
-_CAP_AMBIENT, _RAISE = 47, 2
-_TCP, _ABSTRACT_SOCKETS, _SIGNALS = 3, 1, 2
+_SECCOMP = "seccomp:317:277"
+_SET_FILTER = 1
+_NEW_LISTENER = 8
+_CREATE_RULESET = 444
+_ADD_RULE = 445
+_RESTRICT_SELF = 446
+_SET_PDEATHSIG = 1
+_SET_SECUREBITS = 28
+_SET_CHILD_SUBREAPER = 36
+_SET_NO_NEW_PRIVS = 38
+_CAP_AMBIENT = 47
+_RAISE = 2
+_TCP = 3
+_ABSTRACT_SOCKETS = 1
+_SIGNALS = 2
 _NO_SETUID_FIXUP = 4
-_DAC_OVERRIDE, _DAC_READ_SEARCH = 1 << 1, 1 << 2
+_DAC_OVERRIDE = 1 << 1
+_DAC_READ_SEARCH = 1 << 2
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
@@ -170,7 +189,8 @@ def _drop_privileges(writable: list[str]) -> None:
     keeps the capability to traverse folders. Programs inherit it, for the same reason. Landlock
     applies regardless of it.
     """
-    header, kept = ctypes.create_string_buffer(struct.pack("Ii", 0x20080522, 0)), 0
+    header = ctypes.create_string_buffer(struct.pack("Ii", 0x20080522, 0))
+    kept = 0
     if 0 in os.getresuid():
         held = ctypes.create_string_buffer(24)
         call_libc("read capabilities", "capget", header, held)

@@ -21,9 +21,11 @@ class DeletedFiles:
     """
 
     def __init__(self, pid: int, folders: Iterable[Path], reserve: Reserve) -> None:
-        self._leader, self._reserve = Path(f"/proc/{pid}"), reserve
+        self._leader = Path(f"/proc/{pid}")
+        self._reserve = reserve
         self._folders = tuple(os.fsencode(each.resolve()) + b"/" for each in folders)
-        self._maps, self._lock = (self._leader / "maps").open("rb"), threading.Lock()
+        self._maps = (self._leader / "maps").open("rb")
+        self._lock = threading.Lock()
 
     def measure(self, others: Iterable[int]) -> tuple[int, int]:
         """Return the size of all deleted files, and of those that are mapped. Blocks.
@@ -32,7 +34,8 @@ class DeletedFiles:
         on disk, and only an open descriptor reveals that file's size. So mapped files without a
         descriptor count as all the free space that the disk has lost since the process began.
         """
-        sizes, mapped = dict[int, int](), dict[int, int]()
+        sizes = dict[int, int]()
+        mapped = dict[int, int]()
         for process in (self._leader, *(Path(f"/proc/{pid}") for pid in others)):
             sizes |= self._list_open(process)
             for inode, end in self._list_mapped(process):

@@ -31,7 +31,8 @@ from node.machine.priority import NORMAL
 from node.native import folders, python_downloads, wheels
 from node.native.uv_process import BUILD_SECONDS_MAX, run_uv
 
-BUILDS_MAX, WAITING_MAX = 2, 16
+BUILDS_MAX = 2
+WAITING_MAX = 16
 ENTRIES_MAX = 500_000
 BYTECODE_BYTES_MAX = 256 << 20
 DOWNLOADS_MAX = 6
@@ -84,8 +85,10 @@ class Environments:
     """
 
     def __init__(self, folder: Path, bytes_max: int, free_idle: Callable[[], Awaitable[None]]):
-        self._folder, self._pythons = folder / "environments", folder / python_downloads.FOLDER
-        self.bytes_max, self._free_idle = bytes_max, free_idle
+        self._folder = folder / "environments"
+        self._pythons = folder / python_downloads.FOLDER
+        self.bytes_max = bytes_max
+        self._free_idle = free_idle
         self._entries: dict[Path, _Entry] = {}
         self._parts = folder / "parts"
         self._unfinished_bytes: dict[Path, int] = {}
@@ -205,7 +208,8 @@ class Environments:
 
     def _let_go(self, path: Path) -> None:
         entry = self._entries[path]
-        entry.users, entry.used_s = entry.users - 1, time.time()
+        entry.users = entry.users - 1
+        entry.used_s = time.time()
         with suppress(OSError):  # the mtime only orders evictions after a restart
             os.utime(path)
         if not entry.users and not entry.size:
@@ -320,7 +324,8 @@ class Environments:
                 raise self._fail_in_quota(what)
         (place / "whole").rename(path)
         entry = self._entries[path]
-        entry.size, entry.used_s = size, time.time()
+        entry.size = size
+        entry.used_s = time.time()
 
     async def _evict(self, more_bytes: int) -> bool:
         """Remove the least recently used folders until `more_bytes` fit in the quota.

@@ -66,7 +66,8 @@ def try_sandbox(home: Path, programs: bool, executable: str) -> str:
     """Run the sandbox's self-test with the Python `executable`; return its error, or "" if none."""
     try:
         with tempfile.TemporaryDirectory(prefix="econode-sandbox-") as folder, Tether() as tether:
-            work, canary = Path(folder, "work"), Path(folder, "canary")
+            work = Path(folder, "work")
+            canary = Path(folder, "canary")
             work.mkdir()
             canary.touch()
             canary.chmod(0o666)

@@ -62,7 +62,9 @@ def measure(
     Entries for which `is_free` is true do not count. Entries may be added or removed meanwhile.
     Raises Unmeasurable.
     """
-    waiting, size, entries = list(map(str, folders)), 0, 0
+    waiting = list(map(str, folders))
+    size = 0
+    entries = 0
     try:
         while waiting:
             with suppress(FileNotFoundError), os.scandir(waiting.pop()) as found:

@@ -20,10 +20,12 @@ _STATUS = re.compile(rb"\n(Threads|FDSize|RssAnon|RssShmem|VmSwap|VmPTE|HugetlbP
 _SHARES = re.compile(rb"\n(?:Pss_Anon|Pss_Shmem|SwapPss):\s+(\d+)")
 _ANONYMOUS = re.compile(rb"\n(Anonymous|Pss_Anon):\s+(\d+)")
 _FORKS = re.compile(rb"\nprocesses (\d+)")
-_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+_PIDFD_SEND_SIGNAL = 424
+_PIDFD_OPEN = 434
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _READ_BYTES = 1 << 16
-_END_POLL_S, _END_SECONDS_MAX = 0.002, 30.0
+_END_POLL_S = 0.002
+_END_SECONDS_MAX = 30.0
 
 
 class Member(NamedTuple):
@@ -155,7 +157,8 @@ class ProcessGroup:
     """
 
     def __init__(self, leader: int, *, may_grow: bool) -> None:
-        self._leader, self._may_grow = leader, may_grow
+        self._leader = leader
+        self._may_grow = may_grow
         self._others: list[int] = []
         self._forks: int | None = None
         self.members: list[Member] = []
@@ -178,10 +181,12 @@ class ProcessGroup:
         """
         if not self._may_grow:
             return []
-        forks, candidates = _count_forks(), self._others
+        forks = _count_forks()
+        candidates = self._others
         if forks is None or forks != self._forks:
             candidates = [int(name) for name in os.listdir("/proc") if name.isdigit()]
-        leader, self._forks = self._leader, forks
+        leader = self._leader
+        self._forks = forks
         self._others = [pid for pid in candidates if _find_group(pid) == leader and pid != leader]
         return self._others
 

@@ -60,7 +60,8 @@ def inspect(programs: Iterable[str], python: str) -> list[Interpreter]:
     A program is left out if it does not start, or if it cannot use the wheels and pickles of the
     minor version `python`, as with free-threaded builds and pre-releases.
     """
-    fitting, found = ["cpython", "final", "", sys.maxsize, platform.machine()], set()
+    fitting = ["cpython", "final", "", sys.maxsize, platform.machine()]
+    found = set()
     for program in {os.path.realpath(each): each for each in programs}.values():
         with suppress(OSError, subprocess.SubprocessError, ValueError, TypeError):
             described = _ask([program, "-I", "-S", "-c", _DESCRIBE])

@@ -41,7 +41,8 @@ def _move(src: Any, dst: Any, **folders: int | None) -> None:
         if error.errno != errno.EXDEV or is_relative or os.path.islink(src):
             raise
     _rename(src, src)  # fails unless the source may be removed
-    source, target = os.fsdecode(src), os.fsdecode(dst)
+    source = os.fsdecode(src)
+    target = os.fsdecode(dst)
     if _is_being_written(source):  # later writes would miss the copy
         why = "close the file first: before Linux 5.19 a worker moves it between folders by a copy"
         raise OSError(errno.EXDEV, why, source, None, target)

@@ -37,7 +37,8 @@ The kernel counts threads by user, so one sandbox must not use up those of the o
 """
 SPARE_ADDRESS_BYTES = 4 << 30
 """Address space beyond the memory limit, for libraries, stacks and what allocators reserve."""
-_MEASURE_S, _PAUSE_S_MAX = 1.0, 30.0
+_MEASURE_S = 1.0
+_PAUSE_S_MAX = 30.0
 
 
 def make_command(
@@ -176,7 +177,8 @@ class LandlockSandbox(Sandbox):
         signal to the whole group is sure to reach all of them.
         """
         self._signal(signal.SIGSTOP)
-        flags, wait_s = os.WSTOPPED | os.WEXITED | os.WNOHANG | os.WNOWAIT, 0.0005
+        flags = os.WSTOPPED | os.WEXITED | os.WNOHANG | os.WNOWAIT
+        wait_s = 0.0005
         with trio.move_on_after(_PAUSE_S_MAX):
             while True:
                 change = os.waitid(os.P_PID, self._process.pid, flags)
@@ -231,7 +233,8 @@ class LandlockSandbox(Sandbox):
         measured again exactly. That is done twice, since a process that ends during the measurement
         raises the others' shares.
         """
-        used, bytes_max = summed_bytes, self._bounds.memory_bytes - self._mapped_bytes
+        used = summed_bytes
+        bytes_max = self._bounds.memory_bytes - self._mapped_bytes
         sizes = [each.page_bytes for each in self._group.members]
         for _ in range(2):
             if len(sizes) > 1 and used > bytes_max >= max(sizes):

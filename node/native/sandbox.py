@@ -49,11 +49,13 @@ arrived yet.
 
 Its result will be discarded, but letting it run reveals further missing files.
 """
-_LOG_PAUSE_S, _NAP_S_MAX = 0.005, 0.2
+_LOG_PAUSE_S = 0.005
+_NAP_S_MAX = 0.2
 _QUESTIONS_MAX = 8
 _QUANTUM_S = 0.02
 """A series of calls may run for at least this long, even if another buyer is waiting."""
-_READ_BYTES, _LARGE_BYTES = 1 << 16, 1 << 20
+_READ_BYTES = 1 << 16
+_LARGE_BYTES = 1 << 20
 _NAMES_BYTES_MAX = FILES_MAX * 4_096
 _SETTINGS = {
     "USER": "econode",
@@ -259,7 +261,9 @@ class Sandbox(ABC):
         return Pipes(requests, replies, output, *failures)
 
     def _read_clock_s(self) -> float:
-        return trio.current_time() if self._turn is None else self._turn.read_clock_s()
+        if self._turn is None:
+            return trio.current_time()
+        return self._turn.read_clock_s()
 
     # --- calls ----------------------------------------------------------------------------------
 
@@ -339,10 +343,13 @@ class Sandbox(ABC):
         self.suspended_call = None
         if self._turn is not None and len(calls) > 1:
             nursery.start_soon(self._cut_short, self._turn)
-        is_last, size, sent_s = False, 0, trio.current_time()
+        is_last = False
+        size = 0
+        sent_s = trio.current_time()
         while not is_last:
             if replies and not self._unread:
-                taken_s, done = trio.current_time() - sent_s, len(replies)
+                taken_s = trio.current_time() - sent_s
+                done = len(replies)
                 with trio.move_on_after(
                     max(0, _choose_nap(taken_s, done, len(calls) - done, size))
                 ):
@@ -359,7 +366,8 @@ class Sandbox(ABC):
                 raise _fail_in_protocol()
             names = parse_names(await self._read(names_bytes))
             replies.append(Reply(await self._read(body_bytes), names))
-            self._began_s, self._began_cpu_s = self._read_clock_s(), None
+            self._began_s = self._read_clock_s()
+            self._began_cpu_s = None
 
     async def _send(self, data: bytes) -> None:
         with suppress(trio.BrokenResourceError):  # it has exited: reading the reply reports why
@@ -390,8 +398,10 @@ class Sandbox(ABC):
 
     async def _read_large(self, size: int) -> bytes:
         """Like `_read`, but straight into the result, since copying a large one is slow."""
-        data, done = memoryview(bytearray(size)), len(self._unread)
-        data[:done], self._unread = self._unread, bytearray()
+        data = memoryview(bytearray(size))
+        done = len(self._unread)
+        data[:done] = self._unread
+        self._unread = bytearray()
         while done < size:
             await trio.lowlevel.wait_readable(self._replies)
             if not (count := os.readv(self._replies.fileno(), [data[done:]])):
@@ -447,7 +457,8 @@ class Sandbox(ABC):
 
     def _check_time(self, cpu_s: float, has_replied: bool) -> None:
         """Raise RunFailed if the current call must end. `cpu_s` counts from the sandbox's start."""
-        bounds, turn = self._bounds, self._turn
+        bounds = self._bounds
+        turn = self._turn
         self._cpu_s = cpu_s
         if self._began_cpu_s is None:
             self._began_cpu_s = cpu_s

@@ -52,7 +52,8 @@ class _Map(mmap.mmap):
         is_meant_shared = False
         if fileno == -1:
             options |= zip(("flags", "prot", "access", "offset"), more, strict=False)
-            more, access = (), options.pop("access", None)
+            more = ()
+            access = options.pop("access", None)
             is_shared = options.get("flags", mmap.MAP_SHARED) & mmap.MAP_SHARED
             is_meant_shared = is_shared and access not in (mmap.ACCESS_READ, mmap.ACCESS_COPY)
             options["flags"] = options.get("flags", 0) & ~mmap.MAP_SHARED | mmap.MAP_PRIVATE

@@ -58,7 +58,8 @@ success to mean that the file exists.
 _REFUSED = """
     socket:41:198 fork:57: vfork:58: execve:59:221 execveat:322:281 setsid:112:157 setpgid:109:154
 """
-KILL, _KILL_THREAD = "kill:62:129", "tgkill:234:131"
+KILL = "kill:62:129"
+_KILL_THREAD = "tgkill:234:131"
 _TRUNCATE_BY_PATH = "truncate:76:45"
 _UNSUPPORTED = """
     fallocate:285:47 listxattr:194:11 llistxattr:195:12 flistxattr:196:13
@@ -102,9 +103,16 @@ UNWATCHED_READ = os.O_RDONLY | os.O_DSYNC
 _SHELL_FAILURES = (126, 127)
 """The exit codes of a shell that could not start a program."""
 
-_LOAD, _AND, _IF_EQUAL, _RETURN = 0x20, 0x54, 0x15, 0x06
-_ALLOW, _ASK, _ERROR, _END = 0x7FFF0000, 0x7FC00000, 0x00050000, 0x80000000
-_ALL, _SIGN = 0xFFFFFFFF, 0x80000000
+_LOAD = 0x20
+_AND = 0x54
+_IF_EQUAL = 0x15
+_RETURN = 0x06
+_ALLOW = 0x7FFF0000
+_ASK = 0x7FC00000
+_ERROR = 0x00050000
+_END = 0x80000000
+_ALL = 0xFFFFFFFF
+_SIGN = 0x80000000
 _THREAD = 0x00010F00  # CLONE_VM, FS, FILES, SIGHAND and THREAD
 _THREAD_OPTIONS = 0x017C0000  # CLONE_SYSVSEM, SETTLS, DETACHED and the three for thread ids
 _PROCESSES = (signal.SIGCHLD, 0x4100 | signal.SIGCHLD)
@@ -117,8 +125,14 @@ _FCNTLS = (0, 1, 2, 3, 4, 5, 6, 7, 36, 37, 38, 1030)
 """The permitted fcntl commands: duplicates, flags and locks. F_SETOWN could signal others."""
 _IOCTLS = (0x541B, 0x5421, 0x5450, 0x5451)  # FIONREAD, FIONBIO, FIONCLEX, FIOCLEX
 _THREAD_NAMES = (15, 16)  # PR_SET_NAME, PR_GET_NAME
-_SHARED, _ANONYMOUS = 0x01, 0x20
-_READING, _WRITING, _BOTH, _ACCESS, _EMPTYING = 0, 1, 2, 3, 0x200  # O_RDONLY to O_ACCMODE, O_TRUNC
+_SHARED = 0x01
+_ANONYMOUS = 0x20
+# O_RDONLY to O_ACCMODE, O_TRUNC
+_READING = 0
+_WRITING = 1
+_BOTH = 2
+_ACCESS = 3
+_EMPTYING = 0x200
 
 _Step = tuple[int, int, int, int]
 _Condition = tuple[int, int, tuple[int, ...]]

@@ -22,7 +22,9 @@ from node.native.access_watch import AccessWatch
 from node.native.group import hold_member
 from node.native.system_calls import KILL, WATCHED, find_number, number_calls
 
-_RECEIVE, _RESPOND = 0xC0502100, 0xC0182101  # SECCOMP_IOCTL_NOTIF_RECV and _SEND
+# SECCOMP_IOCTL_NOTIF_RECV and _SEND
+_RECEIVE = 0xC0502100
+_RESPOND = 0xC0182101
 _IS_VALID = 0x40082102  # SECCOMP_IOCTL_NOTIF_ID_VALID
 _REQUEST = struct.Struct("=QI4xi12x6Q")
 """A notification's id, the calling thread, the system call, and its arguments."""

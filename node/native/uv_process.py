@@ -56,7 +56,8 @@ async def run_uv(
 
 
 async def _watch(process: trio.Process, place: Path, check: _Check) -> None:
-    reserve, until_s = folders.Reserve(place), trio.current_time() + BUILD_SECONDS_MAX
+    reserve = folders.Reserve(place)
+    until_s = trio.current_time() + BUILD_SECONDS_MAX
     while trio.current_time() < until_s:
         with trio.move_on_after(_MEASURE_S):
             await process.wait()

@@ -39,8 +39,10 @@ class Workspace:
     def __init__(
         self, folder: Path, check_disk: Callable[[int, int], None], shared_inside: str | None
     ) -> None:
-        self._folder, self._check_disk = folder, check_disk
-        self.work, self.shared = folder / "work", folder / "shared"
+        self._folder = folder
+        self._check_disk = check_disk
+        self.work = folder / "work"
+        self.shared = folder / "shared"
         self._shared_inside = shared_inside or self.shared
         self._links: dict[Path, Path] = {}
         self._layout: Layout | None = None
@@ -117,7 +119,8 @@ class Workspace:
     def copy_out(self, names: list[str]) -> list[Path]:
         """Copy returned files to where the process cannot reach them: it may still hold the
         originals open. Blocks. Raises RunFailed."""
-        copies, size = list[Path](), 0
+        copies = list[Path]()
+        size = 0
         folders.remove(self._folder / "returned")
         for number, name in enumerate(names):
             parts = name.split("/")
@@ -188,7 +191,8 @@ class Workspace:
         touched = self.list_touched()
         if self._layout is None or len(touched) > _FEW_ENTRIES:
             return folders.measure([self.work, *others], entries_max, self.is_given)
-        size, inner = 0, []
+        size = 0
+        inner = []
         for name in (each for each in touched if os.path.dirname(each) not in touched):
             with suppress(FileNotFoundError, NotADirectoryError):
                 found = os.lstat(self.work / name)

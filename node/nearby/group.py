@@ -12,7 +12,8 @@ import trio
 from node.machine.ports import share_port
 from node.nearby.packets import PACKET_BYTES_MAX
 
-GROUP, PORT = "224.0.0.251", 5353
+GROUP = "224.0.0.251"
+PORT = 5353
 PACKETS_PER_SECOND_MAX = 100
 """The most packets read in a second. The kernel drops the rest of a flood."""
 _IP_MULTICAST_ALL = 49

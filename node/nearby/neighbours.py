@@ -53,8 +53,11 @@ class Neighbours:
         list_listening: Callable[[], list[str]],
         is_known: Callable[[bytes], bool],
     ) -> None:
-        self._key, self._list_listening, self._is_known = key, list_listening, is_known
-        self._network, self._name = genesis.compute_network_id(), genesis.name
+        self._key = key
+        self._list_listening = list_listening
+        self._is_known = is_known
+        self._network = genesis.compute_network_id()
+        self._name = genesis.name
         self._heard: dict[bytes, _Heard] = {}
         self._own: dict[str, IPv4Interface] = {}
         """This node's multiaddrs on the local network, each with its interface."""
@@ -108,7 +111,8 @@ class Neighbours:
                     pause = min(2 * pause, PAUSE_SECONDS_MAX)
 
     def _write_answer(self) -> bytes:
-        addresses, now_ms = tuple(self._own)[:ADDRESSES_MAX], time.time_ns() // 1_000_000
+        addresses = tuple(self._own)[:ADDRESSES_MAX]
+        now_ms = time.time_ns() // 1_000_000
         presence = Presence(self._network, self._name, addresses, now_ms)
         statement = sign_presence(self._key, presence)
         return write_answer(self._key.public.hex()[:32], statement, addresses)
@@ -126,7 +130,8 @@ class Neighbours:
         is_other = presence.network == self._network and peer != self._key.public
         if not (is_other and self._is_known(peer)):
             return
-        now, former = trio.current_time(), self._heard.get(peer)
+        now = trio.current_time()
+        former = self._heard.get(peer)
         if former and former.until > now and presence.time_ms <= former.presence.time_ms:
             return  # a replay of an older announcement
         self._heard[peer] = _Heard(presence, now + KEEP_SECONDS)

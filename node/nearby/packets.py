@@ -20,8 +20,13 @@ SERVICE = "_econode._udp.local."
 PACKET_BYTES_MAX = 1_500
 KEEP_SECONDS = 180
 """The time to live of a response."""
-_QUERY, _ANSWER = 0, 0x8400
-_A, _PTR, _TXT, _SRV, _IN = 1, 12, 16, 33, 1
+_QUERY = 0
+_ANSWER = 0x8400
+_A = 1
+_PTR = 12
+_TXT = 16
+_SRV = 33
+_IN = 1
 _STRING_BYTES = 200
 
 
@@ -44,7 +49,8 @@ def write_answer(node: str, statement: bytes, addresses: Iterable[str] = ()) -> 
     packet = DNSOutgoing(_ANSWER)
     packet.add_answer_at_time(DNSPointer(SERVICE, _PTR, _IN, KEEP_SECONDS, name), 0)
     packet.add_answer_at_time(DNSText(name, _TXT, _IN, KEEP_SECONDS, text), 0)
-    host, places = f"{node}.local.", [address.split("/") for address in addresses]
+    host = f"{node}.local."
+    places = [address.split("/") for address in addresses]
     for port in dict.fromkeys(int(place[4]) for place in places):
         packet.add_answer_at_time(DNSService(name, _SRV, _IN, KEEP_SECONDS, 0, 0, port, host), 0)
     for ip in dict.fromkeys(IPv4Address(place[2]).packed for place in places):

@@ -65,4 +65,6 @@ class AsyncBlobStore:
 
 async def _call(size: int, work: Callable[[], T]) -> T:
     """Run `work` in a thread, unless the data is so small that a thread would cost more."""
-    return work() if size <= SMALL_BYTES else await trio.to_thread.run_sync(work)
+    if size <= SMALL_BYTES:
+        return work()
+    return await trio.to_thread.run_sync(work)

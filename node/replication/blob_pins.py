@@ -20,7 +20,9 @@ class Keeper:
     """
 
     def __init__(self, state: EconomyState, store: BlobStore, me: bytes = b"") -> None:
-        self._state, self._store, self._me = state, store, me
+        self._state = state
+        self._store = store
+        self._me = me
         self._own: set[bytes] = set()
         self._pinned: dict[bytes, list[bytes]] = {}
         """By task: its pinned input, and the outputs that wait for judges or the buyer."""

@@ -47,7 +47,8 @@ this size, or to `PLAIN_MIN` if that is more.
 PLAIN_MIN = 16_384
 _PARTIAL = "partial"
 _READ_BYTES = 1 << 20
-_FOLDER, _FILE = re.compile("[0-9a-f]{2}"), re.compile("[0-9a-f]{64}")
+_FOLDER = re.compile("[0-9a-f]{2}")
+_FILE = re.compile("[0-9a-f]{64}")
 
 
 class BlobError(EconodeError):
@@ -223,7 +224,8 @@ class BlobStore:
         self._plain_max = max(PLAIN_MIN, bytes_max // BLOCK_BYTES)
         self._lock = threading.RLock()
         self._entries: dict[bytes, _Entry] = {}
-        self.spare, self.sync_time = SpareBlobs(), SyncTime()
+        self.spare = SpareBlobs()
+        self.sync_time = SyncTime()
         self._pins: dict[bytes, int] = {}
         """Pin counts by digest, including those of blobs that were lost after pinning."""
         self._stored = self._free_bytes = self._reserved = 0
@@ -318,7 +320,8 @@ class BlobStore:
 
     def put_all(self, blobs: Sequence[bytes], *, pin: bool = False) -> list[bytes]:
         """`put` for several blobs, which share syncs. If one fails, others may be stored."""
-        digests, writers = [hashlib.sha256(data).digest() for data in blobs], []
+        digests = [hashlib.sha256(data).digest() for data in blobs]
+        writers = []
         with contextlib.ExitStack() as stack:
             for digest, data in dict(zip(digests, blobs, strict=True)).items():
                 with self._lock:
@@ -385,7 +388,8 @@ class BlobStore:
         """Move a verified file to its final name, and index it. The caller then syncs the
         folder.
         """
-        path, now_s = self._path(writer.digest), read_clock_ms() / 1_000
+        path = self._path(writer.digest)
+        now_s = read_clock_ms() / 1_000
         os.utime(writer._path, (now_s, now_s))
         with self._lock:
             os.rename(writer._path, path)
@@ -523,7 +527,8 @@ def _checked(digest: bytes) -> bytes:
 
 
 def _hash_of(descriptor: int) -> bytes:
-    digest, offset = hashlib.sha256(), 0
+    digest = hashlib.sha256()
+    offset = 0
     while part := os.pread(descriptor, _READ_BYTES, offset):
         digest.update(part)
         offset += len(part)

@@ -105,7 +105,8 @@ class Blobs:
                         await self._do_all(self._work_out.receive_nowait()())
                     while self._whole:
                         await self._do_all(await self._complete())
-                    wants, self._wants = self._wants, {}
+                    wants = self._wants
+                    self._wants = {}
                     for want in wants.values():
                         self._send(want.peer, want.message)
             finally:
@@ -157,7 +158,8 @@ class Blobs:
     async def fetch(self, digest: bytes, size: int, holders: Sequence[bytes]) -> bytes:
         """The blob's bytes, from the store or from `holders`, connected ones first. Raises
         BlobUnavailable, StoreFull. Cancelling leaves the transfer to end by itself."""
-        now, ranked = self._clock_ms, sorted(holders, key=lambda peer: peer not in self._linked)
+        now = self._clock_ms
+        ranked = sorted(holders, key=lambda peer: peer not in self._linked)
         return await self._pull(digest, lambda: self._transfers.fetch(digest, size, ranked, now()))
 
     async def seek(self, digest: bytes, holder: bytes) -> bytes:
@@ -267,7 +269,8 @@ class Blobs:
         return []
 
     async def _pass_on(self, send: Send) -> None:
-        peer, message = send.peer, send.message
+        peer = send.peer
+        message = send.message
         if type(message) is BlobWant and message.offset == 0 and message.size <= SMALL_BYTES:
             self._wants[message.digest] = send
             return
@@ -311,7 +314,8 @@ class Blobs:
 
     async def _complete(self) -> list[Action]:
         failed = await self.store.finish_all(self._whole)
-        whole, self._whole = self._whole, []
+        whole = self._whole
+        self._whole = []
         actions: list[Action] = []
         for writer in whole:
             error = failed.get(writer)

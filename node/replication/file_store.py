@@ -103,8 +103,12 @@ class FileStore:
         read_date: Callable[[], float] = time.time,
     ) -> None:
         self._read_date = read_date
-        self._folder, self._bytes_max, self._me = folder.absolute(), bytes_max, me
-        self._is_member, self._list_needed, self._now = is_member, list_needed, read_seconds
+        self._folder = folder.absolute()
+        self._bytes_max = bytes_max
+        self._me = me
+        self._is_member = is_member
+        self._list_needed = list_needed
+        self._now = read_seconds
         self._drafts = self._folder / "drafts"
         self.entries: dict[FileRef, Entry] = {}
         """The stored files, the least recently used first."""
@@ -166,7 +170,8 @@ class FileStore:
 
     def note_use(self, file: FileRef) -> None:
         """Restart the file's retention period."""
-        entry, date_s = self.entries.get(file), self._read_date()
+        entry = self.entries.get(file)
+        date_s = self._read_date()
         if entry is not None and abs(date_s - entry.date_s) >= _DATE_SECONDS:
             entry.date_s = date_s
             with suppress(OSError):  # a partial file is dated by its last chunk
@@ -205,7 +210,8 @@ class FileStore:
 
     def make_room(self, size: int, sponsor: bytes, *, has_share: bool = True) -> None:
         """Evict files until one of `size` bytes fits. Raises NoRoom before it evicts any."""
-        capacity, cost = self.compute_capacity(), self._weigh(size)
+        capacity = self.compute_capacity()
+        cost = self._weigh(size)
         bounds: list[tuple[Callable[[bytes], bool], int]] = [(lambda _: True, capacity)]
         if has_share and sponsor != self._me:
             is_member = self._is_member(sponsor)
@@ -252,7 +258,8 @@ class FileStore:
         """Turn the finished `draft` into the stored file `file`, whose root is now known. Raises
         OSError.
         """
-        source, sponsor = self.locate(draft), self.entries[draft].sponsor
+        source = self.locate(draft)
+        sponsor = self.entries[draft].sponsor
         if self.find(file) is None:
             entry = self.entries.get(file) or self._enter(file, sponsor)
             entry.is_private = is_private
@@ -280,7 +287,8 @@ class FileStore:
         entry.is_whole, entry.chunks, entry.used_s = True, count_chunks(file.size), self._now()
 
     def remove(self, file: FileRef) -> None:
-        path, entry = self.locate(file), self.entries.pop(file, None)
+        path = self.locate(file)
+        entry = self.entries.pop(file, None)
         if entry is None:
             return
         self._taken[entry.sponsor] -= self._weigh(file.size)
@@ -306,7 +314,9 @@ class FileStore:
         """The files that may be evicted to make room for the account `asker`, each with its
         sponsor. This node's own files come last.
         """
-        needed, now, spare = self._list_needed(), self._now(), []
+        needed = self._list_needed()
+        now = self._now()
+        spare = []
         for file, entry in self.entries.items():
             safe_s = OWN_SECONDS if entry.sponsor == self._me != asker else FRESH_SECONDS
             if file not in needed and file not in self._pins and now - entry.used_s >= safe_s:
@@ -318,7 +328,10 @@ class Draft:
     """Writes a file and builds its tree. Methods raise OSError."""
 
     def __init__(self, path: Path) -> None:
-        self._path, self._leaf, self._leaves, self.size = path, begin_leaf(), bytearray(), 0
+        self._path = path
+        self._leaf = begin_leaf()
+        self._leaves = bytearray()
+        self.size = 0
         self._flushed = 0
         path.touch(0o600)
 
@@ -344,7 +357,8 @@ class Draft:
         """Make the file durable and read-only, with its paths beside it."""
         if self.size % CHUNK_BYTES or not self.size:
             self._leaves += self._leaf.digest()
-        tree, count = StateTree(bytes(self._leaves)), count_chunks(self.size)
+        tree = StateTree(bytes(self._leaves))
+        count = count_chunks(self.size)
         if count > 1:
             with self._path.with_suffix(".paths").open("wb") as paths:
                 paths.writelines(_encode_slot(tree.get_path(at), count) for at in range(count))
@@ -373,7 +387,9 @@ def read_cached_chunk(path: Path, file: FileRef, index: int) -> FileChunk | None
     size = _compute_slot_size(count_chunks(file.size))
     slot = _read_cached(f"{path}.paths", index * size, size)
     data = slot and _read_cached(path, index * CHUNK_BYTES, compute_chunk_size(file.size, index))
-    return FileChunk(file, index, data, _decode_slot(slot)) if data else None
+    if data:
+        return FileChunk(file, index, data, _decode_slot(slot))
+    return None
 
 
 def _read_cached(path: Path | str, offset: int, size: int) -> bytes:
@@ -388,7 +404,8 @@ def _read_cached(path: Path | str, offset: int, size: int) -> bytes:
 
 def read_chunk(path: Path, file: FileRef, index: int) -> FileChunk:
     """A chunk of a whole or a partial file. Raises OSError."""
-    count, found = count_chunks(file.size), b""
+    count = count_chunks(file.size)
+    found = b""
     try:
         data = _read_at(path, index * CHUNK_BYTES, CHUNK_BYTES)
     except FileNotFoundError:
@@ -417,7 +434,8 @@ def list_proven(path: Path, file: FileRef) -> set[int]:
     """The indexes of a partial file's chunks that match their Merkle paths. Each is checked, since
     a crash may have left any of them half written.
     """
-    count, proven = count_chunks(file.size), set[int]()
+    count = count_chunks(file.size)
+    proven = set[int]()
     with suppress(FileNotFoundError), path.with_suffix(".paths").open("rb") as paths:
         for index, slot in enumerate(read_pieces(paths, _compute_slot_size(count))):
             if found := _decode_slot(slot):

@@ -124,7 +124,9 @@ class _Job:
     @property
     def outlasts_outages(self) -> bool:
         """Whether a caller waits for unreachable holders, or did so last and may ask again."""
-        return self.outage_waiters > 0 if self.waiters else self.was_outage_awaited
+        if self.waiters:
+            return self.outage_waiters > 0
+        return self.was_outage_awaited
 
 
 class FileTransfers:
@@ -146,7 +148,9 @@ class FileTransfers:
         """When each co-seller was last needed."""
         self.on_co_seller: Callable[[], None] = lambda: None
         """Called when a co-seller has to be dialled."""
-        self._store, self._transport, self._holds_files = store, transport, holds_files
+        self._store = store
+        self._transport = transport
+        self._holds_files = holds_files
         self._streams = transport.open_side(FEATURE, MESSAGE_BYTES_MAX, self._take, self._on_away)
         self._fetches = fetching.Fetches()
         self._jobs: dict[FileRef, _Job] = {}
@@ -211,7 +215,8 @@ class FileTransfers:
         return sorted(peer for peer, needed_s in self._co_sellers.items() if needed_s > oldest_s)
 
     def count_fetched_bytes(self, file: FileRef) -> int:
-        job, entry = self._jobs.get(file), self._store.entries.get(file)
+        job = self._jobs.get(file)
+        entry = self._store.entries.get(file)
         chunks = len(job.written) if job and job.written else entry.chunks if entry else 0
         return min(file.size, chunks * CHUNK_BYTES)
 
@@ -278,7 +283,8 @@ class FileTransfers:
                     if said.chunks == count_chunks(file.size):
                         return True
                     if said.coming and answer is None:
-                        answer, timer.deadline = False, trio.current_time() + wait_s
+                        answer = False
+                        timer.deadline = trio.current_time() + wait_s
                 return None
             return answer
         finally:
@@ -295,12 +301,15 @@ class FileTransfers:
         return self._store.find(file)
 
     def _add_holders(self, file: FileRef, job: _Job) -> None:
-        now_ms, is_patient = read_timer_ms(), job.is_patient
+        now_ms = read_timer_ms()
+        is_patient = job.is_patient
         self._do(self._fetches.add_holders(file, job.holders, now_ms, is_patient=is_patient))
 
     async def _work(self, file: FileRef, job: _Job) -> None:
-        store, count = self._store, count_chunks(file.size)
-        path, written = store.locate(file), set[int]()
+        store = self._store
+        count = count_chunks(file.size)
+        path = store.locate(file)
+        written = set[int]()
         try:
             with store.pin(file):
                 if count > 1:
@@ -315,7 +324,8 @@ class FileTransfers:
                     await trio.to_thread.run_sync(file_store.complete, path)
                     store.note_whole(file)
         except OSError as error:
-            job.fault, written = f"it cannot be stored: {error.strerror}", set()
+            job.fault = f"it cannot be stored: {error.strerror}"
+            written = set()
         finally:
             self._fetches.cancel(file)
             self._unqueue(job, len(job.unwritten))
@@ -336,7 +346,8 @@ class FileTransfers:
 
     def _do(self, actions: list[fetching.Action]) -> list[FileChunk]:
         """Perform the fetcher's actions, and return the chunks that are to be written."""
-        chunks, away = [], set()
+        chunks = []
+        away = set()
         for action in actions:
             match action:
                 case fetching.Send(peer, message):
@@ -351,7 +362,8 @@ class FileTransfers:
                         self._jobs[file].stop("its only source sent a wrong chunk")
                     logger.warning(
                         "peer %s sent a wrong chunk of file %s, and is not asked for it again",
-                        *(compute_peer_id(peer)[-8:], file.root.hex()[:16]),
+                        compute_peer_id(peer)[-8:],
+                        file.root.hex()[:16],
                         extra=about("file_fault", peer=compute_peer_id(peer)),
                     )
         for peer in away:

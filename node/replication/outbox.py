@@ -74,13 +74,15 @@ class Outbox:
                 self._waiting = deque(each for each in self._waiting if not each.is_card)
             self._waiting.append(Waiting(encode_item(item), None, is_card))
         untracked = [each for each in self._waiting if each.ticket is None]
-        count, size = len(untracked), sum(len(each.data) for each in untracked)
+        count = len(untracked)
+        size = sum(len(each.data) for each in untracked)
         dropped: set[int] = set()
         for each in untracked:
             if count <= ITEMS_WAITING_MAX and size <= ITEMS_WAITING_BYTES_MAX:
                 break
             dropped.add(id(each))
-            count, size = count - 1, size - len(each.data)
+            count = count - 1
+            size = size - len(each.data)
         if dropped:
             self._waiting = deque(each for each in self._waiting if id(each) not in dropped)
 

@@ -136,7 +136,8 @@ class Logs:
         except ReplicaFull as full:
             logger.warning(
                 "the stored log of peer %s was loaded only in part, because it exceeds a limit: %s",
-                *(author.hex()[:16], full),
+                author.hex()[:16],
+                full,
                 extra=about("log_not_read", author=author),
             )
 
@@ -405,7 +406,8 @@ class Logs:
             return
         me = self._key.public
         unheard = set(self._get_committee().members) - self._heard - {me}
-        asked, self._unasked = sorted(unheard | self._unasked), set()
+        asked = sorted(unheard | self._unasked)
+        self._unasked = set()
         self._send([(peer, self._exchange.ask_for(me)) for peer in asked])
 
     def _note_held(self, peer: bytes, held: int | None) -> None:

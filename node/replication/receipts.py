@@ -120,7 +120,8 @@ class Receipts:
                     self._arrived = trio.Event()
                     await self._arrived.wait()
         found = [answer for answers in self._answers.values() for answer in answers]
-        is_covered, self._answers = self._is_covered((*blobs, *more), own, needed), {}
+        is_covered = self._is_covered((*blobs, *more), own, needed)
+        self._answers = {}
         if not is_covered:
             raise NotHeld(f"fewer than {needed} members confirmed that they stored every input")
         return found

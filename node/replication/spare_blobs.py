@@ -24,7 +24,8 @@ class SpareBlobs:
         self._paid: OrderedDict[bytes, None] = OrderedDict()
         self._kept: set[bytes] = set()
         """The blobs that this node paid for, pinned or not."""
-        self._gone, self._gone_at = 0, 0.0
+        self._gone = 0
+        self._gone_at = 0.0
 
     def __contains__(self, digest: bytes) -> bool:
         return digest in self._choose(digest)
@@ -60,7 +61,8 @@ class SpareBlobs:
         """The next blob to evict. Logs a warning if this node paid for it."""
         digest = next(iter(self))
         if digest in self._kept:
-            self._gone, self._gone_at = self._gone + 1, time.monotonic()
+            self._gone = self._gone + 1
+            self._gone_at = time.monotonic()
             logger.warning(
                 "the blob store (for task inputs and results) is full: result %s, which this node"
                 " paid for, is deleted",

@@ -74,8 +74,10 @@ class TaskLogs:
         list_members: Callable[[bytes], Collection[bytes]],
         report: Report,
     ) -> None:
-        self._key, self._transport = key, transport
-        self._list_members, self._report = list_members, report
+        self._key = key
+        self._transport = transport
+        self._list_members = list_members
+        self._report = report
         self._waiting: dict[bytes, _Waiting] = {}
         self._passed_on: dict[tuple[bytes, bytes], bytes] = {}
         """The buyer of each forwarded question, by seller and nonce."""
@@ -107,7 +109,8 @@ class TaskLogs:
 
     async def ask(self, committee: bytes, task: bytes, agent: bytes, offset: int) -> RunReport:
         """The seller's report on a task of this node. Raises ReportUnavailable."""
-        me, routes = self._key.public, self._list_routes(committee, agent)
+        me = self._key.public
+        routes = self._list_routes(committee, agent)
         obstacle: Obstacle | None = "unlinked"
         for peer in routes:
             nonce = secrets.token_bytes(16)
@@ -129,7 +132,8 @@ class TaskLogs:
 
         async def look(agent: bytes) -> None:
             for peer in self._list_routes(committee, agent):
-                nonce, me = secrets.token_bytes(16), self._key.public
+                nonce = secrets.token_bytes(16)
+                me = self._key.public
                 asked = WantTaskLog(bytes(32), me, agent, nonce, 0, committee=committee)
                 if peer == agent or await self._ask_through(peer, asked) != "unlinked":
                     return
@@ -163,10 +167,15 @@ class TaskLogs:
 
     async def _find_obstacle(self, peer: bytes) -> Obstacle | None:
         has_it = await self._transport.features.ask(peer, FEATURE)
-        return None if has_it else "unlinked" if has_it is None else "outdated"
+        if has_it:
+            return None
+        if has_it is None:
+            return "unlinked"
+        return "outdated"
 
     def _take_question(self, peer: bytes, asked: WantTaskLog) -> None:
-        members, me = self._list_members(asked.committee), self._key.public
+        members = self._list_members(asked.committee)
+        me = self._key.public
         is_direct = peer == asked.requester
         is_allowed = (
             (is_direct or peer in members) if asked.agent == me else is_direct and me in members

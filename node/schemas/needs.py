@@ -24,7 +24,8 @@ from node.text.quantities import Unclear, read_size, read_whole
 Written = int | str | tuple[str, ...]
 _KEYS = ("memory", "cores", "gpus", "labels")
 _OTHER_NAMES = {"ram": "memory", "cpu": "cores", "cpus": "cores", "tags": "labels"}
-_MEMORY_BYTES_LEAST, _MEMORY_BYTES_MOST = 10**6, 1 << 50
+_MEMORY_BYTES_LEAST = 10**6
+_MEMORY_BYTES_MOST = 1 << 50
 _EXAMPLE = "memory=4GB, cores=2, gpus=1 or labels=eu"
 _UNITS = (("TB", 10**12), ("GB", 10**9), ("MB", 10**6))
 _BINARY_UNITS = (("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20))

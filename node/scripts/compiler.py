@@ -62,7 +62,8 @@ def compile_module(engine: wasmtime.Engine, code: bytes) -> wasmtime.Module:
 
 def main(cpu_s: int) -> int:
     resource.setrlimit(resource.RLIMIT_CPU, (cpu_s, cpu_s))
-    engine, code = make_engine(), sys.stdin.buffer.read()
+    engine = make_engine()
+    code = sys.stdin.buffer.read()
     try:
         wasmtime.Module.validate(engine, code)
     except wasmtime.WasmtimeError as error:

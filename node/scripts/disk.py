@@ -9,8 +9,10 @@ from node.scripts.python import BEGIN_S
 
 DISK_BYTES_MAX = 32 << 20
 """The most bytes in all files at one time, including those that came with the task."""
-NAMES_MAX, PATH_BYTES_MAX = 4_096, 512
-BEGIN_NS, TICK_NS = BEGIN_S * 10**9, 1_000_000
+NAMES_MAX = 4_096
+PATH_BYTES_MAX = 512
+BEGIN_NS = BEGIN_S * 10**9
+TICK_NS = 1_000_000
 CREATE, DIRECTORY, EXCLUSIVE, TRUNCATE = 1, 2, 4, 8
 """The flags for opening a file, in both WASI preview 1 and WASI 0.2."""
 
@@ -18,9 +20,21 @@ CREATE, DIRECTORY, EXCLUSIVE, TRUNCATE = 1, 2, 4, 8
 class Errno(enum.IntEnum):
     """Error numbers, with the values that WASI gives them."""
 
-    BADF, EXIST, FAULT, ILSEQ, INVAL, ISDIR, MFILE = 8, 20, 21, 25, 28, 31, 33
-    NAMETOOLONG, NOENT, NOSPC, NOSYS, NOTDIR, NOTEMPTY = 37, 44, 51, 52, 54, 55
-    NOTSUP, NOTCAPABLE = 58, 76
+    BADF = 8
+    EXIST = 20
+    FAULT = 21
+    ILSEQ = 25
+    INVAL = 28
+    ISDIR = 31
+    MFILE = 33
+    NAMETOOLONG = 37
+    NOENT = 44
+    NOSPC = 51
+    NOSYS = 52
+    NOTDIR = 54
+    NOTEMPTY = 55
+    NOTSUP = 58
+    NOTCAPABLE = 76
 
 
 class Denied(Exception):
@@ -86,7 +100,8 @@ class Disk:
 
     def __init__(self) -> None:
         self._numbers = itertools.count(2)
-        self._room, self._names = DISK_BYTES_MAX, 1
+        self._room = DISK_BYTES_MAX
+        self._names = 1
         self.root = Folder(1, "")
         self.passed_ns = 0
 
@@ -114,7 +129,8 @@ class Disk:
             raise Denied(Errno.NOTCAPABLE)
         *names, last = path.rstrip("/").split("/")
         if last in (".", ".."):
-            names, last = [*names, last], ""
+            names = [*names, last]
+            last = ""
         trail = [start]
         for name in names:
             if name == "..":
@@ -194,7 +210,8 @@ class Disk:
         For a folder, `burn` gets the number of entries below it, to charge fuel.
         """
         (folder, name), (target, new) = self.locate(start, path), self.locate(to_start, to_path)
-        entry, replaced = folder.get(name), target.entries.get(new)
+        entry = folder.get(name)
+        replaced = target.entries.get(new)
         if not name or not new:
             raise Denied(Errno.INVAL)
         if entry is replaced:
@@ -202,7 +219,9 @@ class Disk:
         if not target.is_named:
             raise Denied(Errno.NOENT)
         if isinstance(entry, Folder) or to_path.endswith("/"):
-            moved, old, there = need_folder(entry), f"{folder.path}{name}/", f"{target.path}{new}/"
+            moved = need_folder(entry)
+            old = f"{folder.path}{name}/"
+            there = f"{target.path}{new}/"
             burn(len(below := dict(moved.walk())))
             if target.path.startswith(old):
                 raise Denied(Errno.INVAL)
@@ -222,7 +241,8 @@ class Disk:
         folder.entries[name], folder.modified_ns = entry, self.tick()
 
     def _remove(self, folder: Folder, name: str) -> None:
-        entry, folder.modified_ns = folder.entries.pop(name), self.tick()
+        entry = folder.entries.pop(name)
+        folder.modified_ns = self.tick()
         entry.is_named = False
         self._free(entry)
 

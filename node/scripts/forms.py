@@ -78,7 +78,9 @@ def refuse_unpaid(target: str, data: bytes, lease_ms: int) -> bytes | None:
 
 def compute_sold_s(target: object, lease_ms: int) -> int:
     """The seconds that a task paid for as extra fuel. They are added to the node's time limit."""
-    return max(0, min(lease_ms // 1_000, LEASE_S_MAX) - INCLUDED_S) if target in FUELLED else 0
+    if target in FUELLED:
+        return max(0, min(lease_ms // 1_000, LEASE_S_MAX) - INCLUDED_S)
+    return 0
 
 
 def refuse(exit_code: int, errors: str, fuel: int) -> bytes:

@@ -18,7 +18,8 @@ class Ended(Exception):
 
     def __init__(self, code: int, why: str = "") -> None:
         super().__init__(why)
-        self.code, self.why = code, why
+        self.code = code
+        self.why = why
 
 
 class Host:
@@ -31,9 +32,13 @@ class Host:
 
     def __init__(self, data: bytes, disk: Disk, burn: Callable[[int], None], seed: bytes) -> None:
         self.memory = memoryview(bytearray())
-        self.input, self.output, self.errors = Device(0, bytearray(data)), Device(0), Device(0)
-        self._disk, self._burn = disk, burn
-        self._seed, self._draws = seed, itertools.count()
+        self.input = Device(0, bytearray(data))
+        self.output = Device(0)
+        self.errors = Device(0)
+        self._disk = disk
+        self._burn = burn
+        self._seed = seed
+        self._draws = itertools.count()
 
     def _view(self, at: int, size: int) -> memoryview:
         """Return a range of the guest's memory.

@@ -16,7 +16,8 @@ from node.scripts.wasi import SIGNATURES, System
 
 PROGRAM = "program.wasm"
 WASI = "wasi_snapshot_preview1"
-IMPORTS_MAX, PARAMETERS_MAX = 256, 9
+IMPORTS_MAX = 256
+PARAMETERS_MAX = 9
 _BITS = {"i": 32, "I": 64}
 _LIMITS = ("exceeds memory limits", "exceeds table limits", "resource limit exceeded")
 """Parts of wasmtime's errors for a module whose initial memory or tables exceed the limits."""
@@ -66,7 +67,8 @@ def _is_call(name: str, kind: object) -> bool:
     """
     if not isinstance(kind, FuncType):
         return False
-    taken, given = list(map(str, kind.params)), list(map(str, kind.results))
+    taken = list(map(str, kind.params))
+    given = list(map(str, kind.results))
     if given != ([] if name == "proc_exit" else ["i32"]):
         return False
     if name in SIGNATURES:
@@ -85,7 +87,8 @@ class _Run(Run):
         self.host = System(arguments, self.take_input(), self.disk, self.burn, self.seed)
 
     def execute(self) -> int:
-        store, module = self.store, self._module
+        store = self.store
+        module = self._module
         store.set_limits(MEMORY_BYTES_MAX, wasm.TABLE_ELEMENTS_MAX, tables=wasm.TABLES_MAX)
         calls = [
             wasmtime.Func(store, kind, functools.partial(self._call, each.name or ""), True)

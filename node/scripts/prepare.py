@@ -185,7 +185,9 @@ def _run(module: str, argument: str) -> str:
     except (subprocess.TimeoutExpired, OSError) as error:
         return str(error)
     said = done.stderr.decode(errors="replace").strip().rpartition("\n")[2][-300:]
-    return (said or f"exit code {done.returncode}") if done.returncode else ""
+    if done.returncode:
+        return said or f"exit code {done.returncode}"
+    return ""
 
 
 def _remove_unused(cache: Path) -> None:

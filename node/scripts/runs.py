@@ -42,7 +42,9 @@ class Run(abc.ABC):
     def __init__(
         self, request: Request, code: bytes, fuel_max: int, subject: str, folder: str = ""
     ) -> None:
-        self.disk, self._folder, self._subject = Disk(), folder, subject
+        self.disk = Disk()
+        self._folder = folder
+        self._subject = subject
         self.fuel = self._left = min(max(request.fuel, 1), fuel_max)
         self._given: dict[str, bytes] = {}
         for name in list(request.files):
@@ -52,7 +54,8 @@ class Run(abc.ABC):
                 why = FULL if denied.errno is Errno.NOSPC else f"E{denied}"
                 said = f"the file {name[:100]!a} cannot be given to a {subject}: {why}"
                 raise Refused(said) from None
-        self._input, request.input = read_content(request.input), ""
+        self._input = read_content(request.input)
+        request.input = ""
         files = {path: digest.hex() for path, digest in self._given.items()}
         digests = [_digest(code).hex(), _digest(self._input).hex()]
         # Derive the seed from the request, so that different requests get different random numbers.
@@ -70,7 +73,8 @@ class Run(abc.ABC):
         self._given[posixpath.normpath(path.lstrip("/"))] = _digest(data)
 
     def take_input(self) -> bytes:
-        data, self._input = self._input, b""
+        data = self._input
+        self._input = b""
         return data
 
     @abc.abstractmethod
@@ -102,7 +106,9 @@ class Run(abc.ABC):
             return self.execute(), ""
         except (Ended, wasmtime.Trap) as end:
             traceback.clear_frames(end.__traceback__)  # frames hold files in a reference cycle
-            return (end.code, end.why) if isinstance(end, Ended) else self._explain(end.trap_code)
+            if isinstance(end, Ended):
+                return (end.code, end.why)
+            return self._explain(end.trap_code)
 
     @contextlib.contextmanager
     def calling(self) -> Iterator[None]:
@@ -148,7 +154,8 @@ class Run(abc.ABC):
             for path, file in self.disk.root.list_files()
             if (name := self.name_file(path)) and self._given.get(path) != _digest(file.data)
         }
-        output, errors = self.host.output.data, self.host.errors.data
+        output = self.host.output.data
+        errors = self.host.errors.data
         size = sum(map(len, (output, errors, *files.values())))
         if size <= OUTPUT_BYTES_MAX:
             answer = spell_answer(

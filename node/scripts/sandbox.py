@@ -19,8 +19,12 @@ from node.scripts.prepare import get_compiled_path
 from node.scripts.runs import FULL, Refused, Run
 from node.scripts.wasi2 import System
 
-MS_PER_S, NS_PER_MS = 1_000, 1_000_000
-NAME, WORK, TEMPORARY, DEVICES = "script.py", "work", "tmp", "dev"
+MS_PER_S = 1_000
+NS_PER_MS = 1_000_000
+NAME = "script.py"
+WORK = "work"
+TEMPORARY = "tmp"
+DEVICES = "dev"
 ENVIRONMENT = {"HOME": f"/{WORK}", "LANG": "C.UTF-8", "TZ": "UTC"}
 START_FUEL = 10**10
 """The fuel available for creating the WebAssembly instance, before the script starts.
@@ -66,7 +70,8 @@ class _Run(Run):
     host: System
 
     def __init__(self, request: ScriptRequest) -> None:
-        self._source, has_name = request.script.encode(), NAME in request.files
+        self._source = request.script.encode()
+        has_name = NAME in request.files
         super().__init__(request, self._source, python.RATE.most, System.subject, WORK)
         disk = self.disk
         try:
@@ -93,7 +98,8 @@ class _Run(Run):
         return None if folder == TEMPORARY else f"/{path}"
 
     def execute(self) -> int:
-        store, (_, module, imports) = self.store, _load()
+        store = self.store
+        (_, module, imports) = _load()
         store.set_limits(memory_size=python.MEMORY_BYTES_MAX)
         store.set_fuel(START_FUEL)
         calls = [
@@ -106,7 +112,8 @@ class _Run(Run):
         assert isinstance(memory, wasmtime.Memory)
         assert isinstance(realloc, wasmtime.Func)
         assert isinstance(start, wasmtime.Func)
-        self._memory, self._realloc = memory, realloc
+        self._memory = memory
+        self._realloc = realloc
         with self.calling():
             source = self.host.give(self._source)
         start(store, *source)

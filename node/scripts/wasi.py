@@ -31,13 +31,20 @@ from node.scripts.disk import EXCLUSIVE as EXCLUSIVE
 from node.scripts.host import Ended, Host
 from node.scripts.python import PIECE_FUEL
 
-OPEN_MAX, PIECES_MAX, RANDOM_BYTES_MAX = 256, 1_024, 16 << 20
+OPEN_MAX = 256
+PIECES_MAX = 1_024
+RANDOM_BYTES_MAX = 16 << 20
 ROOT_FD = 3
 APPEND = ABSOLUTE = 1
-READ, SEEK, WRITE, PATH_SET_SIZE, SET_SIZE = 1 << 1, 1 << 2, 1 << 6, 1 << 19, 1 << 22
+READ = 1 << 1
+SEEK = 1 << 2
+WRITE = 1 << 6
+PATH_SET_SIZE = 1 << 19
+SET_SIZE = 1 << 22
 ALL_RIGHTS = (1 << 30) - 1
 FOLDER_RIGHTS = ALL_RIGHTS & ~(SEEK | WRITE | SET_SIZE)
-TIME_GIVEN, TIME_NOW = 1, 2
+TIME_GIVEN = 1
+TIME_NOW = 2
 FILE_TYPES = {Folder: 3, File: 4, Device: 4}
 SIGNATURES: dict[str, str] = {}
 """The parameters of each system call, one letter each: `i` is a 32-bit and `I` a 64-bit number."""
@@ -161,7 +168,8 @@ class System(Host):
 
     @call("iiii")
     def fd_write(self, fd: int, at: int, count: int, out: int) -> None:
-        opened, file = self._get(fd), self._get_file(fd, WRITE)
+        opened = self._get(fd)
+        file = self._get_file(fd, WRITE)
         position = len(file.data) if opened.flags & APPEND else opened.position
         opened.position = self._write(fd, at, count, position, out)
 
@@ -218,7 +226,8 @@ class System(Host):
         opened = self._get(fd)
         if rights & ~opened.rights or inherited & ~opened.inherited:
             raise Denied(Errno.NOTCAPABLE)
-        opened.rights, opened.inherited = rights, inherited
+        opened.rights = rights
+        opened.inherited = inherited
 
     @call("iIIi")
     def fd_advise(self, fd: int, *_: int) -> None:
@@ -256,7 +265,8 @@ class System(Host):
     @call("iiiIi")
     def fd_readdir(self, fd: int, out: int, size: int, after: int, size_out: int) -> None:
         """List a folder in creation order, so that removing an entry shifts no other's cookie."""
-        folder, listed = self._get_folder(fd), bytearray()
+        folder = self._get_folder(fd)
+        listed = bytearray()
         self._burn(PIECE_FUEL * (len(folder.entries) + folder.path.count("/")))
         above = self._disk.root
         if folder.path and folder.is_named:
@@ -264,7 +274,8 @@ class System(Host):
         found = sorted((entry.number + 2, name, entry) for name, entry in folder.entries.items())
         for place, name, entry in ((1, ".", folder), (2, "..", above), *found):
             if place > after:
-                text, kind = name.encode(), FILE_TYPES[type(entry)]
+                text = name.encode()
+                kind = FILE_TYPES[type(entry)]
                 listed += struct.pack("<QQIB3x", place, entry.number, len(text), kind) + text
         self._put(out, listed[:size])
         self._pack(size_out, "I", min(size, len(listed)))
@@ -326,7 +337,8 @@ class System(Host):
         return list(struct.iter_unpack("<II", self._view(at, 8 * count)))
 
     def _read(self, fd: int, at: int, count: int, start: int, out: int) -> int:
-        data, position = self._get_file(fd, READ).data, start
+        data = self._get_file(fd, READ).data
+        position = start
         for place, size in self._list_buffers(at, count):
             with memoryview(data)[position : position + size] as piece:
                 self._put(place, piece)
@@ -335,7 +347,8 @@ class System(Host):
         return position
 
     def _write(self, fd: int, at: int, count: int, start: int, out: int) -> int:
-        file, position = self._get_file(fd, WRITE), start
+        file = self._get_file(fd, WRITE)
+        position = start
         pieces = [self._view(*buffer) for buffer in self._list_buffers(at, count)]
         for piece in pieces:
             self._store(file, position, piece)
@@ -352,7 +365,9 @@ class System(Host):
         self._pack(out, "8xQB7x5Q", entry.number, FILE_TYPES[type(entry)], *counts)
 
     def _set_times(self, entry: File | Folder, accessed: int, modified: int, flags: int) -> None:
-        first, second, now = flags & 3, flags >> 2 & 3, self._disk.tick()
+        first = flags & 3
+        second = flags >> 2 & 3
+        now = self._disk.tick()
         if TIME_GIVEN | TIME_NOW in (first, second):
             raise Denied(Errno.INVAL)
         entry.accessed_ns = (entry.accessed_ns, accessed, now)[first]

@@ -28,7 +28,9 @@ from node.scripts.runs import FULL
 from node.scripts.wasm import TRAPPED
 
 OPEN_MAX = 1_024
-READ, WRITE, CHANGE_FOLDER = 1, 2, 32
+READ = 1
+WRITE = 2
+CHANGE_FOLDER = 32
 FILE_TYPES = {Device: 2, Folder: 3, File: 6}
 ERROR_CODES = {
     Errno.BADF: 3,
@@ -45,10 +47,12 @@ ERROR_CODES = {
     Errno.NOTSUP: 27,
     Errno.NOTCAPABLE: 31,
 }
-DONE, FAILED = 0, 1
+DONE = 0
+FAILED = 1
 CLOSED = 1
 """The error code of a stream that has reached its end."""
-NO_CHANGE, NOW = 0, 1
+NO_CHANGE = 0
+NOW = 1
 NS_PER_S = 10**9
 STAT = "B7x2Q" + "B7xQI4x" * 3
 F = TypeVar("F", bound=Callable[..., Any])
@@ -133,9 +137,12 @@ class System(Host):
         seed: bytes,
     ) -> None:
         super().__init__(data, disk, burn, seed)
-        self._arguments, self._environment, self._allocate = arguments, environment, allocate
+        self._arguments = arguments
+        self._environment = environment
+        self._allocate = allocate
         self._handles: dict[int, Descriptor | Stream | Listing | Pollable] = {}
-        self._numbers, self._opened = itertools.count(1), 0
+        self._numbers = itertools.count(1)
+        self._opened = 0
 
     def serve(self, interface: str, name: str, values: Sequence[int]) -> int | None:
         """Dispatch one system call of the guest. Raises Ended."""
@@ -278,7 +285,8 @@ class System(Host):
     @call("wasi:io/streams", "[method]output-stream.write", gives="", at=4)
     @call("wasi:io/streams", "[method]output-stream.blocking-write-and-flush", gives="", at=4)
     def write_stream(self, handle: int, at: int, size: int) -> None:
-        stream, piece = self._get(handle, Stream), self._view(at, size)
+        stream = self._get(handle, Stream)
+        piece = self._view(at, size)
         start = len(stream.entry.data) if stream.position is None else stream.position
         try:
             self._store(stream.entry, start, piece)
@@ -342,7 +350,8 @@ class System(Host):
 
     @on_file("set-times", "set-times-at")
     def set_times(self, *given: int) -> None:
-        entry, now = self._find(*given[:-6]), self._disk.tick()
+        entry = self._find(*given[:-6])
+        now = self._disk.tick()
 
         def choose(old: int, how: int, seconds: int, ns: int) -> int:
             return {NO_CHANGE: old, NOW: now}.get(how, (seconds * NS_PER_S + ns) % (1 << 64))

@@ -16,7 +16,8 @@ VERSION = "2"
 TARGET = "node.scripts.modules:run"
 RATE = RATES[NAME]
 MODULE_BYTES_MAX = 4 << 20
-TABLES_MAX, TABLE_ELEMENTS_MAX = 4, 100_000
+TABLES_MAX = 4
+TABLE_ELEMENTS_MAX = 100_000
 TRAPPED, CANNOT_RUN = 134, 126
 """The exit codes that a shell reports for an aborted process, and for a file that cannot be run."""
 SPECIFICATION = f"""\

@@ -54,7 +54,8 @@ class Deliveries:
     """Delivers outputs as a seller, and signs receipts for them as a member, in one committee."""
 
     def __init__(self, place: Place) -> None:
-        self._place, self._files = place, place.services[Files]
+        self._place = place
+        self._files = place.services[Files]
         self._asked: dict[bytes, deque[bytes]] = {}
         self._nursery: trio.Nursery | None = None
         place.receipts.on_delivery = self._note_asked
@@ -99,7 +100,8 @@ class Deliveries:
 
         Raises NotHeld if it is worth trying again, and FileUnavailable otherwise.
         """
-        place, blob = self._place, {output: size}
+        place = self._place
+        blob = {output: size}
         needed = place.committee.f + 1 - place.committee.is_member(place.node.key.public)
         try:
             files = await self._read(output) if needed else set()
@@ -109,7 +111,8 @@ class Deliveries:
             return await place.receipts.gather(blob, others, with_files=True)
         if not all(map(self._holds, files)):
             raise FileUnavailable("the result names a file that this node lacks")
-        ranked, holders = list(rank_holders(output, others)), list[bytes]()
+        ranked = list(rank_holders(output, others))
+        holders = list[bytes]()
         silent = set[bytes]()
         while await self._find_holders(files, ranked, holders, silent, needed):
             with suppress(NotHeld):
@@ -134,7 +137,8 @@ class Deliveries:
 
         Returns whether that succeeded. Members that do not answer are added to `silent`.
         """
-        waiting, working = deque(key for key in ranked if key not in holders), 0
+        waiting = deque(key for key in ranked if key not in holders)
+        working = 0
         pause_s = SPARE_SECONDS + needed * sum(x.size for x in files) / SPARE_BYTES_PER_SECOND
 
         async def find_one() -> None:

@@ -43,15 +43,18 @@ EXPIRE_SECONDS = 300.0
 
 The first search waits, too: a node that was offline must learn which tasks are open.
 """
-_WRITE_BYTES, _WRITE_PIECES = 4 << 20, 4_096
+_WRITE_BYTES = 4 << 20
+_WRITE_PIECES = 4_096
 
 
 class Files:
     """The file store and the transfers of one node."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, me = node, node.key.public
-        quota, is_member = node.config.storage.file_store_bytes_max, self._is_member
+        self._node = node
+        me = node.key.public
+        quota = node.config.storage.file_store_bytes_max
+        is_member = self._is_member
         self.store = FileStore(node.home.path / FOLDER, quota, me, is_member, self.list_needed)
         self.transfers = FileTransfers(
             self.store, node.transport, partial(is_member, me), node.config.network.swap_chunks
@@ -170,7 +173,8 @@ class Files:
         Returns an error message for each file that no member accepts. `wait_s` is how long to wait
         for a large file's transfer.
         """
-        faults, waiting = list[str](), iter(dict.fromkeys(files))
+        faults = list[str]()
+        waiting = iter(dict.fromkeys(files))
 
         async def work() -> None:
             for file in waiting:
@@ -187,7 +191,8 @@ class Files:
         return faults
 
     async def _spread(self, place: Place, file: FileRef, wait_s: float) -> None:
-        committee, me = place.committee, self._node.key.public
+        committee = place.committee
+        me = self._node.key.public
         wait_s = max(wait_s, SMALL_SECONDS * (file.size <= SMALL_BYTES))
         answers: list[bool | int | None] = [True] * committee.is_member(me)
         ranked = (key for key in rank_holders(file.root, committee.members) if key != me)
@@ -240,7 +245,8 @@ class Spreader(Woken):
 
     def __init__(self, place: Place) -> None:
         super().__init__()
-        self._place, self._files = place, place.services[Files]
+        self._place = place
+        self._files = place.services[Files]
         self.returned: dict[bytes, set[FileRef]] = {}
         """The files that each task's run returned, until its result is revealed."""
         self._due: set[FileRef] = set()
@@ -256,7 +262,8 @@ class Spreader(Woken):
 
     async def run(self) -> None:
         """Offer files until cancelled."""
-        place, me = self._place, self._place.node.key.public
+        place = self._place
+        me = self._place.node.key.public
         async with trio.open_nursery() as nursery:
             while True:
                 with trio.move_on_after(LOOK_SECONDS):
@@ -305,14 +312,17 @@ async def _receive(draft: Draft, pieces: AsyncIterable[bytes], size: int) -> Non
     try:
         async with trio.open_nursery() as nursery, send:
             nursery.start_soon(write)
-            gathered, seen, sent = list[bytes](), 0, 0
+            gathered = list[bytes]()
+            seen = 0
+            sent = 0
             async for piece in pieces:
                 gathered.append(piece)
                 if (seen := seen + len(piece)) > size:
                     raise OSError(0, f"it has more than the {size} bytes that were announced")
                 if seen - sent >= _WRITE_BYTES or len(gathered) >= _WRITE_PIECES:
                     await send.send(gathered)
-                    gathered, sent = [], seen
+                    gathered = []
+                    sent = seen
             await send.send(gathered)
     except ExceptionGroup as group:
         raise group.exceptions[0] from None

@@ -53,7 +53,8 @@ class Asked:
     def __init__(
         self, begun: Begun | None, note: Callable[[Begun], Awaitable[None]], key: str = ""
     ) -> None:
-        self.begun, self.key = begun, key
+        self.begun = begun
+        self.key = key
         self.is_known = begun is None
         self._note = note
 
@@ -102,7 +103,8 @@ async def forget_lost(place: Place) -> None:
     asked = ASKED.get()
     begun = asked.begun if asked and not asked.is_known else None
     if asked and begun and begun.committee == place.id and await recall(place, begun) is None:
-        asked.begun, asked.is_known = None, True
+        asked.begun = None
+        asked.is_known = True
 
 
 def _find_keep(place: Place) -> Callable[..., Awaitable[None]] | None:
@@ -127,7 +129,9 @@ def is_repeated() -> bool:
 def get_begun_committee() -> bytes | None:
     """The committee for which an earlier attempt at the running request has signed an operation."""
     asked = ASKED.get()
-    return None if asked is None or asked.begun is None else asked.begun.committee
+    if asked is None or asked.begun is None:
+        return None
+    return asked.begun.committee
 
 
 def take_begun() -> bytes | None:
@@ -177,7 +181,8 @@ async def recall(place: Place, begun: Begun) -> Ordered | None:
 
 async def _find(place: Place, account: bytes, begun: Begun) -> int | None:
     """The log position of the operation, or None. Raises Problem if the log has a gap there."""
-    ledger, since = place.node.ledger, begun.position
+    ledger = place.node.ledger
+    since = begun.position
     digest = hashlib.sha256(begun.statement).digest()
     position = await find_operation(ledger, place.id, account, digest, since)
     if position is None and await has_gap(ledger, place.id, since):

@@ -32,7 +32,8 @@ class ProofService:
         genesis: Genesis,
         settle: Callable[[bytes], Awaitable[None]] = lambda _: trio.lowlevel.checkpoint(),
     ) -> None:
-        self._path, self._settle = path, settle
+        self._path = path
+        self._settle = settle
         self._network = genesis.compute_network_id()
         self._anchor = make_anchor(genesis)
         self._trust = Trust(genesis, self._anchor)

@@ -31,7 +31,8 @@ class Explainer:
     """Explains sellers' reputation scores in one committee, from the log that this node holds."""
 
     def __init__(self, ledger: Ledger, committee: bytes) -> None:
-        self._ledger, self._committee = ledger, committee
+        self._ledger = ledger
+        self._committee = committee
 
     async def explain(self, agent: bytes, snapshots: int) -> tuple[int, bool, tuple[Period, ...]]:
         """Explain the score of the seller `agent` over the newest `snapshots` snapshots.

@@ -27,7 +27,8 @@ class StakeFactsReader:
     inclusion."""
 
     def __init__(self, ledger: Ledger, committee: bytes) -> None:
-        self._ledger, self._committee = ledger, committee
+        self._ledger = ledger
+        self._committee = committee
 
     async def read(self, account: bytes, limit: int, cursor: str | None) -> StakeFacts:
         """A page of the account's facts, newest first. Raises Problem for an invalid cursor."""

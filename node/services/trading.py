@@ -81,7 +81,8 @@ def lacks_own_operations(place: Place) -> bool:
 
 def _find_delay(place: Place) -> Problem | None:
     """Why an operation that this node signs now would wait."""
-    seat, now_ms = place.seat, read_timer_ms()
+    seat = place.seat
+    now_ms = read_timer_ms()
     if (problem := _find_missing_members(place, now_ms)) is not None:
         return problem
     is_behind = seat.catch_up.is_behind() and (place.light is not None or _is_far_behind(place))
@@ -113,7 +114,8 @@ def _is_far_behind(place: Place) -> bool:
 
 
 def _find_missing_members(place: Place, now_ms: int) -> Problem | None:
-    node, committee = place.node, place.committee
+    node = place.node
+    committee = place.committee
     linked = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
     absent = [member for member in committee.members if member not in linked]
     paused = [member for member in place.seat.catch_up.list_paused(now_ms) if member in linked]

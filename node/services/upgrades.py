@@ -33,7 +33,9 @@ class UpgradeService:
     async def show(self) -> service.Upgrades:
         answers = await self._ask_partners()
         state = self._place.chain.state
-        now, announced, consents = state.committee, state.announced(), state.consents()
+        now = state.committee
+        announced = state.announced()
+        consents = state.consents()
         first = state.founding_semantics
         return service.Upgrades(
             committee=self._place.name,

@@ -152,11 +152,13 @@ class ViewsService:
 
     def _get_standing(self, agent: bytes) -> Standing:
         state = self._place.chain.state
-        score_ppm, bond = state.reputation.score_ppm(agent), state.get_standing_bond(agent)
+        score_ppm = state.reputation.score_ppm(agent)
+        bond = state.get_standing_bond(agent)
         return Standing(score_ppm, bond, state.is_banned(agent))
 
     def _describe_card(self, offer: Offer, standing: Standing) -> service.Card:
-        directory, card = self._node.logs.directory, offer.card
+        directory = self._node.logs.directory
+        card = offer.card
         good = directory.is_good(offer, read_clock_ms())
         bad: service.CardState = "frozen" if directory.is_frozen(offer.agent) else "expired"
         entry = self._node.logs.replica.get_hash(offer.agent, offer.position) or b""

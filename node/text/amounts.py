@@ -7,5 +7,6 @@ def tell_range(amounts: Sequence[int]) -> str | None:
     """Format the range of the amounts, such as "10 to 12"; None if there are no amounts."""
     if not amounts:
         return None
-    low, high = min(amounts), max(amounts)
+    low = min(amounts)
+    high = max(amounts)
     return str(low) if low == high else f"{low} to {high}"

@@ -14,7 +14,8 @@ def show_both(one: bytes, other: bytes) -> tuple[str, str]:
     """For each of two results, an escaped excerpt around the first differing byte, and its
     digest.
     """
-    at, shorter = 0, min(len(one), len(other))
+    at = 0
+    shorter = min(len(one), len(other))
     while at < shorter and one[at : at + _BLOCK_BYTES] == other[at : at + _BLOCK_BYTES]:
         at += _BLOCK_BYTES
     at = next((i for i in range(at, shorter) if one[i] != other[i]), shorter)

@@ -33,7 +33,8 @@ def decode_text(data: bytes, where: str, size_max: int) -> str:
     try:
         text = decode(data)
     except NotText as error:
-        place, remedy = f"{where}, line {error.line}", "save it as UTF-8"
+        place = f"{where}, line {error.line}"
+        remedy = "save it as UTF-8"
         raise Problem("not-text", str(error), where=place, remedy=remedy) from None
     if len(text.encode(errors="replace")) > size_max:
         raise Problem(

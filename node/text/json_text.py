@@ -24,7 +24,9 @@ def escape_json(text: str) -> str:
 
     They occur only in strings, so no value changes.
     """
-    return text if text.isascii() and "\x7f" not in text else _HIDDEN.sub(_escape, text)
+    if text.isascii() and "\x7f" not in text:
+        return text
+    return _HIDDEN.sub(_escape, text)
 
 
 def escape_json_bytes(data: bytes) -> bytes:

@@ -63,7 +63,8 @@ class OutputFolder:
     """
 
     def __init__(self, path: Path, *, replaces: bool) -> None:
-        self._path, self._replaces = path, replaces
+        self._path = path
+        self._replaces = replaces
 
     def check(self, name: Path) -> None:
         """Raise Problem if no file of this name may be written now."""

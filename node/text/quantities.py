@@ -130,7 +130,8 @@ def read_size(text: str) -> int:
         return read_whole(text)
     short = re.fullmatch(r"([0-9 '.,_]+?) ?([kKmMgGtT])", plain)
     if short:
-        number, unit = short[1], short[2].upper()
+        number = short[1]
+        unit = short[2].upper()
         raise Unclear(
             f"{_quote(text)} could mean {number}{unit}B or {number}{unit}iB: write one of them"
         )
@@ -139,7 +140,9 @@ def read_size(text: str) -> int:
 
 def _read_parts(text: str, units: Mapping[tuple[str, ...], int], example: str) -> int:
     """Add up numbers with units, as in 1h30m. Larger units must come first, and each only once."""
-    plain, total, at = tidy(text), 0, 0
+    plain = tidy(text)
+    total = 0
+    at = 0
     factors = {name: factor for names, factor in units.items() for name in names}
     before = max(factors.values()) + 1
     while at < len(plain) <= _TEXT_CHARS_MAX:
@@ -148,7 +151,8 @@ def _read_parts(text: str, units: Mapping[tuple[str, ...], int], example: str) -
         if part is None or not 0 < factor < before:
             break
         total += _multiply(part[1].strip(), part[2], factor, text)
-        before, at = factor, part.end()
+        before = factor
+        at = part.end()
     if not plain:
         raise Unclear(f"the value is empty: give {example}")
     if at < len(plain):

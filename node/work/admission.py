@@ -22,7 +22,8 @@ def read_resources(settings: Config) -> Resources:
     """The resources that the section [agent] of config.toml states. Values that it leaves out are
     detected on this machine.
     """
-    agent, most = settings.agent, read_limits(settings).memory_bytes
+    agent = settings.agent
+    most = read_limits(settings).memory_bytes
     whole = agent.memory_bytes or _round_down(read_memory_bytes())
     is_named = agent.memory_bytes or settings.limits.memory_bytes
     return Resources(
@@ -60,7 +61,8 @@ class Admission:
         serves: Callable[[bytes, bytes], bool] = lambda capability, buyer: True,
         gpus: Sequence[str] = (),
     ) -> None:
-        self.resources, self._serves = resources or Resources(), serves
+        self.resources = resources or Resources()
+        self._serves = serves
         self._claims: list[_Claim] = []
         numbers = map(str, range(self.resources.gpus + len(gpus)))
         self._gpus = list(dict.fromkeys([*gpus, *numbers]))[: self.resources.gpus]

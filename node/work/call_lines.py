@@ -24,7 +24,8 @@ class _Line:
     """One persistent connection to a program. Methods raise trio.BrokenResourceError."""
 
     def __init__(self, stream: trio.SocketStream) -> None:
-        self.stream, self._unread = stream, bytearray()
+        self.stream = stream
+        self._unread = bytearray()
 
     async def upgrade(self, credentials: str) -> bool:
         """Switch from HTTP to the line protocol; False if the program does not support it."""
@@ -81,7 +82,8 @@ class CallLines:
     def __init__(self, url: str) -> None:
         self.url = url
         self._idle: list[_Line] = []
-        self._has_lines, self._is_closed = True, False
+        self._has_lines = True
+        self._is_closed = False
 
     async def call(self, data: bytes, bytes_max: int, emit: Emit) -> bytes | None:
         """The result, or None if the program takes only HTTP requests. Raises RunFailed."""
@@ -118,7 +120,9 @@ class CallLines:
     async def _open(self) -> _Line | None:
         if not self._has_lines:
             return None
-        url, line, is_open = urlsplit(self.url), None, False
+        url = urlsplit(self.url)
+        line = None
+        is_open = False
         try:
             line = _Line(await trio.open_tcp_stream(url.hostname or "", url.port or 80))
             self._has_lines = is_open = await line.upgrade(unquote(url.netloc.rpartition("@")[0]))

@@ -29,7 +29,9 @@ def find_difference(reference: bytes, other: bytes, tolerance: float) -> str | N
             other_files, other = file_list.decode_with_files(other)
             if files != other_files:
                 return "the results name different files"
-        return None if reference == other else _compare_bodies(reference, other, tolerance)
+        if reference == other:
+            return None
+        return _compare_bodies(reference, other, tolerance)
     except UnicodeDecodeError:
         return "the bytes differ, and are neither text nor numbers in a known format"
     except (file_list.InvalidFileList, values.InvalidValue) as error:
@@ -70,7 +72,8 @@ def _compare_texts(reference: str, other: str, tolerance: float) -> str | None:
         if not _BETWEEN_NUMBERS.fullmatch(text):
             if found := values.compare_numbers(row, other_row, tolerance):
                 return found
-            row, other_row = [], []
+            row = []
+            other_row = []
         if number and other_number and (is_float or is_other_float):
             row.append(float(number))
             other_row.append(float(other_number))

@@ -55,7 +55,8 @@ class RunContext:
         """
 
         async def fetch(file: NamedFile) -> Path:
-            left_s, timer.deadline = timer.deadline - trio.current_time(), math.inf
+            left_s = timer.deadline - trio.current_time()
+            timer.deadline = math.inf
             try:
                 return await self.fetch(file)
             finally:

@@ -165,7 +165,8 @@ class Executor:
                     await runner.start(specs, nursery)
                     started.append(runner)
                 nursery.start_soon(self.guests.run)
-                self._is_running, self._nursery = True, nursery
+                self._is_running = True
+                self._nursery = nursery
                 task_status.started()
                 await self.health.run()
         finally:
@@ -292,7 +293,9 @@ class Executor:
             return 0
         finally:
             os.close(descriptor)
-        return int(min(max(percent, 0.0), 100.0) * 10_000) if percent == percent else 0
+        if percent == percent:
+            return int(min(max(percent, 0.0), 100.0) * 10_000)
+        return 0
 
     async def execute(
         self,
@@ -376,15 +379,18 @@ class Executor:
                 outcome = Failed(Reason.REFUSED, f"no capability {id_.hex()[:64]} here")
             else:
                 is_lent = id_ in self._lent_slots
-                limits, visit = self.get_limits(id_), Visit(context, id_)
+                limits = self.get_limits(id_)
+                visit = Visit(context, id_)
                 run = Run(spec, limits, name, lease_ms, context, log, is_lent, visit)
                 outcome = await work(self._shop.find(spec), run)
             if isinstance(outcome, Failed):
-                log.failure, log.limit = outcome.detail, outcome.limit or ""
+                log.failure = outcome.detail
+                log.limit = outcome.limit or ""
             return outcome
 
     async def _call(self, runner: Runner, run: Run, data: bytes) -> Ran:
-        ran, wall_s = None, runner.get_wall_s(run)
+        ran = None
+        wall_s = runner.get_wall_s(run)
         with trio.move_on_after(wall_s) as run.timer:
             try:
                 ran = await runner.call(run, data)
@@ -403,7 +409,9 @@ class Executor:
     ) -> ItemsRun | Failed:
         async def run_one(data: bytes) -> Ran:
             refusal = _refuse(runner, run, data)
-            return await self._call(runner, run, data) if refusal is None else refusal
+            if refusal is None:
+                return await self._call(runner, run, data)
+            return refusal
 
         async def run_some(some: Sequence[bytes]) -> list[Ran]:
             ran: list[Ran] | None = []
@@ -426,7 +434,8 @@ class Executor:
         self, run: Run, work: Callable[[], Awaitable[Timed | Failed]]
     ) -> Timed | Failed:
         """Wait for a worker and for the resources that the task needs, then run and time `work`."""
-        capability_id, context = run.spec.id, run.context
+        capability_id = run.spec.id
+        context = run.context
         if absence := self.guests.find_refusal(context):
             return Failed(Reason.UNREACHABLE, absence, is_handed_back=True)
         if refusal := self.admission.find_refusal(capability_id, context):
@@ -471,7 +480,9 @@ def _refuse(runner: Runner, run: Run, data: bytes) -> Ran | None:
 
 
 def _make_outcome(ran: Ran) -> Outcome:
-    return Completed(ran) if isinstance(ran, bytes) else convert_failure(ran)
+    if isinstance(ran, bytes):
+        return Completed(ran)
+    return convert_failure(ran)
 
 
 def convert_failure(failed: RunFailed) -> Failed:

@@ -112,7 +112,8 @@ class Guests:
     """Watches the runs of one executor. `slots` are its workers; `owner` is the node's account."""
 
     def __init__(self, slots: trio.CapacityLimiter) -> None:
-        self._slots, self._workers = slots, int(slots.total_tokens)
+        self._slots = slots
+        self._workers = int(slots.total_tokens)
         self.owner = b""
         self.priority = NORMAL
         self.absence = ""
@@ -126,7 +127,8 @@ class Guests:
 
     def configure(self, settings: Config) -> None:
         """Runs that start from now on follow these settings."""
-        is_idle, whole = settings.sharing.priority == "idle", read_memory_bytes()
+        is_idle = settings.sharing.priority == "idle"
+        whole = read_memory_bytes()
         cpus = sorted(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else []
         is_narrowed = is_idle and 0 < settings.agent.cores < len(cpus)
         self.priority = Priority(is_idle, tuple(cpus[-settings.agent.cores :] * is_narrowed))

@@ -35,7 +35,8 @@ consecutive failures of any kind.
 
 Rejected inputs and exceeded limits do not count: a buyer can cause those at will.
 """
-PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 5.0, 900.0
+PAUSE_SECONDS_MIN = 5.0
+PAUSE_SECONDS_MAX = 900.0
 OFFER_SECONDS = 30.0
 """A capability's offer is withdrawn only after it has been unable to run for this long, because the
 committee picks checkers among the nodes that offer the capability.
@@ -137,7 +138,8 @@ class Health:
             await await_beat(LOOK_SECONDS)
 
     async def _look(self, id_: bytes) -> None:
-        spec, state = self._specs.get(id_), self._states.get(id_)
+        spec = self._specs.get(id_)
+        state = self._states.get(id_)
         if spec is None or state is None or trio.current_time() < state.until:
             return
         if spec.kind == "http":
@@ -171,7 +173,8 @@ class Health:
             call()
 
     def _tell(self, id_: bytes) -> None:
-        name, obstacle = self._specs[id_].name, self._states[id_].obstacle
+        name = self._specs[id_].name
+        obstacle = self._states[id_].obstacle
         if obstacle:
             logger.warning(
                 "capability %s cannot run, so it gets no work: %s",

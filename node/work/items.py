@@ -46,18 +46,23 @@ async def run_items(
 ) -> ItemsRun:
     """Run all items. Items whose outputs no longer fit into one blob are left out. Raises RunFailed
     if the capability or a file cannot be reached, since that is no item's fault."""
-    done, room = ItemsRun(), BLOB_BYTES_MAX - count_result_overhead(len(items))
-    at_once, alone, failures = FIRST_ITEMS, 0, 0
+    done = ItemsRun()
+    room = BLOB_BYTES_MAX - count_result_overhead(len(items))
+    at_once = FIRST_ITEMS
+    alone = 0
+    failures = 0
     while (start := len(done.results)) < len(items):
         if alone:
             ran = [await run_one(items[start])]
             alone = max(0, alone - 1) if isinstance(ran[0], bytes) or ran[0].rejection else 0
         else:
             ran = await run_some(items[start : start + at_once])
-            alone, at_once = 0 if ran else at_once, max(FIRST_ITEMS, GROWTH * len(ran))
+            alone = 0 if ran else at_once
+            at_once = max(FIRST_ITEMS, GROWTH * len(ran))
         for number, each in enumerate(ran, start):
             result = (OUTPUT, each) if isinstance(each, bytes) else _note(done, number, each, log)
-            room, failures = room - len(result[1]), failures + (result[0] == LEFT_OUT)
+            room = room - len(result[1])
+            failures = failures + (result[0] == LEFT_OUT)
             if room < 0 or failures > FAILURES_MAX:
                 done.results += [(LEFT_OUT, b"")] * (len(items) - number)
                 return done
@@ -75,4 +80,6 @@ def _note(done: ItemsRun, number: int, failed: RunFailed, log: RunLog) -> ItemRe
     done.failure = done.failure or failed
     detail = " ".join(failed.detail[:_DETAIL_CHARS_MAX].split())
     log.errors.write(f"\nitem {number}: {detail}\n".encode(errors="replace"))
-    return (REJECTED, failed.rejection.encode()) if failed.rejection else (LEFT_OUT, b"")
+    if failed.rejection:
+        return (REJECTED, failed.rejection.encode())
+    return (LEFT_OUT, b"")

@@ -14,7 +14,8 @@ from node.consensus.driver import read_clock_ms
 from protocols.economy.model import Duty
 from protocols.economy.state import EconomyState
 
-PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 0.5, 30.0
+PAUSE_SECONDS_MIN = 0.5
+PAUSE_SECONDS_MAX = 30.0
 REPORT_SECONDS = 1.0
 """The time reserved before the deadline for reporting a failure. A reported failure costs the
 seller less than a missed deadline.
@@ -34,7 +35,8 @@ async def repeat(
     `run` returns its result, and whether that is a transient failure. `tell` gets each attempt's
     start time and result. No attempt begins later than `patience_s` after the first failure.
     """
-    pause_s, last_s = PAUSE_SECONDS_MIN, inf
+    pause_s = PAUSE_SECONDS_MIN
+    last_s = inf
     while True:
         began_s = trio.current_time()
         result, is_passing = await run()

@@ -40,7 +40,9 @@ class RunLogs:
             return
         log = self._running[name] = self._running.get(name) or self._ended.pop(name, RunLog())
         log.running += 1
-        log.failure, log.limit, log.progress_ppm = "", "", 0
+        log.failure = ""
+        log.limit = ""
+        log.progress_ppm = 0
         try:
             yield log
         finally:

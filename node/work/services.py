@@ -51,7 +51,9 @@ class _Follower:
     """Copies the standard error and the progress of a hosted program's run into a log."""
 
     def __init__(self, client: httpx.AsyncClient, url: str, name: bytes, log: RunLog) -> None:
-        self._client, self._name, self._log = client, name, log
+        self._client = client
+        self._name = name
+        self._log = log
         self._url = httpx.URL(url).copy_with(path=LOG_PATH)
         self.offset = 0
 
@@ -89,7 +91,8 @@ async def call_hosted(
     items: int = 0,
 ) -> bytes:
     """`call_service` for a hosted program, whose standard error is copied into the run's log."""
-    url, name = str(run.spec.target), run.name or b""
+    url = str(run.spec.target)
+    name = run.name or b""
     follower = _Follower(client, url, name, run.log)
     outcome: bytes | Exception
     async with trio.open_nursery() as nursery:
@@ -116,7 +119,8 @@ async def call_hosted_several(
     Returns [] if the call failed as a whole.
     """
     bytes_max = run.limits.output_bytes_max
-    told, size_max = httpx.Headers(), ITEMS_BYTES + bytes_max + _REPLY_BYTES * (len(items) + 1)
+    told = httpx.Headers()
+    size_max = ITEMS_BYTES + bytes_max + _REPLY_BYTES * (len(items) + 1)
     try:
         call = (client, run, encode_items(items), size_max, told, len(items))
         replies = decode_items(await call_hosted(*call), _read_number(told, ITEMS_HEADER))
@@ -128,7 +132,9 @@ async def call_hosted_several(
 def read_reply(reply: bytes, bytes_max: int) -> bytes | RunFailed:
     """Decode a hosted program's reply to one input: its output or failure. Raises ValueError."""
     if reply[:1] == b"o":
-        return reply[1:] if len(reply) <= bytes_max + 1 else fail_in_output(None, bytes_max)
+        if len(reply) <= bytes_max + 1:
+            return reply[1:]
+        return fail_in_output(None, bytes_max)
     reason, detail, is_passing, code, limit = msgspec.json.decode(reply[1:], type=_Failure)
     rejection = make_code(code) if code else None
     return RunFailed(reason, detail, is_passing, rejection, limit if limit in _LIMITS else None)
@@ -204,14 +210,17 @@ def _read_refusal(response: httpx.Response, body: str) -> RunFailed:
     """Convert an error response to RunFailed. A hosted program states the kind of failure in
     headers (see `econode.selling.serving`). For any other service the HTTP status decides.
     """
-    headers, status = response.headers, response.status_code
-    answered, is_passing = f"the service answered {status}", status in _PASSING_STATUSES
+    headers = response.headers
+    status = response.status_code
+    answered = f"the service answered {status}"
+    is_passing = status in _PASSING_STATUSES
     if FAILURE_HEADER not in headers:
         rejection = f"http {status}" if status in REJECTING_STATUSES else None
         return RunFailed(
             "refused", f"{answered}: {body}" if body else answered, is_passing, rejection
         )
-    code, limit = headers.get(REJECTION_HEADER), headers.get(LIMIT_HEADER)
+    code = headers.get(REJECTION_HEADER)
+    limit = headers.get(LIMIT_HEADER)
     return RunFailed(
         headers[FAILURE_HEADER],
         body or answered,

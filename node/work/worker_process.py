@@ -65,7 +65,8 @@ class WorkerProcess:
         self._stderr = cast("trio.lowlevel.FdStream", process.stderr)
         self._unread = bytearray()
         self._control = control
-        self.folder, self.pid = folder, process.pid
+        self.folder = folder
+        self.pid = process.pid
 
     @classmethod
     async def start(
@@ -192,7 +193,8 @@ class WorkerProcess:
 
         Raises OutputFlood once more than `output_bytes_max` bytes came; then close the worker.
         """
-        output, complaint = bytearray(), bytearray()
+        output = bytearray()
+        complaint = bytearray()
         flood = False
 
         async def feed() -> None:

@@ -62,7 +62,8 @@ class Calls:
         return len(self._open)
 
     def start(self, deployment: Deployment, call: ActorCall, ms: int, answered: Answered) -> None:
-        ends_ms, name = self._setting.now_ms + ms, (call.group, call.id, call.number)
+        ends_ms = self._setting.now_ms + ms
+        name = (call.group, call.id, call.number)
         if known := self._open.get(name):
             known.answered.append(answered)
             known.ends_ms = max(known.ends_ms, ends_ms)
@@ -108,7 +109,8 @@ class Calls:
             self._try(each)
 
     def _try(self, each: _Open) -> None:
-        now_ms, group = self._setting.now_ms, each.call.group
+        now_ms = self._setting.now_ms
+        group = each.call.group
         _, host = self._holders.get(group, (0, b""))
         if host not in each.deployment.all_hosts or self._is_shunned(host):
             hosts = [x for x in each.deployment.rank_hosts(group) if not self._is_shunned(x)]

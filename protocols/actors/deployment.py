@@ -109,7 +109,9 @@ class Deployment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
     def find_group(self, key: str) -> int:
         """The number of the group that the actor with this key belongs to."""
-        return int.from_bytes(_recall_id("key", key)) % self.groups if self.groups > 1 else 0
+        if self.groups > 1:
+            return int.from_bytes(_recall_id("key", key)) % self.groups
+        return 0
 
     def rank_hosts(self, group: bytes) -> list[bytes]:
         """The hosts in the order in which they offer to run the group, and callers try them."""

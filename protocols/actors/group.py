@@ -53,7 +53,9 @@ class Group:
     def __init__(
         self, setting: Setting, calls: Calls, id_: bytes, deployment: Deployment, standing: Standing
     ) -> None:
-        self._setting, self._calls, self.id = setting, calls, id_
+        self._setting = setting
+        self._calls = calls
+        self.id = id_
         self.replica = Replica(setting, id_, standing)
         self.holder: Holder | None = None
         self.mailroom: Mailroom | None = None
@@ -68,24 +70,29 @@ class Group:
         """While this host waits for a new fence: the fence that it had promised when it asked."""
         self._ask_ms = self._fruitless = 0
         self._heir: bytes | None = None
-        self._heir_ms, self._is_heir_told = 0, False
+        self._heir_ms = 0
+        self._is_heir_told = False
         self.follow(deployment)
         if not standing.promised:
             self._want_fence()
 
     @property
     def load(self) -> int:
-        return 0 if self.mailroom is None else 1 + self.per_minute // MESSAGES_PER_LOAD
+        if self.mailroom is None:
+            return 0
+        return 1 + self.per_minute // MESSAGES_PER_LOAD
 
     def follow(self, deployment: Deployment) -> None:
-        self.deployment, self.replica.hosts_version = deployment, deployment.hosts_version
+        self.deployment = deployment
+        self.replica.hosts_version = deployment.hosts_version
         rank = deployment.rank_hosts(self.id).index(self._setting.me)
         self._patience_ms = PATIENCE_MS + rank * RANK_MS
         if self.holder is not None:
             self.holder.deployment = deployment
 
     def handle(self, peer: bytes, part: AnyPart) -> None:
-        replica, holder = self.replica, self.holder
+        replica = self.replica
+        holder = self.holder
         if isinstance(part, ActorCall):
             self._on_call(peer, part)
             return
@@ -118,7 +125,8 @@ class Group:
             self.resign()
 
     def on_timer(self) -> None:
-        now_ms, replica = self._setting.now_ms, self.replica
+        now_ms = self._setting.now_ms
+        replica = self.replica
         if self.holder is not None:
             self.holder.on_timer()
             if self.holder.has_ended:
@@ -126,7 +134,8 @@ class Group:
         elif self._wanted_above is not None or not replica.misses_holder():
             self._missing = None
         elif now_ms >= max(self._ask_ms, replica.heard_ms + self._patience_ms):
-            self._missing, self._ask_ms = self._missing or {}, now_ms + ASK_MS
+            self._missing = self._missing or {}
+            self._ask_ms = now_ms + ASK_MS
             claim = GroupClaim(self.id, 0)
             self._setting.step.sends += [(host, claim) for host in self.deployment.all_hosts]
         if self.mailroom is not None:
@@ -134,7 +143,8 @@ class Group:
         if now_ms - self._counted_ms >= RATE_MS:
             handled = 0 if self.mailroom is None else self.mailroom.handled
             self.per_minute = (handled - self._counted) * 60_000 // (now_ms - self._counted_ms)
-            self._counted, self._counted_ms = handled, now_ms
+            self._counted = handled
+            self._counted_ms = now_ms
             self._setting.store.forget(self.id, replica.standing.head.age_ms)
 
     def go_on(self) -> None:
@@ -145,7 +155,8 @@ class Group:
         if holder is None or self._is_settled(holder):
             return
         if self.mailroom is None and holder.is_serving:
-            self.mailroom, self._fruitless = Mailroom(self._setting, holder, self._calls), 0
+            self.mailroom = Mailroom(self._setting, holder, self._calls)
+            self._fruitless = 0
         if self.mailroom is not None:
             self._go_on_handing(holder, self.mailroom)
         holder.go_on()
@@ -183,7 +194,8 @@ class Group:
         """Use the fence that this group asked for: to take the group over, or, if this host is new
         to the group, to join it as a replica.
         """
-        wanted_above, self._wanted_above = self._wanted_above, None
+        wanted_above = self._wanted_above
+        self._wanted_above = None
         promised = self.replica.standing.promised
         if not promised:
             self.replica.begin(fence)
@@ -200,7 +212,8 @@ class Group:
         if self.holder is not None:
             self.holder.has_ended = True
         self.holder = self.mailroom = self._heir = None
-        self.is_pinned, self._counted = False, 0
+        self.is_pinned = False
+        self._counted = 0
         for peer, call in asked:
             self._turn_away(peer, call, "elsewhere")
 
@@ -212,7 +225,8 @@ class Group:
 
     def hand_over(self, heir: bytes) -> None:
         if self._heir is None:
-            self._heir, self._is_heir_told = heir, False
+            self._heir = heir
+            self._is_heir_told = False
             self._heir_ms = self._setting.now_ms + HAND_OVER_MS
 
     def leave(self) -> bool:
@@ -231,7 +245,8 @@ class Group:
         elif is_late or not (mailroom.running or holder.undecided):
             holder.remind(self._heir)
             setting.step.sends.append((self._heir, GroupHandOver(self.id, holder.fence)))
-            self._is_heir_told, self._heir_ms = True, setting.now_ms + HAND_OVER_MS
+            self._is_heir_told = True
+            self._heir_ms = setting.now_ms + HAND_OVER_MS
         mailroom.is_paused = self._heir is not None
 
     # --- calls --------------------------------------------------------------------------------
@@ -304,7 +319,9 @@ def _refuse(deployment: Deployment, call: ActorCall, caller: bytes, is_ours: boo
         return b"" if is_owner else b"only its owner may do that"
     if call.verb in ("read", "status"):
         may_read = call.sender is None and (is_ours or caller in deployment.readers)
-        return b"" if may_read else b"its owner has not named this account as a reader"
+        if may_read:
+            return b""
+        return b"its owner has not named this account as a reader"
     if call.group != deployment.name_group(deployment.find_group(call.key)):
         return b"that actor belongs to another group"
     if call.verb == "call" and call.number:

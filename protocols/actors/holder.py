@@ -69,8 +69,11 @@ class Holder:
     def __init__(
         self, setting: Setting, replica: Replica, deployment: Deployment, fence: int
     ) -> None:
-        self._setting, self._replica = setting, replica
-        self.group, self.deployment, self.fence = replica.group, deployment, fence
+        self._setting = setting
+        self._replica = replica
+        self.group = replica.group
+        self.deployment = deployment
+        self.fence = fence
         self.is_serving = self.has_ended = False
         self._promises: dict[bytes, GroupPromise] | None = {}
         """The promises so far; None once enough are collected."""
@@ -156,7 +159,8 @@ class Holder:
             self._decide(self._proposed)
 
     def on_timer(self) -> None:
-        now_ms, is_waiting = self._setting.now_ms, self._promises is not None or self._proposed
+        now_ms = self._setting.now_ms
+        is_waiting = self._promises is not None or self._proposed
         if is_waiting and now_ms - self._began_ms > STUCK_MS:
             self.has_ended = True
         elif now_ms >= self._beat_ms:
@@ -207,7 +211,8 @@ class Holder:
         """Whether the group may switch to the deployment's newer list of hosts. Every joining host
         must have a current copy, and a majority of the new list must be present.
         """
-        wanted, head = self.deployment, self.head
+        wanted = self.deployment
+        head = self.head
         if not self.is_serving or wanted.hosts_version <= head.hosts_version:
             return False
         present = self.list_present()
@@ -226,7 +231,8 @@ class Holder:
     def _propose(self, entry: GroupEntry, is_new: bool) -> None:
         setting = self._setting
         self._proposed = GroupPropose(self.group, entry, is_new)
-        self._began_ms, self._beat_ms = setting.now_ms, setting.now_ms + BEAT_MS
+        self._began_ms = setting.now_ms
+        self._beat_ms = setting.now_ms + BEAT_MS
         setting.step.sends += [(host, self._proposed) for host in self.deployment.all_hosts]
 
     def _has(self, host: bytes, entry: GroupEntry) -> bool:
@@ -243,5 +249,6 @@ class Holder:
         if hosts and hosts != self.head.hosts and not proposed.is_new:
             # The recovered entry changed the hosts. Another holder may have continued with the new
             # hosts, which have promised this holder nothing yet, so collect promises again.
-            self._promises, self._beat_ms = {}, 0
+            self._promises = {}
+            self._beat_ms = 0
             self.on_timer()

@@ -32,7 +32,8 @@ class Host:
         """Host exactly those `deployments` that name this node. A stored copy is deleted only once
         its owner's deployment shows that it is no longer needed.
         """
-        setting, wanted = self.setting, dict[bytes, Deployment]()
+        setting = self.setting
+        wanted = dict[bytes, Deployment]()
         for each in deployments:
             if each.is_active and setting.me in each.all_hosts:
                 wanted |= {each.name_group(number): each for number in range(each.groups)}
@@ -98,11 +99,13 @@ class Host:
 
     def take_step(self) -> ActorStep:
         """The actions to perform now. Messages to this node itself are already handled."""
-        setting, others = self.setting, []
+        setting = self.setting
+        others = []
         while True:
             for group in self.groups.values():
                 group.go_on()
-            sends, setting.step.sends = setting.step.sends, []
+            sends = setting.step.sends
+            setting.step.sends = []
             if not sends:
                 break
             for peer, part in sends:
@@ -110,6 +113,7 @@ class Host:
                     self.handle(peer, part)
                 else:
                     others.append((peer, part))
-        step, setting.step = setting.step, ActorStep()
+        step = setting.step
+        setting.step = ActorStep()
         step.sends = others
         return step

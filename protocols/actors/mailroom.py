@@ -91,7 +91,9 @@ class Mailroom:
     """Runs a group's actors on its holder. Methods raise InvalidSchema for a damaged record."""
 
     def __init__(self, setting: Setting, holder: Holder, calls: Calls) -> None:
-        self._setting, self._holder, self._calls = setting, holder, calls
+        self._setting = setting
+        self._holder = holder
+        self._calls = calls
         self._awake: dict[str, _Awake] = {}
         self._asked: dict[bytes, _Asked] = {}
         self._asked_bytes = 0
@@ -188,7 +190,8 @@ class Mailroom:
 
     def _run_next(self, actor: _Awake) -> None:
         """Run the next message: calls and mail in order of arrival, alternating with due timers."""
-        record, holder = actor.record, self._holder
+        record = actor.record
+        holder = self._holder
         due_ms, method = min(((t.due_ms, m) for m, t in record.timers.items()), default=(0, ""))
         is_others_turn = actor.source == "timer" and (actor.waiting or record.mailbox)
         if method and due_ms <= self._setting.date_ms and not is_others_turn:
@@ -219,7 +222,8 @@ class Mailroom:
         else:
             effect = self._advance(actor, run, effect)
         self._save(actor)
-        printed, value = effect.printed, effect.value[:VALUE_BYTES_MAX]
+        printed = effect.printed
+        value = effect.value[:VALUE_BYTES_MAX]
         if effect.outcome != "done":
             printed += f"{run.message.method} failed: {value.decode(errors='replace')}"
         self._log(actor, printed)
@@ -234,7 +238,8 @@ class Mailroom:
         """Apply a finished run to the actor's record. Returns the run's effect, or a failure if the
         effect exceeds a size limit.
         """
-        record, date_ms = actor.record, self._setting.date_ms
+        record = actor.record
+        date_ms = self._setting.date_ms
         if actor.source == "mail":
             record = replace(record, mailbox=record.mailbox[1:])
             actor.mail_read += 1
@@ -292,7 +297,8 @@ class Mailroom:
             subscribers = tuple(each for each in record.subscribers if each.actor != to)
             actor.record = replace(record, outbox=outbox, subscribers=subscribers)
             self._strike(actor, letter)
-            count, name = len(record.outbox) - len(outbox), f"{to.name}/{to.key}".rstrip("/")
+            count = len(record.outbox) - len(outbox)
+            name = f"{to.name}/{to.key}".rstrip("/")
             self._log(actor, f"gave up {count} of its messages, for {name}: {reason}")
 
     def _strike(self, actor: _Awake, letter: Letter) -> None:
@@ -306,7 +312,8 @@ class Mailroom:
 
     def _wake(self, key: str) -> _Awake:
         if key not in self._awake:
-            deployment, record = self._holder.deployment, self._load(key)
+            deployment = self._holder.deployment
+            record = self._load(key)
             address = ActorAddress(deployment.owner, deployment.name, key)
             self._awake[key] = _Awake(address, record, record.sent)
         return self._awake[key]
@@ -327,7 +334,8 @@ class Mailroom:
 
     def _on_decided(self, actor: _Awake, sent: int) -> None:
         is_news = sent > actor.sendable
-        actor.undecided, actor.sendable = actor.undecided - 1, sent
+        actor.undecided = actor.undecided - 1
+        actor.sendable = sent
         if is_news or not actor.undecided:
             self._attend(actor)
 

@@ -218,7 +218,8 @@ def pack(parts: Iterable[AnyPart]) -> Iterator[AboutActors]:
         size = _measure(part)
         if taken and (total + size > FULL_BYTES or len(taken) == PARTS_MAX):
             yield AboutActors(tuple(taken))
-            taken, total = [], 0
+            taken = []
+            total = 0
         taken.append(part)
         total += size
     if taken:

@@ -48,7 +48,9 @@ class Replica:
     """The acceptor of one group. Without stored state it takes no part until `begin`."""
 
     def __init__(self, setting: Setting, group: bytes, standing: Standing) -> None:
-        self._setting, self.group, self.standing = setting, group, standing
+        self._setting = setting
+        self.group = group
+        self.standing = standing
         self.holder: bytes | None = None
         self.hosts_version = 0
         """The version of the deployment's list of hosts, as this host knows it."""
@@ -92,7 +94,8 @@ class Replica:
     def apply(self, entry: GroupEntry) -> None:
         """Apply the next entry, which is decided."""
         self._setting.store.put(self.group, entry.rows)
-        self.standing.head, self.standing.accepted = entry.head, None
+        self.standing.head = entry.head
+        self.standing.accepted = None
         self._copying = None
         self._save()
 
@@ -138,11 +141,13 @@ class Replica:
 
     def on_fetch(self, peer: bytes, fetch: GroupFetch) -> bool:
         """Send a page of rows, and return whether it brings the peer up to date."""
-        store, head = self._setting.store, self.standing.head
+        store = self._setting.store
+        head = self.standing.head
         if any(store.scan(self.group, head.index)):
             return False  # this host is still copying, so its own rows are incomplete
         rows: list[GroupRow] = []
-        size, until = 0, head.index
+        size = 0
+        until = head.index
         for index, same in groupby(store.scan(self.group, fetch.after), lambda row: row.index):
             written = list(same)
             size += sum(row.size for row in written)

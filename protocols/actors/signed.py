@@ -8,7 +8,8 @@ from identity import cbor, keys, schema
 from identity.errors import InvalidBytes, InvalidKey
 from protocols.actors.deployment import Deployment
 
-_DEPLOYMENT, _CONSENT = "econode/actors/deployment", "econode/actors/consent"
+_DEPLOYMENT = "econode/actors/deployment"
+_CONSENT = "econode/actors/consent"
 
 
 def sign_deployment(network: bytes, key: keys.PrivateKey, deployment: Deployment) -> bytes:
@@ -25,7 +26,9 @@ def open_deployment(network: bytes, owner: bytes, name: str, value: bytes) -> De
     except (InvalidBytes, InvalidKey):
         return None
     is_distinct = len(set(found.all_hosts)) == len(found.all_hosts)
-    return found if is_distinct and (found.owner, found.name) == (owner, name) else None
+    if is_distinct and (found.owner, found.name) == (owner, name):
+        return found
+    return None
 
 
 def sign_consent(network: bytes, key: keys.PrivateKey, owner: bytes) -> bytes:
@@ -45,6 +48,7 @@ def _sign(kind: str, network: bytes, key: keys.PrivateKey, body: bytes) -> bytes
 
 
 def _open(kind: str, network: bytes, signer: bytes, value: bytes) -> bytes:
-    body, signature = value[: -keys.SIGNATURE_BYTES], value[-keys.SIGNATURE_BYTES :]
+    body = value[: -keys.SIGNATURE_BYTES]
+    signature = value[-keys.SIGNATURE_BYTES :]
     keys.verify(signer, cbor.encode([kind, network, body]), signature)
     return body

@@ -57,7 +57,8 @@ def _read_votes(state: EconomyState, task: Task, agree: Callable[[bytes], bytes]
     """Decrypt the committed votes. A vote that the buyer cannot decrypt is left out here, but still
     counts once its seller reveals it.
     """
-    terms, votes = task.terms.votes, []
+    terms = task.terms.votes
+    votes = []
     assert terms
     for party, said in task.answers.items():
         salt = derive_salt(agree(party), task.id, task.round)

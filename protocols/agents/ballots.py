@@ -18,7 +18,8 @@ from protocols.economy.polls.model import Poll, is_valid
 
 NAMESPACE = "econode-ballots"
 """The namespace in which a voter publishes its ballots, each under its poll's id in hex."""
-TURNS, TURN_MS_MIN = 40, 3_000
+TURNS = 40
+TURN_MS_MIN = 3_000
 TURNS_MISSED = 10
 """A voter submits its ballot itself if no member has done so within this many turns."""
 CLOSING_MS, OWN_MS = 60_000, 20_000

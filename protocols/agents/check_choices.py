@@ -45,7 +45,8 @@ def list_choices(
     books: Books, capability: bytes, requester: bytes, terms: TaskTerms, budget: int, count: int
 ) -> tuple[Choice, Choice]:
     """The choices "check all" and "spot checks", for `count` tasks with one input each."""
-    rules, needed = books.parameters, books.agreeing_min
+    rules = books.parameters
+    needed = books.agreeing_min
     fees = count * compute_check_fee(rules, terms, budget)
     if read_checking(terms).admits_any_pair:
         return _list_within_tolerance(books, capability, requester, terms, fees)
@@ -55,7 +56,8 @@ def list_choices(
     every = Choice("all", promise, needed * fees, needed * PPM, STAGES, obstacle)
     eligible = books.select_able(books.list_eligible(capability, requester), capability, terms)
     if checks == "spot_by_workers":
-        needed, obstacle = min(WORKERS_DRAWN, len(eligible) - 1), ""
+        needed = min(WORKERS_DRAWN, len(eligible) - 1)
+        obstacle = ""
         promise = (
             f"too few members offer the work, so workers each run one input in {ONE_IN} again; "
             "nobody is fined, and this node settles a dispute"

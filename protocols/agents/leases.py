@@ -23,7 +23,9 @@ that has crashed blocks a task for the whole lease.
 
 def choose_duration_ms(semantics: int) -> int:
     """The time until the deadline of a task whose buyer named none."""
-    return DURATION_MS if get_rules(semantics).open_leases else FORMER_DURATION_MS
+    if get_rules(semantics).open_leases:
+        return DURATION_MS
+    return FORMER_DURATION_MS
 
 
 def choose_terms(

@@ -81,7 +81,8 @@ def add_reserves(
 
     The tasks share the account's `spare` credits, within the spending `limit` of a job or a token.
     """
-    least, count = sum(compute_most(state, x.terms, x.budget) for x in specs), len(specs)
+    least = sum(compute_most(state, x.terms, x.budget) for x in specs)
+    count = len(specs)
     share = min(
         (spare - least) // (count + LATER_TASKS), (limit - least) // (count + LATER_IN_LIMIT)
     )
@@ -100,7 +101,8 @@ def _add_reserve(state: EconomyState, buyer: bytes, spec: TaskSpec, share: int) 
         for rate in (meter.rate_max, meter.check_rate_max)
     )
     fee = spec.terms.check_fee or 0
-    price_more, fee_more = max(0, price_max - spec.budget), max(0, fee_max - fee)
+    price_more = max(0, price_max - spec.budget)
+    fee_more = max(0, fee_max - fee)
 
     def extend(price: int, check_fee: int) -> TaskTerms:
         limits = replace(meter, price_max=spec.budget + price, fee_max=fee + check_fee)
@@ -108,5 +110,6 @@ def _add_reserve(state: EconomyState, buyer: bytes, spec: TaskSpec, share: int) 
 
     least = compute_most(state, spec.terms, spec.budget)
     while (more := compute_most(state, extend(price_more, fee_more), spec.budget) - least) > share:
-        price_more, fee_more = price_more * share // more, fee_more * share // more
+        price_more = price_more * share // more
+        fee_more = fee_more * share // more
     return replace(spec, terms=extend(price_more, fee_more))

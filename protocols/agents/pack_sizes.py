@@ -97,8 +97,10 @@ def choose_pack_size(
     """Size the job's next task. `earlier` are its earlier tasks, at least one. `left` inputs are
     still to be submitted, if that is known. The job may reserve `credits`.
     """
-    books, last = state.books, earlier[-1]
-    opened, terms = last.opened, last.opened.terms
+    books = state.books
+    last = earlier[-1]
+    opened = last.opened
+    terms = last.opened.terms
     if not state.committee.rules.packs:
         return PackSize(1, 0, f"packs need version {SINCE.packs} of the rules")
     if not is_packable(terms) or terms.lease_ms or terms.grace_ms:
@@ -115,14 +117,17 @@ def choose_pack_size(
         key: min(books.agents[key].slots.get(opened.capability, 1), books.count_awards_max(key))
         for key in able
     }
-    slots, timed = sum(held.values()), [each for each in earlier if each.run_us]
+    slots = sum(held.values())
+    timed = [each for each in earlier if each.run_us]
     if not timed:
         return PackSize(1, slots, "no run time is known yet", is_measuring=True)
     needed = replace(terms, meter=UNSET)  # a reserve for long runs takes only spare credits
     escrow = compute_escrow(state.parameters, state.committee.n, opened.budget, needed)
-    fewest, covered = 1, slots
+    fewest = 1
+    covered = slots
     if terms.checks == "spot":
-        rules, budget = state.parameters, -(-opened.budget // last.items)
+        rules = state.parameters
+        budget = -(-opened.budget // last.items)
         bonds = {key: books.get_standing_bond(key) for key in able}
         fewest = count_items_min(rules, budget, min(bonds.values()) // SPOT_PACKS_HELD)
         at_risk = max(1, compute_bond_at_risk(rules, budget * LONG_ITEMS, LONG_ITEMS))
@@ -180,7 +185,9 @@ def choose_run_us(earlier: Sequence[Measured]) -> int:
     for each in packs or timed:
         by_executor.setdefault(each.executor, []).append(each)
     run_us = max(1, median_low(map(_estimate_us, by_executor.values()))) if timed else 0
-    return run_us if len(timed) >= SURE_TASKS else min(run_us, UNSURE_RUN_US)
+    if len(timed) >= SURE_TASKS:
+        return run_us
+    return min(run_us, UNSURE_RUN_US)
 
 
 def _estimate_us(timed: Sequence[Measured]) -> int:

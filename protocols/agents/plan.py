@@ -254,7 +254,9 @@ class Planner:
         seen = replace(duty, budget=self._stretch(duty, duty.budget)) if duty.run_us else duty
         price = get_price(strategy.decide(view_duty(seen, cost), rng))
         most = U63_MAX if seen is duty else duty.budget
-        return None if price is None else min(price * count_lots(duty, cost), most)
+        if price is None:
+            return None
+        return min(price * count_lots(duty, cost), most)
 
     def _stretch(self, duty: Duty, amount: int) -> int:
         """The highest asking price at which the agent still accepts a payment of `amount`.
@@ -263,7 +265,9 @@ class Planner:
         risen since the task was opened.
         """
         cost = self.costs.get(duty.capability)
-        return -(-amount * 4 // 3) if duty.run_us and cost and cost.second_price else amount
+        if duty.run_us and cost and cost.second_price:
+            return -(-amount * 4 // 3)
+        return amount
 
     def is_check_paid(self, duty: Duty) -> bool:
         """Whether the task's check fee covers this agent's price for a run. The agent does not
@@ -281,7 +285,8 @@ class Planner:
         """Whether the agent serves the task's buyer and meets its hardware needs. The committee may
         have gone by an outdated offer, and before version 5 of the rules it checks neither.
         """
-        named, needs = self.buyers.get(duty.capability), state.books.tasks[duty.task].terms.needs
+        named = self.buyers.get(duty.capability)
+        needs = state.books.tasks[duty.task].terms.needs
         is_met = not needs or self.resources is None or self.resources.meets(needs)
         is_served = named is None or duty.requester in named
         return is_met and is_served and not self.is_blocked(duty.requester)
@@ -292,11 +297,15 @@ class Planner:
             return "withdrawn"  # the agent's results were found wrong, and more would be fined
         if not self.is_willing(state, duty):
             return "refused"
-        return "underpaid" if duty.is_check and not self.is_check_paid(duty) else None
+        if duty.is_check and not self.is_check_paid(duty):
+            return "underpaid"
+        return None
 
     def _refuse(self, state: EconomyState, duty: Duty) -> WorkCommitment | None:
         reason = self.find_refusal(state, duty) if duty.kind in ("work", "sample") else None
-        return None if reason is None else WorkCommitment(duty.task, duty.round, None, reason)
+        if reason is None:
+            return None
+        return WorkCommitment(duty.task, duty.round, None, reason)
 
     def _seal_bids(
         self, state: EconomyState, duties: list[Duty], said: set[Said], findings: Findings
@@ -379,12 +388,16 @@ class Planner:
         """Reveal an outcome that needs no delivery to members: a rejection, or a rerun result."""
         outcome = outcomes.get(duty.task)
         is_shown = duty.kind == "deliver" and isinstance(outcome, Rejection)
-        return self._open(duty, outcome) if is_shown or duty.kind == "reveal_work" else None
+        if is_shown or duty.kind == "reveal_work":
+            return self._open(duty, outcome)
+        return None
 
     def _deliver(self, duty: Duty, outcomes: Outcomes, findings: Findings) -> WorkOpening | None:
         outcome = outcomes.get(duty.task)
         is_held = duty.kind == "deliver" and duty.task in findings.receipts
-        return self._open(duty, outcome) if is_held and isinstance(outcome, Output) else None
+        if is_held and isinstance(outcome, Output):
+            return self._open(duty, outcome)
+        return None
 
     def find_sealed(self, duty: Duty, blobs: Iterable[tuple[bytes, int]]) -> Output | None:
         """Find the result that the agent committed to among `blobs`, given as (digest, size)."""
@@ -412,7 +425,9 @@ class Planner:
         """The numbers of the items that a duty of a spot check asks this agent to run."""
         task = state.books.tasks[duty.task]
         if duty.kind == "accept":
-            return [] if task.checking.compares_values else list(list_disputes(task))
+            if task.checking.compares_values:
+                return []
+            return list(list_disputes(task))
         return task.checking.list_run(task, self.derive_spot_salt(task))
 
     def derive_spot_salt(self, task: Task) -> bytes:
@@ -427,9 +442,12 @@ class Planner:
         task = state.books.tasks[duty.task]
         found = findings.samples.get(spot.name_run(task))
         if isinstance(found, spot.Sample):
-            seal, run_us = self._compute_sample_seal(task, found), task.is_metered and found.run_us
+            seal = self._compute_sample_seal(task, found)
+            run_us = task.is_metered and found.run_us
             return WorkCommitment(task.id, task.round, seal, None, run_us or UNSET)
-        return None if found is None else WorkCommitment(task.id, task.round, None, found.reason)
+        if found is None:
+            return None
+        return WorkCommitment(task.id, task.round, None, found.reason)
 
     def _compute_sample_seal(self, task: Task, sample: spot.Sample) -> bytes:
         where = (self.committee.network, self.committee.id, task.id, task.round, self.me)
@@ -483,7 +501,9 @@ class Planner:
 
     def _plan_votes(self, duties: list[Duty], findings: Findings) -> list[AnyBody]:
         """Commit to or reveal answers to voted tasks, or decline so that another voter is drawn."""
-        failures, sealed, opened = [], [], []
+        failures = []
+        sealed = []
+        opened = []
         for duty in duties:
             place = (duty.task, duty.round)
             if duty.kind == "open_answer":
@@ -520,7 +540,8 @@ class Planner:
 
     def _compute_work_seal(self, duty: Duty, output: Output | Rejection) -> bytes:
         salt = self.derive_salt(duty.task, duty.round, "work")
-        committee, digest = self.committee, output.digest
+        committee = self.committee
+        digest = output.digest
         if isinstance(output, Output) and output.pack:
             digest = compute_pack_digest(digest, output.pack)
         return compute_work_commitment(
@@ -589,7 +610,8 @@ def plan_offer(
     it cannot offer. An agent that the committee has paused must offer again.
     """
     capabilities = drop_struck(state.books, me, select_offerable(state, capabilities))
-    agent, offer = state.get_agent(me), make_offer(state, capabilities, quotes, resources, buyers)
+    agent = state.get_agent(me)
+    offer = make_offer(state, capabilities, quotes, resources, buyers)
     if agent is not None:
         current = agent.capabilities == capabilities and not agent.paused
         current = current and is_quoted(state, me, offer)
@@ -624,7 +646,8 @@ def make_offer(
 
 def is_quoted(state: EconomyState, me: bytes, offer: Offer) -> bool:
     """Whether the committee has exactly this offer's quotes, buyers and resources for `me`."""
-    agent, ids = state.books.agents.get(me), {each.id for each in offer.capabilities}
+    agent = state.books.agents.get(me)
+    ids = {each.id for each in offer.capabilities}
     held = (quote for quote in (agent.quotes if agent else ()) if quote.capability in ids)
     served = (each for each in (agent.buyers if agent else ()) if each.capability in ids)
     is_stated = not ids or (agent and agent.resources) == (offer.resources or None)

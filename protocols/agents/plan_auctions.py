@@ -219,7 +219,9 @@ class Trader:
         now_ms: int,
         plan: Plan,
     ) -> Act | None:
-        bundles, terms, auction = decision.bundles, seen.terms, seen.auction
+        bundles = decision.bundles
+        terms = seen.terms
+        auction = seen.auction
         if not bundles:
             return None
         price = bundles[0].price
@@ -246,13 +248,16 @@ class Trader:
         """The earliest time at which a dutch auction's price is `limit` or better for this account;
         None if that does not happen before the deadline.
         """
-        first, last = now_ms, max(now_ms, seen.stage_deadline_ms - 1)
+        first = now_ms
+        last = max(now_ms, seen.stage_deadline_ms - 1)
 
         def is_right(time_ms: int) -> bool:
             price = state.quote(seen.auction, self.me, time_ms)
             if price is None:
                 return False
-            return price <= limit if seen.terms.direction == "forward" else price >= limit
+            if seen.terms.direction == "forward":
+                return price <= limit
+            return price >= limit
 
         if not is_right(last):
             return None

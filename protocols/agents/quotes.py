@@ -79,7 +79,8 @@ class Supply:
         """A copy in which each seller has one flat price: its price for a whole task with these
         terms and inputs of this size.
         """
-        run_us, items = terms.run_us or 0, terms.items or 1
+        run_us = terms.run_us or 0
+        items = terms.items or 1
 
         def fix(seller: Seller) -> Seller:
             if (cost := seller.cost) and run_us and cost.second_price:
@@ -102,7 +103,9 @@ class Supply:
 
     def get_usual(self) -> int | None:
         """The median price of the recent auctions; None if there were none."""
-        return sorted(self.recent)[len(self.recent) // 2] if self.recent else None
+        if self.recent:
+            return sorted(self.recent)[len(self.recent) // 2]
+        return None
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,12 +139,15 @@ class TooDear(EconodeError):
             f"agents ask up to {asked} credits for a run of this input, and the node agrees to at "
             f"most {ceiling} by itself"
         )
-        self.asked, self.ceiling = asked, ceiling
+        self.asked = asked
+        self.ceiling = ceiling
 
 
 def make_quote(state: EconomyState, supply: Supply, wanted: Wanted) -> Quote:
     """Choose the terms that the buyer left open."""
-    rules, semantics, terms = state.parameters, state.committee.semantics, wanted.terms
+    rules = state.parameters
+    semantics = state.committee.semantics
+    terms = wanted.terms
     supply = supply.fix(wanted.input_bytes, terms)
     asks = supply.list_asks(wanted.input_bytes, terms.lease_ms)
     budget = wanted.budget or choose_budget(supply, wanted.input_bytes, terms)
@@ -162,7 +168,8 @@ def cut_budget(state: EconomyState, payer: bytes | None, supply: Supply, wanted:
     also happens if the sellers cannot afford their deposits, which grow with the budget. The lower
     budget still covers the asks, as far as the payer's credits allow.
     """
-    quote, rules = make_quote(state, supply, wanted), state.parameters
+    quote = make_quote(state, supply, wanted)
+    rules = state.parameters
     owned = U63_MAX if payer is None else _count_owned(state, payer, "escrow")
     deposits = compute_share(quote.budget, rules.deposit_ppm) * rules.awards_active_max
     means = sorted(_count_owned(state, each.key, "locked") for each in supply.sellers)[-2:]
@@ -170,7 +177,8 @@ def cut_budget(state: EconomyState, payer: bytes | None, supply: Supply, wanted:
     is_too_large = compute_most(state, quote.terms, quote.budget) > owned
     if not quote.asks or not (is_too_large or (has_deposits and deposits > means[0])):
         return quote
-    paid, supply = count_paid(quote.terms), supply.fix(wanted.input_bytes, wanted.terms)
+    paid = count_paid(quote.terms)
+    supply = supply.fix(wanted.input_bytes, wanted.terms)
     enough = max(quote.asks[-1] * paid, choose_budget(supply, wanted.input_bytes, wanted.terms))
     budget = min(quote.budget, enough, fit_budget(state, quote.terms, owned))
     if budget < quote.asks[0] * paid:
@@ -196,7 +204,8 @@ def quote_pack(
     whole = multiply_quote(quote, items)
     if not quote.terms.run_us:
         return whole
-    size, terms = wanted.input_bytes, whole.terms
+    size = wanted.input_bytes
+    terms = whole.terms
     supply = supply.fix(size, terms)
     if wanted.terms.check_fee is UNSET and terms.check_fee is not UNSET:
         fine = add_check_fee(

@@ -75,7 +75,9 @@ class VotePacer:
         """
         voters = {key for key, each in books.seating.votes.items() if each.joining}
         if vote != self._vote:
-            self._vote, self._voters, self._pause_ms = vote, set(), 0
+            self._vote = vote
+            self._voters = set()
+            self._pause_ms = 0
         elif voters <= self._voters and now_ms < self._next_ms:
             return False
         self._voters |= voters
@@ -96,7 +98,9 @@ def choose_step(books: Books, observer: Observer) -> ConsentSeat | VoteSeats | N
     standing = (
         (cast.joining, cast.replaced) if cast and cast.until_ms > observer.now_ms else ((), ())
     )
-    return None if wanted == standing else VoteSeats(books.committee.epoch, *wanted)
+    if wanted == standing:
+        return None
+    return VoteSeats(books.committee.epoch, *wanted)
 
 
 def list_ready(books: Books, observer: Observer) -> list[Applicant]:
@@ -118,10 +122,8 @@ def list_ready(books: Books, observer: Observer) -> list[Applicant]:
 
 def _choose_consent(books: Books, observer: Observer, applicant: Applicant) -> bool | None:
     """True to consent to the applicant, False to take consent back, None to change nothing."""
-    decision, has_consented = (
-        observer.decisions.get(applicant.account),
-        observer.me in applicant.consents,
-    )
+    decision = observer.decisions.get(applicant.account)
+    has_consented = observer.me in applicant.consents
     if decision is False:
         can_end = applicant.is_admitted and len(applicant.consents) < books.committee.q
         return False if has_consented or can_end else None
@@ -137,7 +139,8 @@ def _choose_consent(books: Books, observer: Observer, applicant: Applicant) -> b
 
 def _plan_seats(books: Books, observer: Observer) -> tuple[tuple[bytes, ...], tuple[bytes, ...]]:
     """The candidates that this member wants to seat, and the members that they would replace."""
-    ready, n = list_ready(books, observer), books.committee.n
+    ready = list_ready(books, observer)
+    n = books.committee.n
     if not observer.has_standing_consent:
         ready = [each for each in ready if observer.decisions.get(each.account)]
     if not ready:

@@ -108,7 +108,9 @@ def make_opening(task: Task, salt: bytes, sample: Sample) -> SampleOpening | Rec
         )
     if task.checking.compares_values:
         finding = sample.finding
-        return _open_finding(task, salt, sample, finding, claimed) if finding else None
+        if finding:
+            return _open_finding(task, salt, sample, finding, claimed)
+        return None
     return open_sample(task, salt, sample.leaves, claimed)
 
 
@@ -119,7 +121,8 @@ def choose_shown(task: Task, salt: bytes, differing: Sequence[int]) -> int:
     that another checker has already proven is preferred, because two checkers can agree only on an
     item that both prove. If none differs, the output and the salt select the item.
     """
-    numbers, result = task.checking.list_run(task, salt), get_result(task)
+    numbers = task.checking.list_run(task, salt)
+    result = get_result(task)
     assert result is not None
     proven = {each.item for each in list_dissents(task)}
     challenged = sampling.choose_challenge(result[0], salt, len(numbers))
@@ -130,7 +133,9 @@ def _open_finding(
     task: Task, salt: bytes, sample: Sample, finding: Finding, claimed: Sequence[bytes]
 ) -> SampleOpening:
     opening = SampleOpening(task.id, task.round, salt, sample.root)
-    numbers, leaves, at = task.checking.list_run(task, salt), sample.leaves, finding.shown
+    numbers = task.checking.list_run(task, salt)
+    leaves = sample.leaves
+    at = finding.shown
     if not numbers:
         return opening
     comparison = Comparison(
@@ -162,7 +167,8 @@ def open_sample(
     that item. Otherwise it proves the challenged item, which the seller's output and the salt
     select.
     """
-    opened, result = (task.id, task.round, salt, compute_root(found)), get_result(task)
+    opened = (task.id, task.round, salt, compute_root(found))
+    result = get_result(task)
     numbers = sampling.list_sample(salt, task.items)
     if not numbers:
         return SampleOpening(*opened)

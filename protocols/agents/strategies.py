@@ -161,7 +161,9 @@ class Underbid:
     """
 
     def decide(self, view: View, rng: Chance) -> Decision:
-        return PASS if view.direction == "forward" else _bid(view, lambda worth: 1)
+        if view.direction == "forward":
+            return PASS
+        return _bid(view, lambda worth: 1)
 
 
 cost_plus = CostPlus()
@@ -259,7 +261,9 @@ def get_price(decision: Decision) -> int | None:
 
 def _add_margin(view: View, worth: Worth) -> int:
     margin = worth.amount * view.margin_ppm // PPM
-    return worth.amount - margin if view.direction == "forward" else worth.amount + margin
+    if view.direction == "forward":
+        return worth.amount - margin
+    return worth.amount + margin
 
 
 def _pays_own_price(view: View) -> bool:
@@ -272,7 +276,9 @@ def _shade(view: View, worth: Worth) -> int:
     rivals = RIVALS_UNKNOWN if view.rivals is None else view.rivals
     distance = abs(worth.amount - worth.limit)
     kept = distance // (rivals + 1)
-    return worth.amount - kept if view.direction == "forward" else worth.amount + kept
+    if view.direction == "forward":
+        return worth.amount - kept
+    return worth.amount + kept
 
 
 def _bid(view: View, choose: Callable[[Worth], int]) -> Decision:

@@ -152,7 +152,8 @@ def _plan_auctions(
     state: EconomyState, requester: bytes, demand: Demand, recent_prices: Sequence[int]
 ) -> TaskPlan:
     market = state.get_market(demand.capability)
-    rules, committee = state.parameters, state.committee
+    rules = state.parameters
+    committee = state.committee
     terms = demand.terms or TaskTerms(verification=demand.verification)
     bidders = list_fitting(state, demand.capability, requester, terms)
     eligible = [
@@ -206,7 +207,8 @@ def _plan_votes(
     state: EconomyState, requester: bytes, demand: Demand, votes: VoteTerms
 ) -> TaskPlan:
     """The plan for voted tasks. They have no auction: voters are drawn, and paid by the terms."""
-    rules, n = state.parameters, state.committee.n
+    rules = state.parameters
+    n = state.committee.n
     terms = demand.terms or TaskTerms(verification="votes")
     able = list_fitting(state, demand.capability, requester, terms)
     voters = list(filter(votes.admits, able))
@@ -262,7 +264,8 @@ def list_fitting(
     state: EconomyState, capability: bytes, requester: bytes, terms: TaskTerms
 ) -> list[bytes]:
     """The sellers from `list_bidders` that serve this buyer and can run a task with these terms."""
-    books, offering = state.books, list_bidders(state, capability, requester)
+    books = state.books
+    offering = list_bidders(state, capability, requester)
     serving = [key for key in offering if books.agents[key].serves(capability, requester)]
     return books.select_able(serving, capability, terms)
 
@@ -279,7 +282,9 @@ def expect_award(asks: Sequence[int], terms: TaskTerms, budget: int) -> int:
     result is above the budget if no seller would bid.
     """
     bids = [ask for ask in asks if ask <= budget]
-    return bids[1] if len(bids) > 1 and terms.mechanism == "vickrey" else asks[0]
+    if len(bids) > 1 and terms.mechanism == "vickrey":
+        return bids[1]
+    return asks[0]
 
 
 def _expect_price(

@@ -87,13 +87,16 @@ class Linger:
         return self.base_ms << self._in_vain
 
     def note_work(self, now_ms: int) -> None:
-        self._needed_ms, self._has_worked, self._in_vain = now_ms, True, 0
+        self._needed_ms = now_ms
+        self._has_worked = True
+        self._in_vain = 0
 
     def advance(self, now_ms: int, *, is_wished: bool) -> bool:
         """Begin or end the offer as needed, and return whether `is_offered` has changed."""
         was_offered = self.is_offered
         if is_wished:
-            self.is_offered, self._needed_ms = True, now_ms
+            self.is_offered = True
+            self._needed_ms = now_ms
         elif was_offered and now_ms >= self._needed_ms + self.stay_ms:
             self._in_vain += not self._has_worked
             self.is_offered = self._has_worked = False

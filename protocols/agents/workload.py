@@ -53,7 +53,9 @@ class Load:
     @property
     def mean_ms(self) -> int:
         """The mean time of the last runs; 0 before the first run."""
-        return max(1, sum(self.runs_ms) // len(self.runs_ms)) if self.runs_ms else 0
+        if self.runs_ms:
+            return max(1, sum(self.runs_ms) // len(self.runs_ms))
+        return 0
 
     @property
     def slots(self) -> int:

@@ -124,8 +124,12 @@ class Watch:
     def __init__(self) -> None:
         self._tasks: dict[bytes, _Task] = {}
         self._sealed: dict[bytes, set[bytes]] = {}
-        self._failures, self._withheld, self._verdicts = Rates(), Rates(), Rates()
-        self._answers, self._votes, self._views = Rates(), Rates(), Rates()
+        self._failures = Rates()
+        self._withheld = Rates()
+        self._verdicts = Rates()
+        self._answers = Rates()
+        self._votes = Rates()
+        self._views = Rates()
         self._times: dict[tuple[bytes, bytes], deque[tuple[int, int]]] = {}
         """By (capability, seller): when each result was committed, and how long after the award."""
         self._prices: dict[bytes, deque[tuple[int, int]]] = {}
@@ -196,14 +200,17 @@ class Watch:
             case BiddingOpened():
                 task.sealed.clear()
                 task.opened.clear()
-                task.executor, task.outputs = b"", None
+                task.executor = b""
+                task.outputs = None
             case BidCommitted() if fact.commitment is not None:
                 task.sealed.add(fact.bidder)
             case BidRevealed():
                 task.opened.add(fact.bidder)
             case Awarded():
                 self._count_bids(task, time_ms)
-                task.executor, task.awarded_ms, task.outputs = fact.winner, time_ms, {}
+                task.executor = fact.winner
+                task.awarded_ms = time_ms
+                task.outputs = {}
                 if task.is_uniform:
                     prices = self._prices.get(task.capability) or deque(maxlen=PAST_MAX)
                     prices.append((time_ms, fact.price // task.items))
@@ -309,7 +316,8 @@ class Watch:
     def _list_prices(self) -> Iterator[Anomaly]:
         for capability, points in self._prices.items():
             prices = [price for _, price in points]
-            past, newest = prices[:-NEWEST], prices[-NEWEST:]
+            past = prices[:-NEWEST]
+            newest = prices[-NEWEST:]
             if len(past) < PAST_MIN:
                 continue
             high = find_high(past, slack=1, slack_ppm=PRICE_SLACK_PPM)

@@ -180,7 +180,8 @@ def _follow(rule: Rule, request: Request, way: Way, ways: Sequence[Way]) -> Choi
         raise Unfit(_explain_refusal(state, terms, refused.reason)) from None
     if way.supply and (asks := supply.list_asks(request.input_bytes)):
         price = expect_award(asks, terms, budget)
-    most, expected = compute_most(state, terms, budget), _expect_cost(state, terms, budget, price)
+    most = compute_most(state, terms, budget)
+    expected = _expect_cost(state, terms, budget, price)
     return Choice(rule, way, terms, budget, most, expected, (bad, known))
 
 
@@ -206,13 +207,15 @@ def _choose_size(
     It takes the largest number that the rule allows and that the credits can pay well, or else the
     smallest number. Raises Unfit.
     """
-    state, hints = way.state, sorted(way.agents.values())
+    state = way.state
+    hints = sorted(way.agents.values())
     free = state.stake.get(request.requester, "free")
     total = min(request.budget, free)
     spurned = max((row.budget // row.items for row in way.past if is_unwanted(row)), default=0)
     for first, most in _list_possible(rule, way):
         terms = _make_terms(rule, request, way, first, most)
-        budget, paid = fit_budget(state, terms, total), count_paid(terms)
+        budget = fit_budget(state, terms, total)
+        paid = count_paid(terms)
         least = max(1, hints[paid - 1]) * paid
         usual = max(least, (price or 0) * paid)
         if budget > spurned and 100 * budget >= ROOM_PERCENT * usual:
@@ -229,9 +232,12 @@ def _list_possible(rule: Rule, way: Way) -> list[tuple[int, int]]:
     """The rule's numbers of voters or judges for which there are enough sellers, as (at first, at
     most). Raises Unfit if there is none.
     """
-    count, who, beside = len(way.agents), "agents", 0 if rule.mode == "votes" else 1
+    count = len(way.agents)
+    who = "agents"
+    beside = 0 if rule.mode == "votes" else 1
     if rule.mode == "exact":
-        count, who = sum(map(way.state.committee.is_member, way.agents)), "members"
+        count = sum(map(way.state.committee.is_member, way.agents))
+        who = "members"
         beside = way.state.books.agreeing_min
     sizes = rule.list_sizes()
     needed = sizes[-1][1] + beside
@@ -241,7 +247,8 @@ def _list_possible(rule: Rule, way: Way) -> list[tuple[int, int]]:
 
 
 def _make_terms(rule: Rule, request: Request, way: Way, first: int, most: int) -> TaskTerms:
-    form, votes = way.offered.answers, None
+    form = way.offered.answers
+    votes = None
     if rule.mode == "votes" and form:
         count = request.questions
         votes = VoteTerms(

@@ -20,7 +20,8 @@ def explain(choice: Choice, against: Sequence[str]) -> str:
 
 
 def _tell_who(choice: Choice) -> str:
-    terms, count = choice.terms, len(choice.way.agents)
+    terms = choice.terms
+    count = len(choice.way.agents)
     if votes := terms.votes:
         more = f", up to {votes.seats_max} while unsure" * (votes.seats_max > votes.seats)
         pay = choice.budget // votes.seats_max

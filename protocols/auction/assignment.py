@@ -77,8 +77,10 @@ def _match(values: list[list[int]]) -> tuple[list[int | None], list[int], list[i
     lot's cost plus a bidder's cost is at most -value, with equality for a matched pair. An
     unmatched lot or bidder has the cost 0.
     """
-    lots, bidders = len(values), len(values[0]) if values else 0
-    u, v = [0] * lots, [0] * (bidders + 1)
+    lots = len(values)
+    bidders = len(values[0]) if values else 0
+    u = [0] * lots
+    v = [0] * (bidders + 1)
     # each bidder's lot; paths start at the last slot
     holder: list[int | None] = [None] * (bidders + 1)
     start = bidders
@@ -88,22 +90,28 @@ def _match(values: list[list[int]]) -> tuple[list[int | None], list[int], list[i
         way = [start] * bidders
         free = list(range(bidders))
         path = [start]
-        leave_cost, leave_at = 1 << 200, start
+        leave_cost = 1 << 200
+        leave_at = start
         at = start
         while True:
             here = holder[at]
             if here is None:
                 break
-            row, base = values[here], u[here]
+            row = values[here]
+            base = u[here]
             if -base < leave_cost:
-                leave_cost, leave_at = -base, at
-            delta, nearest = leave_cost, -1
+                leave_cost = -base
+                leave_at = at
+            delta = leave_cost
+            nearest = -1
             for j in free:
                 cost = -row[j] - base - v[j]
                 if cost < best[j]:
-                    best[j], way[j] = cost, at
+                    best[j] = cost
+                    way[j] = at
                 if best[j] < delta:
-                    delta, nearest = best[j], j
+                    delta = best[j]
+                    nearest = j
             if delta:
                 for j in path:
                     held = holder[j]

@@ -93,7 +93,9 @@ def _clear_bundles(contest: Contest) -> Outcome | NeedsSolution:
         contest.terms, contest.bids, draw, contest.work_max, contest.submitted
     )
     outcome = Outcome(awards, gap_ppm)
-    return NeedsSolution(outcome) if gap_ppm and contest.submitted is None else outcome
+    if gap_ppm and contest.submitted is None:
+        return NeedsSolution(outcome)
+    return outcome
 
 
 _RULES: dict[AuctionKind, Callable[[Contest], Outcome | NeedsSolution]] = {

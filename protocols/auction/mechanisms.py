@@ -137,7 +137,8 @@ def clear_uniform(asks: Sequence[int], bids: Sequence[int]) -> tuple[int, int]:
     midway between the last ask and the last bid that trade, so nobody makes a loss; those two
     traders can profit by lying (McAfee 1992). Without a trade the price is 0.
     """
-    sellers, buyers = sorted(asks), sorted(bids, reverse=True)
+    sellers = sorted(asks)
+    buyers = sorted(bids, reverse=True)
     count = sum(ask <= bid for ask, bid in zip(sellers, buyers, strict=False))
     if not count:
         return 0, 0

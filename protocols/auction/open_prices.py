@@ -79,7 +79,9 @@ def find_dutch_step(terms: AuctionTerms, limit: int, weight_ppm: int) -> int | N
 
     def is_good(elapsed_ms: int) -> bool:
         price = compute_dutch_price(terms, elapsed_ms, weight_ppm)
-        return price <= limit if terms.direction == "forward" else price >= limit
+        if terms.direction == "forward":
+            return price <= limit
+        return price >= limit
 
     steps = range(0, terms.bid_ms, terms.step_ms)
     index = bisect_left(steps, True, key=is_good)

@@ -59,7 +59,8 @@ def verify_result(data: bytes, anchor: Anchor | None, now_ms: int) -> VerifiedRe
     """
     result = decode_result(data)
     if anchor is None:
-        anchor, now_ms = make_anchor(result.genesis), result.genesis.created_ms
+        anchor = make_anchor(result.genesis)
+        now_ms = result.genesis.created_ms
     proven = verify_bundle(result.proof, anchor, now_ms)
     match proven.facts:
         case (AuctionEnded() as fact,):

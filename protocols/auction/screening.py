@@ -167,7 +167,8 @@ class Screening:
                 quick=before.quick + is_quick,
             )
         auction.bidders[fact.bidder] = now
-        auction.price, auction.weight_ppm = fact.price, fact.weight_ppm
+        auction.price = fact.price
+        auction.weight_ppm = fact.weight_ppm
         auction.time_ms = time_ms
 
     def _count_end(self, fact: AuctionEnded) -> None:

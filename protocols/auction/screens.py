@@ -64,7 +64,8 @@ def has_low_variation(spread: Spread) -> bool:
     """Whether the standard deviation is below 6 % of the mean: cover bids cluster near the agreed
     price. (So do honest bids of sellers with nearly equal costs.)
     """
-    n, total = spread.bids, spread.total
+    n = spread.bids
+    total = spread.total
     return 10_000 * n * (n * spread.squares - total * total) < 36 * (n - 1) * total * total
 
 
@@ -244,7 +245,8 @@ def find_components(edges: Edges) -> list[tuple[bytes, ...]]:
     finished: list[bytes] = []
     for start in sorted({*forward, *backward}):
         _walk(start, forward, seen, finished)
-    seen, found = set(), []
+    seen = set()
+    found = []
     for start in reversed(finished):
         component: list[bytes] = []
         _walk(start, backward, seen, component)

@@ -134,9 +134,11 @@ def resolve(
     problem = pose(terms, bids)
     clearing = Clearing(problem, *place, Work(work_max))
     solution = clearing.solve()
-    winners, bound = solution.winners, solution.bound
+    winners = solution.winners
+    bound = solution.bound
     if solution.gap_ppm and submitted is not None:
-        given, ties = find_winners(problem, submitted.winners), clearing.ties
+        given = find_winners(problem, submitted.winners)
+        ties = clearing.ties
         if given and order_key(problem, ties, given) > order_key(problem, ties, winners):
             winners = given
         shown = _bound(problem, submitted.proof)

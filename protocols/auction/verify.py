@@ -90,7 +90,8 @@ def _name_price(fact: AuctionEnded, outcome: Outcome) -> tuple[AuctionBid, ...]:
 
 
 def _check_open_bids(fact: AuctionEnded) -> None:
-    terms, bids = fact.terms, fact.bids
+    terms = fact.terms
+    bids = fact.bids
     if terms.kind == "dutch" and len(bids) > 1:
         raise InvalidResult("a dutch auction ends with the first acceptance")
     if terms.kind == "english":

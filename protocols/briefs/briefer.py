@@ -68,7 +68,8 @@ class Briefer:
     """The subscriptions that one member serves in one committee; connections bound their number."""
 
     def __init__(self, state: EconomyState, me: bytes) -> None:
-        self._state, self._me = state, me
+        self._state = state
+        self._me = me
         self._position = state.position
         self._subscribers: dict[bytes, _Subscriber] = {}
         self._seekers: set[bytes] = set()
@@ -129,7 +130,8 @@ class Briefer:
         if not self._subscribers:
             return []
         self._encoded.clear()
-        sends, head = [], header.hash()
+        sends = []
+        head = header.hash()
         for peer, news in self._collect(requests, entry, facts).items():
             part = BriefedEntry(header, digest, tuple(news.operations), tuple(news.facts))
             brief = self._make_brief(peer, head, news.tasks, tuple(sorted(news.gone)), part)
@@ -161,7 +163,8 @@ class Briefer:
     def _collect(
         self, requests: Sequence[Request], entry: Entry, facts: Sequence[Fact]
     ) -> dict[bytes, _News]:
-        books, subscribers = self._state.books, self._subscribers
+        books = self._state.books
+        subscribers = self._subscribers
         news: defaultdict[bytes, _News] = defaultdict(_News)
         subjects = [fact.subject if fact.topic == "task" else None for fact in facts]
         moved = {
@@ -175,7 +178,8 @@ class Briefer:
             news.update((peer, _News()) for peer in subscribers)  # their tabs have moved, too
         ended = []
         for id_ in moved:
-            former, task = self._holders.pop(id_, set()), books.tasks.get(id_)
+            former = self._holders.pop(id_, set())
+            task = books.tasks.get(id_)
             self._stages.pop(id_, None)
             parties = subscribers.keys() & list_parties(task) if task else set()
             self._hold(id_, parties)
@@ -229,13 +233,17 @@ class Briefer:
         gone: tuple[bytes, ...] = (),
         entry: BriefedEntry | None = None,
     ) -> Brief:
-        books, encoded = self._state.books, self._encoded
+        books = self._state.books
+        encoded = self._encoded
         for id_ in tasks:
             if id_ not in encoded:
                 encoded[id_] = dump_task(books.tasks[id_])
         transit, treasury, burned, minted = map(books.stake.get_total, TOTAL_BUCKETS)
         return Brief(
-            *(books.position, books.time_ms, head, cut_account(books, peer)),
+            books.position,
+            books.time_ms,
+            head,
+            cut_account(books, peer),
             totals=(transit, treasury, burned, minted),
             tasks=tuple((id_, encoded[id_]) for id_ in sorted(tasks)),
             gone=gone,
@@ -244,6 +252,7 @@ class Briefer:
         )
 
     def _tell(self, peer: bytes, kind: Kind, after: int, brief: Brief) -> list[Send]:
-        committee, data = self._state.committee, brief.encode()
+        committee = self._state.committee
+        data = brief.encode()
         parts = split(committee.id, kind, committee.epoch, brief.position, after, data)
         return [Send(peer, part) for part in parts]

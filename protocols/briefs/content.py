@@ -105,7 +105,9 @@ class Brief(_Row, frozen=True):
         data = schema.encode(self)
         # Drop the last element: lower the array's length, which is in the first byte, and cut off
         # the one byte that encodes the empty map.
-        return bytes([data[0] - 1]) + data[1:-1] if self.later == _NOTHING_LATER else data
+        if self.later == _NOTHING_LATER:
+            return bytes([data[0] - 1]) + data[1:-1]
+        return data
 
 
 class HistoryPage(_Row, frozen=True):

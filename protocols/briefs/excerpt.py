@@ -37,7 +37,8 @@ class Excerpt:
         assert brief is not None
         own = brief.account
         rows = {row.key: row for row in (*self.market, own)}
-        books.position, books.time_ms = brief.position, brief.time_ms
+        books.position = brief.position
+        books.time_ms = brief.time_ms
         totals = [(COMMON, *pair) for pair in zip(TOTAL_BUCKETS, brief.totals, strict=True)]
         books.stake.restore([*totals, *_list_balances(rows.values())], rows)
         books.reputation.restore([Score(key, 0, 0, x.score_ppm) for key, x in rows.items()], b"")
@@ -54,7 +55,8 @@ class Excerpt:
             if (x := row.agent) is not None:
                 slots = dict(x.slots)
                 agent = Agent(x.capabilities, x.paused, x.banned, slots=slots, quotes=x.quotes)
-                agent.resources, agent.buyers = x.resources, x.buyers
+                agent.resources = x.resources
+                agent.buyers = x.buyers
                 books.agents[key] = agent
         for task in sorted(self.tasks.values(), key=lambda each: each.number):
             books.tasks[task.id] = task

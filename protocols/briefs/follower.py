@@ -113,14 +113,16 @@ class Follower:
     def __init__(
         self, committee: Committee, me: bytes, position: int = 0, tasks: Iterable[bytes] = ()
     ) -> None:
-        self.committee, self.position = committee, position
+        self.committee = committee
+        self.position = position
         self.head = b""
         """The hash of the log at `position`, if that is known."""
         self.is_following = False
         self.sends: list[Send] = []
         self.updates: list[Update] = []
         self.ends: list[light.EpochEnd] = []
-        self._me, self._tasks = me, set(tasks)
+        self._me = me
+        self._tasks = set(tasks)
         self._peers: dict[bytes, _Peer] = {}
         self._polls: dict[int, Poll] = {}
         self._ends_asked: set[int] = set()
@@ -228,7 +230,9 @@ class Follower:
         self._advance()  # remaining members kept sending briefs, so continue with those
 
     def _seek(self, now_ms: int) -> None:
-        self.is_following, self._fetch, self._renew_ms = False, None, now_ms
+        self.is_following = False
+        self._fetch = None
+        self._renew_ms = now_ms
 
     def _renew(self, now_ms: int) -> None:
         """Renew the subscriptions at 2f+1 members, of whom f+1 are honest. While seeking, ask every
@@ -255,7 +259,8 @@ class Follower:
         """Fetch the next page of missed entries, or begin to follow once all have arrived. A new
         node fetches no history, so it starts at once however long the log is.
         """
-        poll, target = fetch.poll, fetch.brief.position
+        poll = fetch.poll
+        target = fetch.brief.position
         if poll is not None and not poll.is_over:
             return
         if poll is not None and poll.items:
@@ -272,7 +277,8 @@ class Follower:
         gap = (self.position + 1, target) if fetch.until < target else None
         self._tasks.clear()
         self._believe(Update(fetch.brief, () if gap else tuple(fetch.entries), gap))
-        self.is_following, self._fetch = True, None
+        self.is_following = True
+        self._fetch = None
         self._advance()
 
     def _advance(self) -> None:
@@ -299,7 +305,9 @@ class Follower:
 
     def _believe(self, update: Update) -> None:
         brief = update.brief
-        self.position, self.head, self._ahead_since_ms = brief.position, brief.head, None
+        self.position = brief.position
+        self.head = brief.head
+        self._ahead_since_ms = None
         self._tasks.difference_update(brief.gone)
         self._tasks.update(id_ for id_, _ in brief.tasks)
         self.updates.append(update)
@@ -315,6 +323,7 @@ class Follower:
         elif self._ahead_since_ms is None:
             self._ahead_since_ms = now_ms
         elif now_ms >= self._ahead_since_ms + RETRY_MS:
-            self._ahead_since_ms, self._renew_ms = now_ms, now_ms
+            self._ahead_since_ms = now_ms
+            self._renew_ms = now_ms
             if len(ahead) > self.committee.f:
                 self._seek(now_ms)

@@ -107,7 +107,9 @@ class Joiner:
         is_next = told.part == len(parts) and (not parts or _name(parts[0]) == _name(told))
         parts = [*parts, told] if is_next else []
         self._parts = parts if told.left else []
-        return b"".join(each.data for each in parts) if is_next and not told.left else None
+        if is_next and not told.left:
+            return b"".join(each.data for each in parts)
+        return None
 
 
 def _name(told: TellLight) -> tuple[str, int, int]:

@@ -33,7 +33,8 @@ class Poll:
         # An empty answer needs more votes. Otherwise a liar and a member with a pruned log could,
         # by answering first, override two members that have the data.
         if same >= (self.needed if items else 2 * self.needed - 1):
-            self.is_over, self.items = True, items
+            self.is_over = True
+            self.items = items
         elif len(self._answers) == len(self.asked):
             self.close()
 

@@ -21,7 +21,9 @@ class Tab:
     """
 
     def __init__(self, terms: Terms, key: PrivateKey, cover: int = 0) -> None:
-        self.terms, self._key, self.cover = terms, key, cover
+        self.terms = terms
+        self._key = key
+        self.cover = cover
         self.calls = self.amount = 0
         self.signed = b""
         """The signed statement of `calls` and `amount`; empty before `begin` or `adopt`."""
@@ -57,7 +59,9 @@ class Tab:
         """
         total = self.terms.read(statement)
         if (total.amount, total.calls) >= (self.amount, self.calls):
-            self.calls, self.amount, self.signed = total.calls, total.amount, statement
+            self.calls = total.calls
+            self.amount = total.amount
+            self.signed = statement
 
     def begin(self, claimed: int = 0, escrowed: int = 0) -> bytes:
         """Sign the total that starts a new session. If the buyer has lost its record, this is the

@@ -28,7 +28,8 @@ def fit_limits(meter: TokenMeter, rates: Rates, context: int, budget: int) -> Li
     """The token limits for a call: as many tokens as the call could use, or fewer if `budget` (in
     millionths of a credit) does not pay for them. Never less than `find_least`.
     """
-    inputs_max, outputs_max = min(meter.bound_inputs(context), meter.inputs_max), meter.outputs_max
+    inputs_max = min(meter.bound_inputs(context), meter.inputs_max)
+    outputs_max = meter.outputs_max
     if context:
         longest = max(context, OUTPUT_TOKENS_USUAL)
         outputs_max = min(outputs_max, longest * meter.asked.count_choices())

@@ -80,7 +80,8 @@ class ByteMeter:
     """Whether the buyer named `Limits`. Only such buyers understand discounts and usage reports."""
 
     def __init__(self, data: bytes) -> None:
-        self.inputs_max, self.outputs_max = len(data), BODY_BYTES_MAX
+        self.inputs_max = len(data)
+        self.outputs_max = BODY_BYTES_MAX
         self.outputs_seen = self.size = 0
 
     def narrow(self, limits: Limits, *, grows: bool = False) -> None:
@@ -180,7 +181,8 @@ class _Event(msgspec.Struct, frozen=True):
     choices: list[Choice] | None = None
 
 
-_ASKED, _EVENT = msgspec.json.Decoder(Asked), msgspec.json.Decoder(_Event)
+_ASKED = msgspec.json.Decoder(Asked)
+_EVENT = msgspec.json.Decoder(_Event)
 _MESSAGE_LINE = msgspec.json.Decoder(MessageLine)
 _RANKED = msgspec.json.Decoder(_Ranked)
 
@@ -267,7 +269,8 @@ class TokenMeter(ByteMeter):
             raise InvalidSchema("expected one line, since the answer is not streamed")
         if lines:
             lines[0] = b"".join([*self._begun, lines[0]])
-            self._begun, self._has_line = [], True
+            self._begun = []
+            self._has_line = True
         self._begun.append(rest)
         for line in lines:
             if b"\r" in line:

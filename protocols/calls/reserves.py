@@ -70,7 +70,8 @@ def plan_reserves(
         credits = _choose_credits(tab, share, room, least)
         if credits and unspent + credits <= funds.prepaid_max:
             plan[seller] = credits
-            unspent, bound = unspent + credits, bound + credits + deposit
+            unspent = unspent + credits
+            bound = bound + credits + deposit
     return plan
 
 

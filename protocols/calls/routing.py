@@ -13,7 +13,9 @@ SPREAD_FACTOR = 3
 """If the best seller is busy, a call goes to one that ranks at most this many times worse."""
 MEMORY_MS = 60_000
 """How long a seller's measured latency counts, and its failures after its pause has ended."""
-PAUSE_MS, PAUSE_MS_MAX, CHEAT_PAUSE_MS = 1_000, 600_000, 86_400_000
+PAUSE_MS = 1_000
+PAUSE_MS_MAX = 600_000
+CHEAT_PAUSE_MS = 86_400_000
 STALL_MS, STALL_FACTOR = 10_000, 10
 """If a caller gives up after at least STALL_MS without output, the seller is paused for
 STALL_FACTOR times that wait.
@@ -95,7 +97,8 @@ class Record:
         pause_ms = min(PAUSE_MS << min(max(self.failures - 1, 0), 16), PAUSE_MS_MAX)
         until_ms = now_ms + (CHEAT_PAUSE_MS if has_cheated else pause_ms)
         if until_ms >= self.paused_until_ms:
-            self.paused_until_ms, self.note = until_ms, why
+            self.paused_until_ms = until_ms
+            self.note = why
 
     def note_hang_up(self, waited_ms: int, now_ms: int) -> None:
         """Pause a seller whose caller gave up after a long wait for output. Ranking alone would not

@@ -17,7 +17,8 @@ WINDOW_MIN = 4
 DEBTORS_MAX = 4_096
 EARNED_BACK = 4
 """A loss caused by a buyer is forgotten once that buyer has paid this many times the loss."""
-PAUSE_MS, PAUSE_MS_MAX = 5_000, 86_400_000
+PAUSE_MS = 5_000
+PAUSE_MS_MAX = 86_400_000
 
 
 def choose_window(jobs: int) -> int:
@@ -40,7 +41,10 @@ class Till:
     total that the buyer has signed, and `signed` is its statement."""
 
     def __init__(self, terms: Terms) -> None:
-        self.terms, self.calls, self.amount, self.signed = terms, 0, 0, b""
+        self.terms = terms
+        self.calls = 0
+        self.amount = 0
+        self.signed = b""
         self._unpaid: deque[Billed] = deque()
 
     @property
@@ -63,7 +67,9 @@ class Till:
                 raise InvalidSchema("a total that is lower than its calls' bills")
         for _ in paid:
             self._unpaid.popleft()
-        self.calls, self.amount, self.signed = total.calls, total.amount, statement
+        self.calls = total.calls
+        self.amount = total.amount
+        self.signed = statement
         return paid
 
     def bill(self, run: bytes, price: int, *, is_last: bool = True) -> None:

@@ -35,7 +35,8 @@ class TimeMeter(ByteMeter):
             self.outputs_max = read_head(data).allowance_ms
         except InvalidPack as error:
             raise InvalidSchema(str(error)) from None
-        self._read_ms, self._began_ms = read_ms, read_ms()
+        self._read_ms = read_ms
+        self._began_ms = read_ms()
 
     def backdate(self, age_ms: int) -> None:
         """Count the call as at least this old, for example after a restart."""

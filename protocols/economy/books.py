@@ -98,7 +98,8 @@ class Books(Stages):
         """The members of the epoch that orders the next batch."""
         self.epochs = [committee]
         """The newest epochs, the present one last; at most EPOCHS_KEPT_MAX."""
-        self.joining, self.leaving = set[bytes](), set[bytes]()
+        self.joining = set[bytes]()
+        self.leaving = set[bytes]()
         self.announced: dict[bytes, Announced] = {}
         """The rule versions that members and joiners say they support; see `upgrades.py`."""
         self.consents: dict[bytes, int] = {}
@@ -114,7 +115,8 @@ class Books(Stages):
         self.closed: dict[bytes, bytes] = {}
         """The successor of each account that is closed, in the order they were closed."""
         self.check_receipt = check_receipt
-        self.stake, self.reputation = StakeView(), _make_reputation(committee)
+        self.stake = StakeView()
+        self.reputation = _make_reputation(committee)
         self.created_ms = self.time_ms = self.snapshot_ms = genesis.created_ms
         """`snapshot_ms`: the agreed time of the newest reputation snapshot, or of the genesis."""
         self.position = self.opened_count = 0
@@ -130,7 +132,8 @@ class Books(Stages):
         """Tasks whose bids are open, by number."""
         self.pools: dict[bytes, Pool] = {}
         """Bonus pools whose tasks have not all ended, by id."""
-        self.unbondings, self.cells = Unbondings(), Cells()
+        self.unbondings = Unbondings()
+        self.cells = Cells()
         self.proposals: dict[bytes, Proposal] = {}
         self.formed: dict[bytes, Formed] = {}
         """Committees that this one formed, by id, in the order they were formed."""
@@ -262,7 +265,9 @@ class Books(Stages):
     def get_owed(self, account: bytes, bucket: Bucket) -> int:
         """The fee that the operation under execution will still take from this bucket."""
         fee = self._fee
-        return fee.amount if fee and (fee.source, fee.source_bucket) == (account, bucket) else 0
+        if fee and (fee.source, fee.source_bucket) == (account, bucket):
+            return fee.amount
+        return 0
 
     def has_unpaid_fee(self) -> bool:
         return self._fee is not None
@@ -289,7 +294,8 @@ class Books(Stages):
         """How many awarded but ungraded tasks the seller may hold. From version 5 on, the limit is
         multiplied by the number of times that its bond covers `bond_min`, so a seller gains nothing
         by splitting its bond among several keys."""
-        rules, most = self.parameters, self.parameters.awards_active_max
+        rules = self.parameters
+        most = self.parameters.awards_active_max
         if not self.rules.waiting_for_room or not rules.bond_min:
             return most
         return min(most * max(1, self.get_standing_bond(key) // rules.bond_min), SLOTS_MAX)
@@ -334,7 +340,8 @@ class Books(Stages):
         return None
 
     def _shelve(self, key: bytes) -> None:
-        agent, bond = self.agents.get(key), self.get_standing_bond(key)
+        agent = self.agents.get(key)
+        bond = self.get_standing_bond(key)
         if agent is None or agent.banned or bond < self.parameters.bond_min:
             self._unshelve(key)
             if agent is not None:
@@ -599,7 +606,8 @@ class Books(Stages):
         falls due; None if nothing is pending."""
         due = [proposal.deadline_ms for proposal in self.proposals.values()]
         others = (
-            *(self.next_staged_ms(), self.unbondings.next_due_ms()),
+            self.next_staged_ms(),
+            self.unbondings.next_due_ms(),
             self.cells.next_end_ms(),
         )
         return min([*due, *(due_ms for due_ms in others if due_ms is not None)], default=None)

@@ -108,7 +108,8 @@ class Chain:
 
     def load_books(self, books: Books, head: bytes) -> None:
         """Replace the state by a light node's partial copy; no batch can be executed on that."""
-        self.state.books, self._head = books, head
+        self.state.books = books
+        self._head = head
         self._digest = self._deadline = None
 
     def list_balances(self) -> tuple[tuple[bytes, Bucket, int], ...]:

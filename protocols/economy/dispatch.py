@@ -94,14 +94,27 @@ from protocols.economy.tasks import votes as task_votes
 T = TypeVar("T")
 
 EPOCH_CHANGES = (
-    *(JoinCommittee, LeaveCommittee, VoteMember, TakePlace),
-    *(Volunteer, ConsentSeat, VoteSeats, VetoSuccession),
-    *(AnnounceSemantics, ConsentUpgrade, ConsentAmendment, ReportClock),
+    JoinCommittee,
+    LeaveCommittee,
+    VoteMember,
+    TakePlace,
+    Volunteer,
+    ConsentSeat,
+    VoteSeats,
+    VetoSuccession,
+    AnnounceSemantics,
+    ConsentUpgrade,
+    ConsentAmendment,
+    ReportClock,
 )
 """The operations that may change the members, or the rules that they execute."""
 _BETWEEN_COMMITTEES = (
-    *(FormCommittee, ConsentCommittee),
-    *(Export, Import, AccuseCommittee, ReopenBorder),
+    FormCommittee,
+    ConsentCommittee,
+    Export,
+    Import,
+    AccuseCommittee,
+    ReopenBorder,
 )
 _WITH_ITEMS: dict[type[Body], tuple[str, Callable[[Books, bytes, Any], None]]] = {
     CommitBids: ("bids", bidding.commit_bid),
@@ -119,7 +132,7 @@ function that executes one.
 """
 
 
-def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:
+def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:  # noqa: C901 (one branch for each type)
     """Execute an operation, and return its rejected items as (index, reason). Raises Refused if the
     whole operation is refused.
     """

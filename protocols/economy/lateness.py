@@ -32,7 +32,9 @@ def take_excuse(books: Books, account: bytes) -> bool:
 
 def get_silence_slash_ppm(books: Books, task: Task) -> int:
     """The share of the deposit that burns if a seller gives no result and has nothing to hide."""
-    return 0 if task.rules.excused_lateness else books.parameters.timeout_slash_ppm
+    if task.rules.excused_lateness:
+        return 0
+    return books.parameters.timeout_slash_ppm
 
 
 def deserves_patience(books: Books, task: Task) -> bool:

@@ -139,7 +139,8 @@ def take_snapshot(books: Books) -> None:
     """Fix the reputation scores for future auctions, once enough tasks were settled and enough time
     has passed since the last snapshot, or earlier if too many settlements are pending.
     """
-    rules, settled = books.parameters, books.reputation.settled_since
+    rules = books.parameters
+    settled = books.reputation.settled_since
     is_time = books.time_ms - books.snapshot_ms >= rules.snapshot_ms_min
     needed = rules.snapshot_settlements if is_time else SETTLED_MAX
     if books.rules.compact_state:
@@ -158,7 +159,8 @@ def _look_at_queued(books: Books, task: Task) -> None:
     if not task.rules.waiting_for_room:
         books.schedule(task, task.stage_deadline_ms)
         return
-    was_deserted, task.is_deserted = task.is_deserted, not room.is_anybody_there(books, task)
+    was_deserted = task.is_deserted
+    task.is_deserted = not room.is_anybody_there(books, task)
     if was_deserted and task.is_deserted and room.is_underpaid(books, task):
         bidding.fail_underpaid(books, task)
     elif was_deserted and task.is_deserted:

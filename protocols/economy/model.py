@@ -538,7 +538,9 @@ def compute_share(amount: int, ppm: int) -> int:
 
 def compute_seat_price(task: Task) -> int:
     """The most that each voting seller of a voted task is paid; 0 for other tasks."""
-    return task.budget // task.terms.votes.seats_max if task.terms.votes else 0
+    if task.terms.votes:
+        return task.budget // task.terms.votes.seats_max
+    return 0
 
 
 def compute_task_id(

@@ -53,7 +53,9 @@ def find_pulse_ms(books: Books) -> int | None:
 def find_missed_pulse_ms(books: Books, time_ms: int) -> int | None:
     """The pulse, if any, that is missed if the next batch comes at `time_ms`."""
     pulse_ms = find_pulse_ms(books) if time_ms - books.time_ms > LATENESS_MS_MAX else None
-    return pulse_ms if pulse_ms is not None and time_ms > pulse_ms + LATENESS_MS_MAX else None
+    if pulse_ms is not None and time_ms > pulse_ms + LATENESS_MS_MAX:
+        return pulse_ms
+    return None
 
 
 def excuse_outage(books: Books, time_ms: int) -> None:

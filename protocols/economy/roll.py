@@ -45,11 +45,13 @@ class Roll:
                     self.sellers.remove(seller, "free")
                 for seller in self.recent.get(key, self._present.get(key, ())):
                     self.sellers.add(seller, "free")
-            self.earlier, self.recent = self.recent, {}
+            self.earlier = self.recent
+            self.recent = {}
 
     def restore(self, earlier: Mapping[bytes, Entry], recent: Mapping[bytes, Entry]) -> None:
         """Restore a loaded state's differences; call `note` for all present sellers first."""
-        self.earlier, self.recent = dict(earlier), dict(recent)
+        self.earlier = dict(earlier)
+        self.recent = dict(recent)
         for entry in (self._present | self.recent | self.earlier).values():
             for seller in entry:
                 self.sellers.add(seller, "free")

@@ -90,27 +90,35 @@ class _Span:
     __slots__ = ("_largest", "_memory_bytes", "_moved", "_shelf", "ceiling", "count")
 
     def __init__(self, shelf: _Shelf, fits: Fits, memory_bytes: int) -> None:
-        by_price, by_bond = shelf.by_price, shelf.by_bond
-        cheapest, least, most = by_price[0], by_bond[0][0], by_bond[-1][0]
+        by_price = shelf.by_price
+        by_bond = shelf.by_bond
+        cheapest = by_price[0]
+        least = by_bond[0][0]
+        most = by_bond[-1][0]
         cheap = rich = len(by_price)
         if not fits(by_price[-1], least):
             cheap = bisect_left(by_price, True, key=lambda each: not fits(each, most))
             if cheap and not fits(cheapest, least):
                 rich -= bisect_left(by_bond, True, key=lambda each: fits(cheapest, each[0]))
-        self.count, self.ceiling = min(cheap, rich), max(1, most)
-        self._shelf, self._memory_bytes = shelf, memory_bytes
+        self.count = min(cheap, rich)
+        self.ceiling = max(1, most)
+        self._shelf = shelf
+        self._memory_bytes = memory_bytes
         self._largest = by_bond if rich < cheap else None
         """The sorted list whose last `count` entries are the span. None if the span is the first
         `count` entries of `by_price`."""
         if memory_bytes:
             small = bisect_left(shelf.by_memory, memory_bytes, key=lambda each: each[0])
             if len(by_price) - small < self.count:
-                self.count, self._largest = len(by_price) - small, shelf.by_memory
+                self.count = len(by_price) - small
+                self._largest = shelf.by_memory
         self._moved: dict[int, int] = {}
 
     def get(self, index: int) -> Seller:
         index = self._moved.get(index, index)
-        return self._largest[-1 - index][1] if self._largest else self._shelf.by_price[index]
+        if self._largest:
+            return self._largest[-1 - index][1]
+        return self._shelf.by_price[index]
 
     def admits(self, seller: Seller, fits: Fits, barred: Container[bytes]) -> bool:
         is_small = self._memory_bytes and seller.memory_bytes < self._memory_bytes
@@ -208,7 +216,8 @@ class Sellers:
 
     def remove(self, seller: Seller, status: Status) -> None:
         _take(self._racks, seller.shelf, seller, status)
-        counted, offer = (seller.offered.id, status), (seller.key, seller.offered.id)
+        counted = (seller.offered.id, status)
+        offer = (seller.key, seller.offered.id)
         if left := self._counts.pop(counted) - 1:
             self._counts[counted] = left
         if offer in self._placed:
@@ -266,7 +275,8 @@ class Sellers:
         if sum(span.count for span in spans) <= count:
             return list(_iterate(spans, fits, barred))
         drawn: list[Seller] = []
-        parts, misses = count, 0
+        parts = count
+        misses = 0
         while (
             len(drawn) < count
             and misses < MISSES_MAX

@@ -252,7 +252,9 @@ class EconomyState:
         """The price that `bidder` would have to bid next in an English auction, or would get at
         `now_ms` in a Dutch auction. None for an unknown auction, or one without such a price."""
         found = self.books.auctions.get(auction)
-        return None if found is None else quote_price(self.books, found, bidder, now_ms)
+        if found is None:
+            return None
+        return quote_price(self.books, found, bidder, now_ms)
 
     def may_speak(self, auction: bytes, party: bytes) -> bool:
         """True when an auction's present phase may still take an answer of `party`."""

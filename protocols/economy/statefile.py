@@ -295,7 +295,8 @@ def _dump_version_6(books: Books) -> dict[str, Any]:
 
 
 def _load_version_6(record: StateRecord, books: Books) -> None:
-    books.polls, books.delegates = {each.id: each for each in record.polls}, dict(record.delegates)
+    books.polls = {each.id: each for each in record.polls}
+    books.delegates = dict(record.delegates)
     books.set_rates(record.rates)
     books.tabs = HeldTabs(record.tabs)
     books.amending = list(record.amending)
@@ -305,7 +306,8 @@ def _load_version_6(record: StateRecord, books: Books) -> None:
 def _dump_accounts(books: Books) -> dict[str, Any]:
     """The fields of `StateRecord` whose size grows with the number of accounts. From version 5 on,
     most of that data is in `tables`."""
-    stake, reputation = books.stake, books.reputation
+    stake = books.stake
+    reputation = books.reputation
     if books.rules.compact_state:
         return {
             **dict.fromkeys(("accounts", "nonces", "agents"), ()),
@@ -371,7 +373,8 @@ def load(data: bytes, books: Books) -> None:
     record = _read_record(_decode(data))
     if record.version != VERSION:
         raise InvalidSchema(f"a state of version {record.version}, this program reads {VERSION}")
-    books.position, books.time_ms = record.position, record.time_ms
+    books.position = record.position
+    books.time_ms = record.time_ms
     books.opened_count = record.opened_count
     books.switches = list(record.switches)
     books.epochs = [_load_epoch(each, books) for each in record.epochs]
@@ -454,10 +457,15 @@ def _load_pacing(record: StateRecord, books: Books) -> None:
 
 def _pace_task(task: Task, record: PacingRecord) -> None:
     """Set a task's fields of version 5 from `record`. Raises KeyError."""
-    task.semantics, task.checks_ms = record.semantics, record.checks_ms
-    task.beats, task.spot, task.opening = dict(record.beats), record.spot, record.opening
-    task.declined, task.is_deserted = record.declined, record.is_deserted
-    task.quotes, task.stalled_by = dict(record.quotes), record.stalled_by
+    task.semantics = record.semantics
+    task.checks_ms = record.checks_ms
+    task.beats = dict(record.beats)
+    task.spot = record.spot
+    task.opening = record.opening
+    task.declined = record.declined
+    task.is_deserted = record.is_deserted
+    task.quotes = dict(record.quotes)
+    task.stalled_by = record.stalled_by
     for key in record.busy:
         task.bids[key].is_busy = True
     for key, code in record.rejections:
@@ -478,8 +486,11 @@ def load_task(data: bytes) -> Task:
     """The inverse of `dump_task`. Raises InvalidCbor or InvalidSchema."""
     record = schema.convert(cbor.load(data, STATE_BYTES_MAX), LoneTask)
     task = _load_task(record.task)
-    task.away, task.keys, task.readings = record.away, dict(record.keys), dict(record.readings)
-    task.answers, task.key_fees = _load_answers(record.answers), record.key_fees
+    task.away = record.away
+    task.keys = dict(record.keys)
+    task.readings = dict(record.readings)
+    task.answers = _load_answers(record.answers)
+    task.key_fees = record.key_fees
     try:
         _pace_task(task, record.pacing)
     except KeyError as error:
@@ -511,7 +522,8 @@ def _read_record(value: Any) -> StateRecord:
 
 
 def _load_epoch(record: EpochRecord, books: Books) -> Committee:
-    committee, semantics = books.committee, books.get_semantics_of(record.epoch)
+    committee = books.committee
+    semantics = books.get_semantics_of(record.epoch)
     at = (committee.network, committee.id, record.epoch, record.members, record.start)
     try:
         return Committee(*at, semantics=semantics)

@@ -28,7 +28,8 @@ COLUMN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded")
 """The parts of a balance that most accounts use, which are stored as columns. Other parts, such as
 escrow, are stored as rows."""
 PROFILES_CACHED_MAX = 1_024
-_KEY_BYTES, _INT_BYTES = 32, 8
+_KEY_BYTES = 32
+_INT_BYTES = 8
 _get_offer = attrgetter("offered", "quote", "resources", "buyers")
 _Offer = tuple[OfferedCapability, OfferedQuote | None, Resources | None, tuple[bytes, ...]]
 
@@ -85,7 +86,8 @@ def dump_changes(changed: Mapping[bytes, Entry]) -> Changes:
 
 def load_changes(changes: Changes) -> dict[bytes, Entry]:
     """The inverse of `dump_changes`. Raises InvalidSchema."""
-    changed, offers = {}, changes.offers
+    changed = {}
+    offers = changes.offers
     for offer in offers:
         _check_distinct([offered for offered, *_ in offer])
     for key, bond, index in _read_rows(changes.agents):
@@ -96,7 +98,8 @@ def load_changes(changes: Changes) -> dict[bytes, Entry]:
 
 
 def dump_tables(books: Books) -> Tables:
-    accounts, agents = list(books.stake.accounts()), books.list_agents()
+    accounts = list(books.stake.accounts())
+    agents = books.list_agents()
     free, bonded = (_pack(books.stake.list_held(accounts, bucket)) for bucket in COLUMN_BUCKETS)
     nonces = _pack(map(books.nonces.get, accounts, repeat(0)))
     profiles = _list_profiles(books, agents)
@@ -113,7 +116,8 @@ def dump_tables(books: Books) -> Tables:
 
 def load_tables(tables: Tables, books: Books) -> None:
     """Add the tables to `books`, which hold the rest of the state. Raises InvalidBytes."""
-    balances, accounts = list(books.stake.list_balances()), []
+    balances = list(books.stake.list_balances())
+    accounts = []
     for key, free, bonded, nonce in _read_rows(tables.accounts):
         accounts.append(key)
         balances += [(key, "free", free), (key, "bonded", bonded)]
@@ -128,11 +132,13 @@ def load_tables(tables: Tables, books: Books) -> None:
     for key, index in _read_rows(tables.agents):
         if not 0 <= index < len(profiles):
             raise InvalidSchema(f"an agent has profile {index}, and there are {len(profiles)}")
-        each, books.profiles[key] = profiles[index], tables.profiles[index]
+        each = profiles[index]
+        books.profiles[key] = tables.profiles[index]
         agent = books.agents[key] = Agent(
             each.capabilities, each.paused, each.banned, slots=dict(each.slots), quotes=each.quotes
         )
-        agent.resources, agent.buyers = each.resources, each.buyers
+        agent.resources = each.resources
+        agent.buyers = each.buyers
     books.reputation.restore([Score(*row) for row in _read_rows(tables.scores)], tables.ratings)
 
 

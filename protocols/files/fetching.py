@@ -162,7 +162,8 @@ class Fetches:
         trip. With `is_patient`, the fetch waits for members that are still fetching the file
         themselves. Members must not set it, or they could wait for each other.
         """
-        fetch, actions = self._fetches.get(file), list[Action]()
+        fetch = self._fetches.get(file)
+        actions = list[Action]()
         if fetch is None:
             return actions
         fetch.is_patient |= is_patient
@@ -216,7 +217,8 @@ class Fetches:
             return self._fill(now_ms)
         self._take_back(fetch, peer, have.chunks)
         if have.chunks > fetch.first and not fetch.was_found:
-            fetch.was_found, fetch.deadline_ms = True, now_ms + STALL_MS_MAX
+            fetch.was_found = True
+            fetch.deadline_ms = now_ms + STALL_MS_MAX
         if have.coming and fetch.is_patient:
             # while a member delivers other files, this one may be queued
             line = self._lines.get(peer)
@@ -229,7 +231,8 @@ class Fetches:
         return self._fill(now_ms)
 
     def on_chunk(self, peer: bytes, chunk: FileChunk, now_ms: int) -> list[Action]:
-        fetch, index = self._fetches.get(chunk.file), chunk.index
+        fetch = self._fetches.get(chunk.file)
+        index = chunk.index
         if fetch is None or peer not in fetch.holders or index >= len(fetch.have):
             return []
         if fetch.have[index]:
@@ -254,7 +257,9 @@ class Fetches:
             fetch.pause_ms = ASK_MS_MIN
             fetch.ask_ms = min(fetch.ask_ms, now_ms + ASK_MS_MIN)
         fetch.overdue.clear()
-        fetch.was_found, fetch.progress_ms, fetch.deadline_ms = True, now_ms, now_ms + STALL_MS_MAX
+        fetch.was_found = True
+        fetch.progress_ms = now_ms
+        fetch.deadline_ms = now_ms + STALL_MS_MAX
         if fetch.left:
             fetch.first = fetch.have.index(0, fetch.first)
         else:

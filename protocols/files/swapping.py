@@ -15,7 +15,8 @@ from protocols.files.tree import CHUNK_BYTES, count_chunks
 
 SWAPPED_BYTES_MIN = 4 * CHUNK_BYTES
 """A smaller file is under way before its sellers have met."""
-FILES_MAX, RECIPIENTS_MAX = 1_024, 256
+FILES_MAX = 1_024
+RECIPIENTS_MAX = 256
 MISSING, COMING, HELD = range(3)
 """A chunk's state in a report. COMING: the buyer has been asked for it."""
 

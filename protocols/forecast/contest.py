@@ -10,7 +10,9 @@ TRIALS = 20
 
 class Contest:
     def __init__(self, first: str) -> None:
-        self.best, self._errors, self._count = first, dict[str, float](), 0
+        self.best = first
+        self._errors = dict[str, float]()
+        self._count = 0
 
     def note(self, errors: Mapping[str, float]) -> None:
         """Record each forecaster's latest error. A new forecaster starts with the worst score."""

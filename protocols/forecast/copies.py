@@ -67,4 +67,6 @@ def choose_needless(first: Task | None, copy: Task | None, *, has_copy_won: bool
     """
     has_first_sealed = first is None or first.stage not in _UNSEALED
     loser = copy if has_first_sealed else first if has_copy_won else None
-    return loser if loser and loser.stage in ("queued", "lease") and not loser.overdue else None
+    if loser and loser.stage in ("queued", "lease") and not loser.overdue:
+        return loser
+    return None

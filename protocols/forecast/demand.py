@@ -23,7 +23,8 @@ class Demand:
         self._values: deque[float] = deque(maxlen=7 * day + 1)
         self._means: dict[int, float] = {}
         self._said: deque[tuple[dict[str, float], list[float], float]] = deque(maxlen=AHEAD)
-        self._net, self.contest = Net(6, 0.5), Contest(f"the mean of {_SPANS[0]} intervals")
+        self._net = Net(6, 0.5)
+        self.contest = Contest(f"the mean of {_SPANS[0]} intervals")
         self.forecast = 0.0
 
     def note(self, value: float) -> None:
@@ -34,7 +35,8 @@ class Demand:
             self._net.learn(inputs, value / level - 1)
         self._values.append(value)
         self._means = {n: (self._means.get(n, value) * (n - 1) + value) / n for n in _SPANS}
-        said, level = self._ask_plain(), self._means[_SPANS[-1]] + 1
+        said = self._ask_plain()
+        level = self._means[_SPANS[-1]] + 1
         inputs = [min(3.0, each / level - 1) for each in said.values()]
         latest = [self._values[-n] for n in range(1, min(len(self._values), _SPANS[-1]) + 1)]
         said["the median of the latest intervals"] = median(latest)

@@ -12,17 +12,22 @@ KEPT, ENOUGH = 100, 20
 needs at least ENOUGH of them.
 """
 JUDGED = 200
-ALL, BY_SIZE, NET = "the latest tasks", "the latest tasks of this size", "a small neural net"
+ALL = "the latest tasks"
+BY_SIZE = "the latest tasks of this size"
+NET = "a small neural net"
 
 
 class Durations:
     """Forecasts one quantile. `held` records whether each recent task ended within its forecast."""
 
     def __init__(self, quantile: float) -> None:
-        self._quantile, self._net, self._size = quantile, Net(1, quantile), 0.0
+        self._quantile = quantile
+        self._net = Net(1, quantile)
+        self._size = 0.0
         self._all: deque[float] = deque(maxlen=KEPT)
         self._by_size: dict[int, deque[float]] = {}
-        self.contest, self.held = Contest(ALL), deque[bool](maxlen=JUDGED)
+        self.contest = Contest(ALL)
+        self.held = deque[bool](maxlen=JUDGED)
 
     def forecast(self, size: int) -> float | None:
         return self.list_forecasts(size).get(self.contest.best)
@@ -31,7 +36,8 @@ class Durations:
         """Each forecaster's time for an input of this size; empty while too few tasks are known."""
         if len(self._all) < ENOUGH:
             return {}
-        usual, alike = self._pick(self._all), self._by_size.get(size.bit_length(), ())
+        usual = self._pick(self._all)
+        alike = self._by_size.get(size.bit_length(), ())
         sized = self._pick(alike) if len(alike) >= ENOUGH else usual
         return {ALL: usual, BY_SIZE: sized, NET: sized * exp(self._net.predict(self._scale(size)))}
 

@@ -15,7 +15,8 @@ from protocols.forecast.demand import Demand
 from protocols.forecast.durations import JUDGED, KEPT, Durations
 from protocols.pbft.clock import STALE_MS_MAX
 
-CAPABILITIES_MAX, OPEN_MAX = 128, 65_536
+CAPABILITIES_MAX = 128
+OPEN_MAX = 65_536
 INTERVAL_MS = 300_000
 GAP_MAX = 48
 """After a gap of more intervals than this, the demand forecast starts afresh."""
@@ -48,7 +49,8 @@ class Track:
     """
 
     def __init__(self) -> None:
-        self.half, self.most = Durations(0.5), Durations(0.9)
+        self.half = Durations(0.5)
+        self.most = Durations(0.9)
         self.run = Durations(0.9)
         """Forecasts the time from the first award until the seller commits to its result."""
         self.failed: deque[bool] = deque(maxlen=JUDGED)
@@ -100,7 +102,8 @@ class Known:
 
 class History:
     def __init__(self, me: bytes) -> None:
-        self._me, self._interval = me, 0
+        self._me = me
+        self._interval = 0
         self._open: dict[bytes, _Open] = {}
         self.known: dict[bytes, Known] = {}
 
@@ -109,7 +112,8 @@ class History:
             self._interval += passed
             for known in self.known.values():
                 if passed > GAP_MAX:
-                    known.demand, known.count = Demand(INTERVAL_MS), 0
+                    known.demand = Demand(INTERVAL_MS)
+                    known.count = 0
                 for _ in range(passed if passed <= GAP_MAX else 0):
                     known.demand.note(known.count)
                     known.count = 0
@@ -126,8 +130,10 @@ class History:
             elif not isinstance(fact, _LATER) or (task := self._open.get(fact.task)) is None:
                 continue
             elif isinstance(fact, Awarded):
-                task.first_ms, task.awarded_ms = task.first_ms or now_ms, now_ms
-                task.executor, task.run_us = fact.winner, 0
+                task.first_ms = task.first_ms or now_ms
+                task.awarded_ms = now_ms
+                task.executor = fact.winner
+                task.run_us = 0
             elif isinstance(fact, TaskEnded):
                 self._end(self._open.pop(fact.task), fact.outcome, now_ms)
             elif fact.party == task.executor:
@@ -135,7 +141,8 @@ class History:
                 task.sealed_ms = max(now_ms, task.awarded_ms + task.run_us // 1_000)
 
     def _end(self, task: _Open, outcome: str, now_ms: int) -> None:
-        requester, known = task.opened.requester, self.known.get(task.opened.capability)
+        requester = task.opened.requester
+        known = self.known.get(task.opened.capability)
         if known is None:
             return
         if requester == self._me:

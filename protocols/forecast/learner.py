@@ -63,9 +63,14 @@ class Learner:
     """
 
     def __init__(self, me: bytes, rate: int) -> None:
-        self._me, self.rate, self.posted = me, rate, rate
-        self.speed, self._runs, self._usual_us = 1.0, float(LOG_RUNS), 0.0
-        self._priced_speed, self._variance = 1.0, 0.0
+        self._me = me
+        self.rate = rate
+        self.posted = rate
+        self.speed = 1.0
+        self._runs = float(LOG_RUNS)
+        self._usual_us = 0.0
+        self._priced_speed = 1.0
+        self._variance = 0.0
         self._awards: deque[_Contested] = deque(maxlen=AWARDS)
         self._turnover = self._raised_ms = 0
 
@@ -79,7 +84,8 @@ class Learner:
             self._usual_us = usual_us + share * (stated_us - usual_us) / OWN_RUNS
             weight = min(1, TINY_PARTS * share)
             self._runs = min(self._runs + weight, OWN_RUNS)
-            step, miss = weight / self._runs, ratio - self.speed
+            step = weight / self._runs
+            miss = ratio - self.speed
             self.speed += step * miss
             self._variance = (1 - step) * (self._variance + step * miss**2)
             self._settle_speed()
@@ -137,7 +143,8 @@ class Learner:
             return False
         if wanted > self.posted:
             self._raised_ms = now_ms
-        self.posted, self._turnover = int(wanted), 0
+        self.posted = int(wanted)
+        self._turnover = 0
         return True
 
     def explain(self) -> str:

@@ -5,14 +5,16 @@ from math import sin, sqrt, tanh
 from operator import mul
 
 HIDDEN = 8
-_RATE, _RATE_MIN = 0.05, 0.002
+_RATE = 0.05
+_RATE_MIN = 0.002
 
 
 class Net:
     """A net with one hidden layer and a skip connection. Inputs and target should lie near 0."""
 
     def __init__(self, inputs: int, quantile: float) -> None:
-        self._quantile, self._steps = quantile, 0
+        self._quantile = quantile
+        self._steps = 0
         # The initial weights need only differ from each other. Fixed ones make runs repeatable.
         self._hidden = [
             [sin(7 * (i + 1) * (j + 2)) for j in range(inputs + 1)] for i in range(HIDDEN)
@@ -24,7 +26,8 @@ class Net:
 
     def learn(self, inputs: Sequence[float], target: float) -> None:
         """Take one gradient step on the pinball loss, where outliers weigh no more than others."""
-        active, self._steps = self._activate(inputs), self._steps + 1
+        active = self._activate(inputs)
+        self._steps = self._steps + 1
         is_above = sum(map(mul, self._out, active)) > target
         step = (self._quantile - is_above) * max(_RATE_MIN, _RATE / sqrt(1 + self._steps / 20))
         for weights, out, value in zip(self._hidden, self._out, active, strict=False):

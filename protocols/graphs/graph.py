@@ -38,7 +38,9 @@ class GraphError(EconodeError):
 
     def __init__(self, detail: str, where: str = "", remedy: str = "") -> None:
         super().__init__(detail)
-        self.detail, self.where, self.remedy = detail, where, remedy
+        self.detail = detail
+        self.where = where
+        self.remedy = remedy
 
 
 class Step(
@@ -80,7 +82,9 @@ class Step(
 
     def list_sources(self) -> tuple[str, ...]:
         """The names of the steps whose results this step takes."""
-        return (self.sources,) if isinstance(self.sources, str) else self.sources
+        if isinstance(self.sources, str):
+            return (self.sources,)
+        return self.sources
 
     def name_work(self) -> str:
         """The name of the capability that runs this step."""
@@ -172,7 +176,8 @@ def count_most(graph: Graph, found: Found) -> dict[str, int]:
     """
     counts: dict[str, int] = {}
     for name in graph.list_order():
-        step, where = graph.step[name], f"step.{name}"
+        step = graph.step[name]
+        where = f"step.{name}"
         for key, mentions in list_mentions(step):
             for mention in mentions:
                 if not found.get(mention) or (key != "files" and len(found[mention]) != 1):

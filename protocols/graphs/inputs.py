@@ -42,7 +42,8 @@ class Inputs:
     """
 
     def __init__(self, job: Job, get_outputs: Callable[[str], Sequence[bytes]]) -> None:
-        self._job, self._get_outputs = job, get_outputs
+        self._job = job
+        self._get_outputs = get_outputs
         self._lists: dict[str, tuple[bytes, ...]] = {}
 
     def find_whole(self, place: Place) -> bytes | None:
@@ -51,7 +52,9 @@ class Inputs:
         if step.script or step.params or step.text is not None or step.each in ("line", "member"):
             return None
         pieces = self._list_pieces(place)
-        return pieces[0].digest if len(pieces) == 1 and not pieces[0].is_printed else None
+        if len(pieces) == 1 and not pieces[0].is_printed:
+            return pieces[0].digest
+        return None
 
     def list_blobs(self, place: Place) -> set[bytes]:
         """The digests of the blobs that are needed to make the task's input."""

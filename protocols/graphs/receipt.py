@@ -125,7 +125,8 @@ class _Checker:
         return [bytes.fromhex(made.output) for made in self._receipt.tasks[name]]
 
     def check(self) -> Checked:
-        tasks, graph = self._receipt.tasks, self._receipt.graph
+        tasks = self._receipt.tasks
+        graph = self._receipt.graph
         every = [made for found in tasks.values() for made in found]
         distinct = {(made.task, made.item) for made in every}
         if set(tasks) != set(graph.step) or len(distinct) != len(every):
@@ -166,7 +167,8 @@ class _Checker:
 
     def _check_made(self, made: Made) -> None:
         """Check the receipt's claims about one task against the proven log."""
-        opened, ended = self._opened.get(made.task), self._ended.get(made.task)
+        opened = self._opened.get(made.task)
+        ended = self._ended.get(made.task)
         if opened is None or ended is None:
             raise InvalidSchema(f"nothing proves task {made.task[:16]}")
         paid = sum_escrow(opened) - sum_escrow(ended)
@@ -183,7 +185,8 @@ class _Checker:
     def _list_items(self, task: str, ended: TaskEnded, paid: int) -> list[tuple[bytes, int]]:
         """The leaf and the cost of each item of a pack, checked against its accepted root."""
         if task not in self._items:
-            data, accepted = (self._receipt.packs or {}).get(task, b""), self._accepted.get(task)
+            data = (self._receipt.packs or {}).get(task, b"")
+            accepted = self._accepted.get(task)
             leaves = [data[at : at + _LEAF_BYTES] for at in range(0, len(data), _LEAF_BYTES)]
             if not (accepted and accepted.pack and accepted.output == ended.output):
                 raise InvalidSchema(f"nothing proves task {task[:16]} to be a pack with a result")

@@ -103,7 +103,8 @@ class Walk:
     """The scheduler of one graph. `counts` are the most tasks of each step (`graph.count_most`)."""
 
     def __init__(self, graph: Graph, counts: Mapping[str, int], progress: Progress) -> None:
-        self.graph, self.progress = graph, progress
+        self.graph = graph
+        self.progress = progress
         self._counts = counts
         self.lacking = 0
         """If the last `take` could not afford a task, that task's highest cost; otherwise 0."""
@@ -147,7 +148,9 @@ class Walk:
     def list_fellows(self, place: Place) -> tuple[Place, ...]:
         """The places of all items that shared this item's latest task, its own included."""
         item = self.get(place)
-        return (place,) if item.number is None else self.progress.packs[item.task].places
+        if item.number is None:
+            return (place,)
+        return self.progress.packs[item.task].places
 
     def has_ended(self, name: str) -> bool:
         """Whether all of the step's tasks are done."""
@@ -223,7 +226,8 @@ class Walk:
         if self.state != "running":
             return []
         left = self.progress.budget - self.progress.spent - self.held
-        taken, short = [], ""
+        taken = []
+        short = ""
         for name in self._order:
             most = costs[name] + FEES * fee
             allowed = (room or {}).get(name, U63_MAX)
@@ -237,8 +241,10 @@ class Walk:
                         short = f"step {name}: {why}{TOO_DEAR}"
                     self.lacking = most
                     break
-                item.state, item.held = "taken", most
-                left, free = left - most, free - most
+                item.state = "taken"
+                item.held = most
+                left = left - most
+                free = free - most
                 taken.append((name, number))
         if short and not self._is_under_way():
             self.stop(short)
@@ -246,7 +252,8 @@ class Walk:
 
     def _list_ready(self, name: str) -> Iterator[tuple[int, Item]]:
         """The step's waiting tasks whose inputs are ready."""
-        items, step = self.progress.items.get(name, []), self.graph.step[name]
+        items = self.progress.items.get(name, [])
+        step = self.graph.step[name]
         if step.each == "output" and items:
             before = [
                 each for source in step.list_sources() for each in self.progress.items[source]
@@ -281,7 +288,8 @@ class Walk:
         """Return taken tasks, which were not opened, to waiting."""
         for place in places:
             item = self.get(place)
-            item.state, item.held = "waiting", 0
+            item.state = "waiting"
+            item.held = 0
 
     def sign(self, opening: Opening, inputs: Sequence[bytes]) -> None:
         """Record that an operation which opens tasks is about to be sent, and charge its fee."""
@@ -299,9 +307,13 @@ class Walk:
             if len(places) > 1:
                 self.progress.packs[task] = Pack(places)
             for number, item in enumerate(map(self.get, places)):
-                item.state, item.task, item.is_asked = "open", task, False
-                item.opened, item.number = position, number if len(places) > 1 else None
-                item.tries, item.committee = item.tries + 1, opening.committee
+                item.state = "open"
+                item.task = task
+                item.is_asked = False
+                item.opened = position
+                item.number = number if len(places) > 1 else None
+                item.tries = item.tries + 1
+                item.committee = opening.committee
 
     def refuse(self, opening: Opening, reason: str) -> None:
         """Record that the committee refused the operation, which costs only its fee. The items of a
@@ -353,7 +365,9 @@ class Walk:
         """Record that an open task ended with a usable result."""
         self._pay(place, paid)
         item = self.get(place)
-        item.state, item.output, item.reason = "done", output, ""
+        item.state = "done"
+        item.output = output
+        item.reason = ""
 
     def fail(self, place: Place, paid: int, reason: str, *, is_final: bool) -> None:
         """Record that an open task failed. `is_final`: a retry would end the same way."""
@@ -377,8 +391,11 @@ class Walk:
 
     def _fail(self, place: Place, reason: str, *, is_final: bool) -> None:
         name, number = place
-        item, step, progress = self.get(place), self.graph.step[name], self.progress
-        item.held, item.reason = 0, reason
+        item = self.get(place)
+        step = self.graph.step[name]
+        progress = self.progress
+        item.held = 0
+        item.reason = reason
         most = self.graph.retries
         if progress.failure or progress.is_cancelled:
             item.state = "failed"

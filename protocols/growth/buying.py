@@ -37,7 +37,8 @@ def read_queue(
     state: EconomyState, buyer: bytes, capability: bytes, verification: Verification
 ) -> Queue:
     """A committee's queue for one capability; it has no slots where nobody offers that."""
-    books, usual = state.books, state.parameters.awards_active_max
+    books = state.books
+    usual = state.parameters.awards_active_max
     slots = sum(
         min(books.agents[key].slots.get(capability, usual), books.count_awards_max(key))
         for key in books.list_eligible(capability, buyer, verification)
@@ -100,7 +101,8 @@ def compute_sum(
     `allowance` is the unused part of that limit. The result is 0 if the sum would add little to the
     credits already there, since small transfers are not worth their fees.
     """
-    me, rules = consent.me, main.parameters
+    me = consent.me
+    rules = main.parameters
     amount = min(
         _count_sum_tasks(queue) * most,
         consent.credits_max // committees - count_held(me, there),

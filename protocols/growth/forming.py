@@ -57,7 +57,8 @@ class Founder:
         """The operation to submit now, if any, `elapsed_ms` after the last call. `reports` are the
         load reports of the grown committees, by id.
         """
-        consent, pending = self.consent, self._list_pending(main)
+        consent = self.consent
+        pending = self._list_pending(main)
         self._note_ends(main, pending)
         seated = _list_seated(main)
         if consent.me in seated or main.is_banned(consent.me) or not can_export(main.committee):
@@ -81,7 +82,8 @@ class Founder:
     def _propose(
         self, main: EconomyState, candidates: list[bytes], allowance: int
     ) -> FormCommittee | None:
-        me, (bond, free) = self.consent.me, self.consent.compute_share(main.parameters)
+        me = self.consent.me
+        (bond, free) = self.consent.compute_share(main.parameters)
         members = [me, *(key for key in candidates if key != me)][:FORMED_MEMBERS_MIN]
         is_whole = len(members) == FORMED_MEMBERS_MIN
         if not is_whole or not can_spare(self.consent, main, allowance, bond + free):
@@ -99,7 +101,8 @@ class Founder:
         ]
 
     def _note_ends(self, main: EconomyState, pending: list[Proposal]) -> None:
-        watched, books = self._watched, main.books
+        watched = self._watched
+        books = main.books
         if watched and not (
             watched.committee in books.proposals or watched.committee in books.formed
         ):
@@ -107,7 +110,9 @@ class Founder:
             self._misses.update(set(watched.members).difference(watched.consented))
         self._watched = pending[0] if pending else None
         if (standing := len(list_grown(self.consent, main))) != self._standing:
-            self._standing, self._failures, self.pressure_ms = standing, 0, 0
+            self._standing = standing
+            self._failures = 0
+            self.pressure_ms = 0
 
     def _is_acceptable(self, main: EconomyState, proposal: Proposal, allowance: int) -> bool:
         return (

@@ -51,8 +51,11 @@ class Mover:
         the committees in which this worker works already; the more there are, the later its turn
         comes.
         """
-        consent, grown = self.consent, list_grown(self.consent, main)
-        former, self._waited_ms, self._due = self._waited_ms, {}, {}
+        consent = self.consent
+        grown = list_grown(self.consent, main)
+        former = self._waited_ms
+        self._waited_ms = {}
+        self._due = {}
         others = [x for x in grown if x.committee in reports and x.committee not in joined]
         share = sum(consent.compute_share(main.parameters))
         is_able = main.get_offer(consent.me) and can_spare(consent, main, allowance, share)
@@ -97,4 +100,6 @@ def plan_move(
     if missing <= there.parameters.operation_fee:
         return Bond(bond)
     is_allowed = can_spare(consent, main, allowance, missing)
-    return Export(there.committee.id, consent.me, missing) if is_allowed else None
+    if is_allowed:
+        return Export(there.committee.id, consent.me, missing)
+    return None

@@ -126,7 +126,8 @@ class Text:
             self._clear()
         self._splices += splices
         for id_, author, splice in splices:
-            self._texts[id_], self._authors[id_] = splice.text, author
+            self._texts[id_] = splice.text
+            self._authors[id_] = author
         waiting = defaultdict[bytes | None, list[tuple[bool, bytes, Anchor | None]]](list)
         for id_, _, splice in splices:
             if splice.text:
@@ -155,14 +156,18 @@ class Text:
         siblings = self._children.setdefault(anchor, [])
         number = bisect_right(siblings, (is_first, id_))
         if number:
-            beside, is_after = self._find_edge(siblings[number - 1][1], is_end=True), True
+            beside = self._find_edge(siblings[number - 1][1], is_end=True)
+            is_after = True
         elif siblings:
-            beside, is_after = self._find_edge(siblings[0][1], is_end=False), False
+            beside = self._find_edge(siblings[0][1], is_end=False)
+            is_after = False
         elif anchor:
             following = self._cut(anchor.id, anchor.offset + anchor.is_after)
-            beside, is_after = self._pieces[anchor.id][following - anchor.is_after], anchor.is_after
+            beside = self._pieces[anchor.id][following - anchor.is_after]
+            is_after = anchor.is_after
         else:
-            beside, is_after = None, False
+            beside = None
+            is_after = False
         siblings.insert(number, (is_first, id_))
         block = beside.block if beside else self._blocks[0]
         piece = _Piece(id_, 0, len(self._texts[id_]), True, block)
@@ -199,7 +204,8 @@ class Text:
         block.pieces.insert(number, piece)
         block.authors.add(self._authors[piece.id])
         if len(block.pieces) > _BLOCK_PIECES:
-            half, slot = len(block.pieces) // 2, self._blocks.index(block)
+            half = len(block.pieces) // 2
+            slot = self._blocks.index(block)
             halves = block.pieces[:half], block.pieces[half:]
             self._blocks[slot : slot + 1] = map(self._make_block, halves)
 
@@ -262,7 +268,8 @@ class Text:
         if not position:
             return tuple(Anchor(x.id, x.start, False) for x in self._blocks[0].pieces[:1])
         piece, offset, _ = next(self._list_shown(position - 1, 1))
-        slot, number = self._blocks.index(piece.block), piece.block.pieces.index(piece)
+        slot = self._blocks.index(piece.block)
+        number = piece.block.pieces.index(piece)
         after = Anchor(piece.id, offset, True)
         if offset + 1 < piece.end:
             first = Anchor(piece.id, offset + 1, False)

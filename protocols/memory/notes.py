@@ -109,6 +109,7 @@ def check_note(note: Note) -> None:
             raise InvalidSchema(f"expected a {name} of at most {most} bytes, got {size}")
     if not note.text.strip() and note.value is None:
         raise InvalidSchema("expected a text or a value, got neither")
-    start, end = note.valid_from_ms, note.valid_until_ms
+    start = note.valid_from_ms
+    end = note.valid_until_ms
     if start is not None and end is not None and end <= start:
         raise InvalidSchema(f"expected valid_until_ms after {start}, got {end}")

@@ -27,7 +27,8 @@ ACCOUNTS_MAX = 1_024
 LOGS_MAX = 256
 """The most logs of one account in one space."""
 ROSTER_BYTES_MAX = 1024 * 1024
-NOTES_DEFAULT, BYTES_DEFAULT = 100_000, 64 * 1024 * 1024
+NOTES_DEFAULT = 100_000
+BYTES_DEFAULT = 64 * 1024 * 1024
 ALL = (1 << 32) - 1
 """A log length that stands for "all entries"; no real log reaches it."""
 
@@ -100,7 +101,8 @@ def set_role(roster: Roster, account: bytes, role: Role, held: Iterable[Cut]) ->
     role is "closed", which revokes them all.
     """
     members = {each.account: each for each in roster.members}
-    former, now = members.get(account, RosterMember(account, "closed")), tuple(held)
+    former = members.get(account, RosterMember(account, "closed"))
+    now = tuple(held)
     written = now if former.role in WRITING_ROLES else former.written
     edited = now if former.role == "editor" else former.edited
     members[account] = RosterMember(

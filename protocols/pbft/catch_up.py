@@ -111,7 +111,8 @@ class CatchUp:
     def end_wait(self, now_ms: int) -> Step:
         """Stop waiting for followers' batches after a restore from a backup (see
         `Memory.end_wait`). From now on, only members' claims count."""
-        core, step = self._core, Step()
+        core = self._core
+        step = Step()
         if core.memory.is_waiting_alone():
             self._claims.clear()
             self._same_epoch.clear()
@@ -174,7 +175,8 @@ class CatchUp:
             status = self._get_status(is_stuck, now_ms)
             step.sends += [Send(peer, status) for peer in (None, *sorted(self.guides))]
             self._next_status_ms = now_ms + STATUS_IDLE_MS
-        self._progress, self._complained = progress, complained
+        self._progress = progress
+        self._complained = complained
         core.memory.on_timer(now_ms, step)
         if not self.is_behind():
             core.on_timer(now_ms, step)
@@ -394,7 +396,8 @@ class CatchUp:
     def _seek_state(self, now_ms: int, step: Step) -> None:
         """Start a state transfer if this node lacks too many batches, or if none of the members
         that claim to be ahead (at least f+1) has sent the next batch."""
-        core, lead = self._core, self._get_lead(self._claims)
+        core = self._core
+        lead = self._get_lead(self._claims)
         if self.transfer.skipped is not None:
             return
         if self.guides:
@@ -426,7 +429,8 @@ class CatchUp:
         """Whether to delay fetching batches, for at most CLAIMS_WAIT_MS, because f or fewer members
         have reported and one is far ahead. If f+1 turn out to be far ahead, this node fetches a
         state, and batches fetched now would be wasted."""
-        claims, core = self._claims.values(), self._core
+        claims = self._claims.values()
+        core = self._core
         if len(claims) > core.committee.f or not claims:
             return False
         if max(claims) - core.executed <= self.transfer_batches_min:

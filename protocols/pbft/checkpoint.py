@@ -55,7 +55,8 @@ class Checkpoints:
     @property
     def high(self) -> int:
         """The last sequence number that may be voted on: no epoch goes beyond its end."""
-        high, end = self.low + self.window, self._core.end
+        high = self.low + self.window
+        end = self._core.end
         return high if end is None else min(high, end)
 
     def is_pending(self) -> bool:
@@ -117,14 +118,17 @@ class Checkpoints:
         """Continue from a stable checkpoint in the vote log, unless a newer one is already
         known."""
         if position > self.low:
-            self.certificate, self.low = certificate, position
+            self.certificate = certificate
+            self.low = position
             self._forget(position)
 
     def adopt(self, certificate: Certificate, position: int) -> None:
         """Adopt the checkpoint of a state fetched from others. The votes up to it may be deleted
         only once the ledger holds the state: see `on_durable`.
         """
-        self.certificate, self.low, self._adopted = certificate, position, position
+        self.certificate = certificate
+        self.low = position
+        self._adopted = position
         self._forget(position)
 
     def on_durable(self, position: int, step: Step) -> None:
@@ -186,7 +190,8 @@ class Checkpoints:
         self._stabilise(certificate, own.seq, step)
 
     def _stabilise(self, certificate: Certificate, position: int, step: Step) -> None:
-        self.certificate, self.low = certificate, position
+        self.certificate = certificate
+        self.low = position
         self._persist(certificate, position, step)
         state = self._states.get(position)
         if state is not None:

@@ -230,7 +230,8 @@ class Core:
                 if not requests and (in_flight or not is_due):
                     return
             time_ms, clock = reading or (0, ())
-            position, self.next_position = self.next_position, self.next_position + 1
+            position = self.next_position
+            self.next_position = self.next_position + 1
             self.propose_at(position, requests, time_ms, clock, now_ms, step)
 
     def propose_at(

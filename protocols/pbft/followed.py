@@ -44,7 +44,9 @@ class Followed:
 
     def find(self, epoch: int) -> Committee | None:
         index = epoch - self._committees[0].epoch
-        return self._committees[index] if 0 <= index < len(self._committees) else None
+        if 0 <= index < len(self._committees):
+            return self._committees[index]
+        return None
 
     def list_ends(self, epoch: int) -> tuple[EpochEnd, ...]:
         """The ends that lead from the member's own epoch to `epoch`."""

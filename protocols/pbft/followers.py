@@ -26,7 +26,8 @@ class Followers:
     """The followers that this member notifies."""
 
     def __init__(self, committee: Committee, me: bytes) -> None:
-        self._committee, self._me = committee, me
+        self._committee = committee
+        self._me = me
         self._heard_ms: dict[bytes, int] = {}
 
     def note(self, peer: bytes, now_ms: int) -> None:

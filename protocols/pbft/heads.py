@@ -42,7 +42,8 @@ class Heads:
         """Sign the head at `position`, which the ledger holds durably. A view change may build on a
         certified head only because its signers can serve the batches up to it.
         """
-        core, digest = self._core, self._hashes.get(position)
+        core = self._core
+        digest = self._hashes.get(position)
         if digest is None or not core.is_member:
             return
         self._newest = core.sign(HEAD_KIND, Head(core.committee.id, position, digest))
@@ -103,7 +104,8 @@ class Heads:
 
     def _set(self, position: int, certificate: Certificate, step: Step) -> None:
         core = self._core
-        self.certified, self.certificate = position, certificate
+        self.certified = position
+        self.certificate = certificate
         step.certified.append(Certified(core.committee.id, position, certificate))
         for old in [p for p in self._tallies if p <= position]:
             del self._tallies[old]

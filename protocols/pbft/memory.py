@@ -133,7 +133,8 @@ class Memory:
         """Send a member the newest statements that it signed. If it has not answered this member's
         own question, ask again: it may have entered the epoch too late to receive it.
         """
-        core, step = self._core, Step()
+        core = self._core
+        step = Step()
         if not core.committee.is_member(peer):
             return step
         if self._is_restored and core.committee.n == 2:
@@ -160,7 +161,8 @@ class Memory:
     def on_answer(self, peer: bytes, answer: GiveMemory, now_ms: int) -> Step:
         """Compare another member's record of this member's statements with the vote log. Raises
         InvalidBytes for statements that this member did not sign."""
-        core, step = self._core, Step()
+        core = self._core
+        step = Step()
         if self.is_settled or not core.committee.is_member(peer):
             return step
         for data in (*answer.statements, *filter(None, (answer.view_change,))):

@@ -79,7 +79,8 @@ class Pace:
         """
         if not operations:
             return
-        last_ms, self._last_ms = self._last_ms, now_ms
+        last_ms = self._last_ms
+        self._last_ms = now_ms
         self._debt_ms = max(0, self._debt_ms - (now_ms - last_ms) // REPAID_SHARE)
         if since_ms is None:
             return

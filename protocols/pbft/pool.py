@@ -99,7 +99,9 @@ class Pool:
         recent = (*self._last[:GATHER_OPERATIONS_MAX], *requests)
         size = sum(max(0, len(request.data) - GATHER_BYTES_MIN) for request in recent)
         until_ms = self._first_ms + min(GATHER_MS + size // GATHER_BYTES_PER_MS, GATHER_MS_MAX)
-        return until_ms if now_ms < until_ms and awaits_company(requests) else None
+        if now_ms < until_ms and awaits_company(requests):
+            return until_ms
+        return None
 
     def take(self, count_max: int, bytes_max: int) -> list[Request]:
         """The next requests to propose; they stay in the pool until they are executed."""

@@ -25,7 +25,8 @@ class Turns:
     """
 
     def __init__(self, committee: Committee, me: bytes) -> None:
-        self._members, self._me = committee.members, me
+        self._members = committee.members
+        self._me = me
         self._period = max(1, committee.f)
         self._asked: Counter[bytes] = Counter()
 

@@ -62,7 +62,8 @@ class Reproposals:
                 self._propose(position, body[0], body[1], now_ms, step)
 
     def on_fetch_body(self, peer: bytes, fetch: FetchBody) -> Step:
-        step, slot = Step(), self._core.slots.get(fetch.seq)
+        step = Step()
+        slot = self._core.slots.get(fetch.seq)
         if slot is not None and slot.prepared and slot.prepared.proof.digest == fetch.digest:
             hop = slot.prepared.hop
             answer = GiveBody(

@@ -30,7 +30,8 @@ def make_core(former: Core, committee: Committee) -> Core:
     )
     core.memory.follow(former.memory)
     core.screen = former.screen
-    core.pool, core.clock.own = former.pool, former.clock.own
+    core.pool = former.pool
+    core.clock.own = former.clock.own
     core.pool.begin_view()
     return core
 

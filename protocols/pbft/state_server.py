@@ -40,7 +40,8 @@ class StateServer:
         return step
 
     def on_fetch(self, peer: bytes, fetch: FetchState, now_ms: int) -> Step:
-        step, count = Step(), len(set(fetch.chunks))
+        step = Step()
+        count = len(set(fetch.chunks))
         spent, at_ms = self._spent.pop(peer, (0, now_ms))
         spent = max(0, spent - (now_ms - at_ms) * CHUNKS_PER_SECOND)
         is_served = spent + count * 1_000 <= BURST_CHUNKS * 1_000

@@ -144,7 +144,8 @@ class StateTransfer:
         """
         target = self._parse(certificate, size, root)
         if target is not None:
-            self._target, self._chunks = target, dict(chunks)
+            self._target = target
+            self._chunks = dict(chunks)
 
     def seek(self, gain_min: int, now_ms: int, step: Step) -> None:
         """Look for a certified state at least `gain_min` positions ahead."""
@@ -181,7 +182,8 @@ class StateTransfer:
         if len(self._sources) > FOLLOWERS_MAX:  # former `followers`, which change
             self._sources.clear()
         for source in self._sources.values():
-            source.target, source.has_answered = None, False
+            source.target = None
+            source.has_answered = False
             source.asked.clear()
         self._asked_epoch = self._followed.last.epoch
         ask = AskState(
@@ -192,7 +194,8 @@ class StateTransfer:
 
     def on_offer(self, peer: bytes, offer: OfferState, now_ms: int) -> Step:
         """Handle a peer's offer of a state. Raises InvalidBytes if the offer's proof is invalid."""
-        step, core = Step(), self._core
+        step = Step()
+        core = self._core
         if not (core.committee.is_member(peer) or peer in self.followers) or peer == core.me:
             return step
         if not self.is_active:
@@ -206,7 +209,8 @@ class StateTransfer:
         self._take_end_certificate(step)
         target = self._parse(offer.certificate, offer.size, offer.root)
         source = self._sources.setdefault(peer, _Source())
-        source.target, source.has_answered = target, True
+        source.target = target
+        source.has_answered = True
         if self._is_fetching:
             self._request(now_ms, step)
         elif sum(source.has_answered for source in self._sources.values()) >= core.committee.n - 1:
@@ -294,7 +298,8 @@ class StateTransfer:
         self._go_on(now_ms, step)
 
     def _begin(self, target: Target, step: Step) -> None:
-        self._target, self._chunks = target, {}
+        self._target = target
+        self._chunks = {}
         step.states.append(
             TransferBegun(
                 committee=self._core.committee.id,
@@ -307,7 +312,8 @@ class StateTransfer:
 
     def _rest(self, until_ms: int) -> None:
         """Stop fetching until `until_ms`. Chunks on disk are kept for later."""
-        self._is_fetching, self._asking_until_ms = False, None
+        self._is_fetching = False
+        self._asking_until_ms = None
         self._idle_until_ms = until_ms
         self._late.clear()
         for source in self._sources.values():
@@ -373,7 +379,8 @@ class StateTransfer:
         """Store a verified chunk. A late one counts too, and clears its source's timeouts."""
         assert self._target is not None
         source.asked.discard(given.chunk)
-        source.timeout_ms, source.shunned_until_ms = CHUNK_TIMEOUT_MS, 0
+        source.timeout_ms = CHUNK_TIMEOUT_MS
+        source.shunned_until_ms = 0
         source.deadline_ms = now_ms + source.timeout_ms
         if given.chunk not in self._chunks:
             self._chunks[given.chunk] = given.data
@@ -400,13 +407,16 @@ class StateTransfer:
             self._request(now_ms, step)
             return
         self._rest(0)
-        self._target, self._chunks = None, {}
+        self._target = None
+        self._chunks = {}
         self._load(target, data, leaves, now_ms, step)
 
     def _load(self, target: Target, data: bytes, leaves: bytes, now_ms: int, step: Step) -> None:
         """Continue from a proven state. Raises Diverged when it cannot be loaded."""
-        core, checkpoint = self._core, target.checkpoint
-        position, application = checkpoint.seq, core.application
+        core = self._core
+        checkpoint = target.checkpoint
+        position = checkpoint.seq
+        application = core.application
         committee = self._followed.find(target.certificate.context.epoch)
         assert committee is not None
         ends = self._followed.list_ends(committee.epoch)
@@ -448,7 +458,8 @@ class StateTransfer:
         """Prepare to enter the later epoch of the loaded state, which happens once the state is
         durable. This member signs nothing for the skipped batches, since it did not execute them.
         """
-        position, proof = target.checkpoint.seq, target.certificate.encode()
+        position = target.checkpoint.seq
+        proof = target.certificate.encode()
         self.skipped = Entry(
             committee,
             Certificate.decode(end.certificate, committee.network, size_max=CERTIFICATE_BYTES_MAX),

@@ -26,7 +26,8 @@ class Passed:
     @classmethod
     def make(cls, application: Application) -> "Passed":
         """The checkpoint at the application's present position."""
-        state, head = application.dump_state(), application.get_head()
+        state = application.dump_state()
+        head = application.get_head()
         return cls(Checkpoint(application.get_position(), head, digest_state(state)), state)
 
 

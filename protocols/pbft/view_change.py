@@ -346,14 +346,16 @@ class ViewChanger:
         self._entered_ms = now_ms
         core.suspicion.pace.begin_view(now_ms)
         self._deadline_ms = None
-        self._wanted, self._named = (-1, frozenset()), {}
+        self._wanted = (-1, frozenset())
+        self._named = {}
         self._check.cache_clear()
         self._persist(step)
         for view in [v for v in self._known if v < core.view]:
             del self._known[view]
         last = max(self.expected, default=base)
         core.on_view_entered(base, last)
-        early, self._early = self._early, {}
+        early = self._early
+        self._early = {}
         for statement, vote, direct in chain.from_iterable(early.values()):
             try:
                 core.on_vote(statement, vote, step, direct=direct, now_ms=now_ms)

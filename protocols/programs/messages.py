@@ -20,7 +20,8 @@ WARE = hashlib.sha256(b"econode/commands/1").digest()
 BATCH_BYTES = 1 << 20
 """The content that one message carries, give or take a chunk."""
 MESSAGE_BYTES_MAX = 4 << 20
-STDOUT, STDERR = 1, 2
+STDOUT = 1
+STDERR = 2
 LOG_HEAD = struct.Struct(">BI")
 """A command's log is a series of records: the stream's number, a length, and so many bytes."""
 

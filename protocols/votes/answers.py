@@ -128,7 +128,8 @@ def unpack(terms: VoteTerms, packed: bytes) -> tuple[Answer, ...]:
     """The inverse of `pack`. Raises InvalidAnswers for bytes that `pack` could not have
     produced.
     """
-    form, answers = terms.form, tuple[Answer, ...]()
+    form = terms.form
+    answers = tuple[Answer, ...]()
     if form.kind == "choice":
         answers = tuple(None if place == _NO_OPTION else place for place in packed)
         if any(

@@ -94,7 +94,8 @@ def _choose_weights(
             found = _combine(tuple(zip(row, weights, strict=True)), tolerance)
             for place, answer in enumerate(row):
                 right[place] += _agree(answer, found, tolerance)
-        former, weights = weights, _weigh_skill(right, len(rows), wrong_options)
+        former = weights
+        weights = _weigh_skill(right, len(rows), wrong_options)
         if weights == former:
             break
     return weights
@@ -115,12 +116,14 @@ def _weigh_skill(right: Sequence[int], questions: int, wrong_options: int) -> li
 def compute_log2(number: int) -> int:
     """The binary logarithm of a positive integer in 65536ths, rounded down."""
     whole = number.bit_length() - 1
-    rest, part = (number << _LOG_BITS) >> whole, 0
+    rest = (number << _LOG_BITS) >> whole
+    part = 0
     for _ in range(_LOG_BITS):
         rest = rest * rest >> _LOG_BITS
         part <<= 1
         if rest >> (_LOG_BITS + 1):
-            rest, part = rest >> 1, part | 1
+            rest = rest >> 1
+            part = part | 1
     return (whole << _LOG_BITS) | part
 
 
@@ -148,7 +151,9 @@ def _combine(cast: Cast, tolerance: int | None) -> Answer:
     if tolerance is not None:
         return _find_medians(cast)[0]
     tally = _tally(cast)
-    return min(tally, key=lambda answer: (-tally[answer], answer)) if tally else None
+    if tally:
+        return min(tally, key=lambda answer: (-tally[answer], answer))
+    return None
 
 
 def _tally(cast: Cast) -> dict[Answer, int]:
@@ -162,7 +167,8 @@ def _tally(cast: Cast) -> dict[Answer, int]:
 def _find_medians(cast: Cast) -> tuple[Answer, Answer]:
     """The lower and the upper weighted median."""
     known = sorted((int(answer), weight) for answer, weight in cast if answer is not None)
-    total, passed = sum(weight for _, weight in known), 0
+    total = sum(weight for _, weight in known)
+    passed = 0
     for place, (number, weight) in enumerate(known):
         passed += weight
         if 2 * passed == total and place + 1 < len(known):

@@ -36,4 +36,6 @@ def hide(answers: bytes, seal: bytes, salt: bytes) -> bytes:
 def open_hidden(place: Place, hidden: bytes, seal: bytes, salt: bytes) -> bytes | None:
     """Decrypt the answers; None if they do not match the commitment with this salt."""
     answers = hide(hidden, seal, salt)
-    return answers if compute_vote_commitment(place, answers, salt) == seal else None
+    if compute_vote_commitment(place, answers, salt) == seal:
+        return answers
+    return None

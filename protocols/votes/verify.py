@@ -52,7 +52,8 @@ def _check(task: TaskOpened, opened: dict[bytes, bytes], counted: AnswersCounted
         ]
     except InvalidAnswers as error:
         raise InvalidCount(f"answers that nobody could open: {error}") from None
-    count, price = count_votes(terms, votes), task.budget // terms.seats_max
+    count = count_votes(terms, votes)
+    price = task.budget // terms.seats_max
     if write_text(terms.form, count.answers) != counted.result:
         raise InvalidCount("another result follows from these answers")
     paid = [agreed * price // PPM for agreed in count.agreed_ppm]

@@ -38,7 +38,7 @@ HOSTILE = [
 ]
 
 
-def make(kind, text, name=""):
+def make(kind, text, name=""):  # noqa: C901 (one branch for each type)
     """A value of a type as the API answers it, with `text` where anybody may write."""
     match kind:
         case inspect.StructType():

@@ -64,7 +64,8 @@ def measure_actors(
         clients = [wait_connected(home, NODES - 1) for home in homes]
         _deploy(clients)
         with econode.connect(homes[0].path) as node:
-            caller, cpu_us = node.actor("caller"), []
+            caller = node.actor("caller")
+            cpu_us = []
             for number in range(repetitions):
                 progress(f"round {number + 1} of {repetitions}")
                 for name, value in _measure_limits(seconds, directory).items():
@@ -113,7 +114,8 @@ def _measure_limits(seconds: float, directory: Path | None) -> dict[str, float]:
 
 
 def _deploy(clients: Sequence[NodeClient]) -> None:
-    peers, source = [client.info.peer_id for client in clients], Path(programs.__file__).read_text()
+    peers = [client.info.peer_id for client in clients]
+    source = Path(programs.__file__).read_text()
     for client in clients[1:]:
         client.actors.consent(peers[0])
     actors = clients[0].actors
@@ -162,7 +164,8 @@ def _measure_others(
 def _add_sleepers(
     recorder: Recorder, caller: ActorRef, count: int, client: NodeClient, home: Home
 ) -> None:
-    memory, disk = client.status().rss_bytes, _measure_file(home)
+    memory = client.status().rss_bytes
+    disk = _measure_file(home)
     for first in range(0, count, MANY):
         caller.wake("local", first, min(count, first + MANY))
     recorder.add("rss_before_sleepers", "MiB", [memory / _MIB])

@@ -95,12 +95,14 @@ def run_takeover(full: bool, directory: Path | None, progress: Progress) -> Iter
             began_s = time.monotonic()
             _wait_executor(node, task, first)
             taken_s = time.monotonic() - began_s
-            faults, price = [], 0
+            faults = []
+            price = 0
             try:
                 price = node.wait(task).price
             except econode.TaskFailed as error:
                 faults.append(str(error))
-            failed, cost = len(faults), free - read_free(lab, node)
+            failed = len(faults)
+            cost = free - read_free(lab, node)
         if taken_s > TAKEOVER_S_MAX:
             faults.append(f"another agent had the task after {taken_s:.0f} s only")
         yield Part(
@@ -123,7 +125,8 @@ def sell_naps(lab: Lab) -> None:
 
 def describe_naps(lab: Lab) -> tuple[str, ...]:
     """Write the program that sleeps; return the options of `econode serve` that offer it."""
-    program, sample = lab.folder / "nap", lab.folder / "sample"
+    program = lab.folder / "nap"
+    sample = lab.folder / "sample"
     program.write_text(NAP)
     program.chmod(0o755)
     sample.write_bytes(Item(0).make_input(0))
@@ -138,9 +141,13 @@ def map_items(
 
     `ask` is the sellers' price for a small input.
     """
-    burned, faults, prices, rejected = lab.count_burned(), [], [0], 0
+    burned = lab.count_burned()
+    faults = []
+    prices = [0]
+    rejected = 0
     with lab.connect() as node:
-        free, began_s = read_free(lab, node), time.monotonic()
+        free = read_free(lab, node)
+        began_s = time.monotonic()
         inputs = (item.make_input(number) for number, item in enumerate(items))
         for done in node.map("nap", inputs):
             item = items[done.number]
@@ -150,8 +157,10 @@ def map_items(
                 rejected += 1
             else:
                 prices.append(done.outcome.price)
-        seconds, cost = time.monotonic() - began_s, free - read_free(lab, node)
-    failed, burned = len(faults), lab.count_burned() - burned
+        seconds = time.monotonic() - began_s
+        cost = free - read_free(lab, node)
+    failed = len(faults)
+    burned = lab.count_burned() - burned
     runs_s = [RUNS * (item.seconds or 0) for item in items]
     least_s = max(sum(runs_s) / len(SELLERS), *runs_s)
     if burned:
@@ -200,7 +209,9 @@ def _find_fault(item: Item, done: Done, ask: int) -> str | None:
         return "the result is wrong"
     ask = max(ask, round(ASK_PER_SECOND * item.seconds)) + ASK_PER_MIB * (len(outcome) >> 20)
     is_dear = outcome.price > PRICE_RATIO_MAX * ask
-    return f"it cost {outcome.price} credits, where sellers ask {ask}" if is_dear else None
+    if is_dear:
+        return f"it cost {outcome.price} credits, where sellers ask {ask}"
+    return None
 
 
 def read_free(lab: Lab, node: Node) -> int:

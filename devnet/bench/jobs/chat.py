@@ -38,7 +38,8 @@ def run_chat(full: bool, directory: Path | None, progress: Progress) -> Iterator
     if missing := [x for x in ("openai", "langgraph", "langchain_openai") if not find_spec(x)]:
         remedy = "run `make jobs` in a clone, or install them"
         raise Problem("bench-jobs", f"this job needs {', '.join(missing)}", remedy=remedy)
-    command, server = choose_model_command(is_real=full), "llama.cpp" if full else "scripted"
+    command = choose_model_command(is_real=full)
+    server = "llama.cpp" if full else "scripted"
     progress("founding a network of two")
     with open_lab(NAMES[:2], directory) as lab, open_model(command, lab.folder) as direct:
         if not full:
@@ -75,12 +76,14 @@ def _run(
         detail = f"the model fails as an agent without Econode, too: {own_faults[0]}"
         raise Problem("bench-jobs", detail, remedy="take a model whose chat template has tools")
     with lab.connect() as node:
-        before, began_s = sum_tabs(node), time.monotonic()
+        before = sum_tabs(node)
+        began_s = time.monotonic()
         try:
             _, faults = use(sold, expected)
         except importlib.import_module("openai").OpenAIError as error:
             faults = [f"the client raised {error}"]
-        seconds, failed = time.monotonic() - began_s, min(calls, len(faults))
+        seconds = time.monotonic() - began_s
+        failed = min(calls, len(faults))
         after = sum_tabs(node)
     if (earned := await_totals(lab, SELLERS[:1], after[1])) != after[1]:
         faults.append(f"the buyer has signed {after[1]} credits, and the seller has {earned}")
@@ -106,7 +109,8 @@ def _connect(endpoint: Endpoint) -> Any:
 
 
 def _stream(endpoint: Endpoint, expected: list[str] | None) -> tuple[list[str], list[str]]:
-    texts, faults = [], []
+    texts = []
+    faults = []
     with _connect(endpoint) as client:
         for question in _QUESTIONS:
             chunks = list(

@@ -74,7 +74,9 @@ def _ask_for_seat(owners: Owners) -> list[str]:
     lab.type(ANN, "stake", "transfer", owners.ids[BOB], "1")
     owners.switch_on(BOB)
     owners.open_shop(BOB)
-    return [] if lab.type(ANN, "member", "list")["n"] == 1 else ["Bob was seated alone"]
+    if lab.type(ANN, "member", "list")["n"] == 1:
+        return []
+    return ["Bob was seated alone"]
 
 
 def _lose_disk(owners: Owners) -> list[str]:
@@ -92,7 +94,9 @@ def _lose_disk(owners: Owners) -> list[str]:
     owners.open_shop(ANN)
     with lab.visit(ANN) as node:
         entry = node.ask("GET", "/v1/facts", params={"from": paid["position"]})["entries"][0]
-    return [] if paid["fact"] in entry["facts"] else ["Ann's payment to Bob is lost"]
+    if paid["fact"] in entry["facts"]:
+        return []
+    return ["Ann's payment to Bob is lost"]
 
 
 def _move(owners: Owners) -> list[str]:

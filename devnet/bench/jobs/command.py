@@ -58,7 +58,8 @@ def jobs(
     runs |= {"chat": chat.run_chat, "pair": pair.run_pair, "club": club.run_club}
     runs |= {"overnight": overnight.run_overnight}
     recorder = Recorder("jobs", {})
-    chosen, skipped = [name] if name else list(NAMES), []
+    chosen = [name] if name else list(NAMES)
+    skipped = []
     if name is None and not media.has_ffmpeg():
         chosen.remove("media")
         skipped.append("media: it needs ffmpeg")

@@ -51,7 +51,9 @@ def run_crowd(full: bool, directory: Path | None, progress: Progress) -> Iterato
 
 
 def _run_workers(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
-    offer, workers, rates = describe_naps(lab), list[str](), list[float]()
+    offer = describe_naps(lab)
+    workers = list[str]()
+    rates = list[float]()
     lab.sell(SELLERS, *offer, "--price", str(MEMBERS_ASK))
     item, each = (Item(5), 30) if full else (Item(1), 4)
 
@@ -94,9 +96,13 @@ def _map(
     `halfway`, if given, is called after half of the results and kills workers. Only then may
     credits be burned as fines.
     """
-    burned, faults, price_max, missing = lab.count_burned(), [], 0, set(range(len(inputs)))
+    burned = lab.count_burned()
+    faults = []
+    price_max = 0
+    missing = set(range(len(inputs)))
     with lab.connect() as node:
-        free, began_s = read_free(lab, node), time.monotonic()
+        free = read_free(lab, node)
+        began_s = time.monotonic()
         for done in node.map(capability, inputs, **terms):
             missing.remove(done.number)
             if isinstance(done.outcome, econode.TaskFailed) or done.outcome != done.input:
@@ -105,8 +111,10 @@ def _map(
                 price_max = max(price_max, done.outcome.price)
             if halfway and len(missing) == len(inputs) // 2:
                 halfway()
-        seconds, cost = time.monotonic() - began_s, free - read_free(lab, node)
-    failed, burned = len(faults) + len(missing), lab.count_burned() - burned
+        seconds = time.monotonic() - began_s
+        cost = free - read_free(lab, node)
+    failed = len(faults) + len(missing)
+    burned = lab.count_burned() - burned
     faults = faults[:3] + ([f"{len(missing)} items have no outcome"] if missing else [])
     if burned and not halfway:
         faults.append(f"{burned} credits burned")

@@ -80,7 +80,8 @@ def _run_short(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
     count = others.BUSY_ITEMS if full else others.BUSY_ITEMS // 20
     for name, size in (("cold start", 1), ("warm start", 1), ("short calls", count)):
         progress(f"data, {name}: {size} calls of {others.BUSY_S} s")
-        inputs, least_s = others.make_inputs(size), others.BUSY_S * max(1, size / count_cores())
+        inputs = others.make_inputs(size)
+        least_s = others.BUSY_S * max(1, size / count_cores())
 
         def on_network(pool: econode.Executor, inputs: list[bytes] = inputs) -> list[Any]:
             return list(pool.map(adopt(lab, others).busy, inputs))
@@ -173,16 +174,19 @@ def _run(
     **options: Any,
 ) -> Part:
     """Time `work`, and check that its results equal `expected` within the default tolerance."""
-    burned, node = lab.count_burned(), lab.connect()
+    burned = lab.count_burned()
+    node = lab.connect()
     began_s = time.monotonic()
     with econode.Executor(node=node, **options) as pool:
         found = work(pool)
-    seconds, cost = time.monotonic() - began_s, pool.spent
+    seconds = time.monotonic() - began_s
+    cost = pool.spent
     node.close()
     pairs = (map(values.encode, pair) for pair in zip(expected, found, strict=True))
     differences = (values.find_difference(first, second, TOLERANCE) for first, second in pairs)
     wrong = [f"result {at}: {text}" for at, text in enumerate(differences) if text]
-    faults, burned = wrong[:3], lab.count_burned() - burned
+    faults = wrong[:3]
+    burned = lab.count_burned() - burned
     if burned:
         faults.append(f"{burned} credits burned")
     if options.get("local") == 0 and (not cost or "own" in pool.checks):
@@ -202,8 +206,10 @@ def _run(
 
 def _write_readings(path: Path, stations: int, size_bytes: int) -> Path:
     """Random readings, with a row group for each station."""
-    numpy, arrow = importlib.import_module("numpy"), importlib.import_module("pyarrow")
-    rows, random = size_bytes // stations // _ROW_BYTES, numpy.random.default_rng(1)
+    numpy = importlib.import_module("numpy")
+    arrow = importlib.import_module("pyarrow")
+    rows = size_bytes // stations // _ROW_BYTES
+    random = numpy.random.default_rng(1)
     schema = arrow.schema({"station": "int32", "time": "timestamp[ns]", "celsius": "float64"})
     with importlib.import_module("pyarrow.parquet").ParquetWriter(path, schema) as writer:
         for station in range(stations):

@@ -47,7 +47,9 @@ class Lab:
         environment: Mapping[str, str] | None = None,
         enter: Callable[[str], contextlib.AbstractContextManager[object]] = contextlib.nullcontext,
     ) -> None:
-        self.folder, self.names, self._enter = folder, tuple(names), enter
+        self.folder = folder
+        self.names = tuple(names)
+        self._enter = enter
         self.environment = LOOPBACK | dict(environment or {})
         self.nodes: dict[str, NodeProcess] = {}
         self.sellers: dict[str, NodeProcess] = {}

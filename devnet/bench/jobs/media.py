@@ -55,11 +55,14 @@ def _convert(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
     lab.sell(SELLERS, *offer, "--verification", "exact", "--sample", str(sample))
     progress(f"media: {len(clips)} clips")
     with lab.connect() as node:
-        free, began_s = read_free(lab, node), time.monotonic()
+        free = read_free(lab, node)
+        began_s = time.monotonic()
         wanted = ("--capability", "shrink", "--dir", "clips", "--param", "height=120")
         tasks = lab.type(NAMES[0], "task", "submit", *wanted, "--out", "small")["tasks"]
-        seconds, cost = time.monotonic() - began_s, free - read_free(lab, node)
-    began_s, faults = time.monotonic(), []
+        seconds = time.monotonic() - began_s
+        cost = free - read_free(lab, node)
+    began_s = time.monotonic()
+    faults = []
     for clip in clips:
         local = lab.folder / f"local-{clip.stem}"
         words = [x.format(input=clip, output=local, height=120) for x in shlex.split(_COMMAND)]

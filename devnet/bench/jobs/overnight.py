@@ -135,7 +135,9 @@ def _compare_with_home(folder: Path, output: str) -> list[str]:
         command = [sys.executable, str(folder / "count.py"), "home", "0"]
         line = subprocess.run(command, cwd=copy, capture_output=True, text=True, check=True).stdout
         are_equal = line in output and read_counts(Path(copy)) == read_counts(folder)
-    return [] if are_equal else [f"the results differ from those at home: {output[-500:]}"]
+    if are_equal:
+        return []
+    return [f"the results differ from those at home: {output[-500:]}"]
 
 
 def _make_command(name: str, seconds: float) -> list[str]:

@@ -30,7 +30,9 @@ class Owners:
     """
 
     def __init__(self, folder: Path, names: Sequence[str], site: Site, ahead_s: int = 0) -> None:
-        self.site, self._clock, self._ahead_s = site, folder.resolve() / "clock", ahead_s
+        self.site = site
+        self._clock = folder.resolve() / "clock"
+        self._ahead_s = ahead_s
         write_atomic(self._clock, str(ahead_s).encode())
         self.lab = Lab(folder, names, {CLOCK_FILE_VARIABLE: str(self._clock)}, site.enter)
         self.ids = self.lab.peer_ids
@@ -42,7 +44,8 @@ class Owners:
         """The founder runs `up`. Returns the invitation that it prints."""
         name = self.lab.names[0]
         self.switch_on(name, "--share")
-        log, line = self.lab.nodes[name].log_path, re.compile(r"join (econode1-\S+)\s")
+        log = self.lab.nodes[name].log_path
+        line = re.compile(r"join (econode1-\S+)\s")
         self.lab.wait(name, lambda _: bool(line.search(log.read_text())), "print an invitation")
         self.open_shop(name)
         return str(line.findall(log.read_text())[0])
@@ -53,7 +56,8 @@ class Owners:
     def join(self, name: str, line: str, *options: str) -> None:
         """Start joining with the invitation `line`. An owner with a forwarded port starts its node
         by `up` instead, since only `up` takes that address."""
-        words, addresses = ("join", line, "--share", *options), self.site.list_options(name)
+        words = ("join", line, "--share", *options)
+        addresses = self.site.list_options(name)
         if "--address" in addresses:
             self.lab.type(name, *words, "--no-start")
             self.switch_on(name)
@@ -149,7 +153,8 @@ class Owners:
 
         Returns the credits burned so far, and a message for each failed check.
         """
-        online, deadline_s = self.list_online(), time.monotonic() + TRADE_S_MAX
+        online = self.list_online()
+        deadline_s = time.monotonic() + TRADE_S_MAX
         while True:
             stakes = [self.lab.type(name, "stake", "show") for name in online]
             if len({each["position"] for each in stakes}) == 1 or time.monotonic() > deadline_s:

@@ -43,7 +43,8 @@ def run_pair(full: bool, directory: Path | None, progress: Progress) -> Iterator
         closing(Lab(Path(folder), NAMES)) as lab,
     ):
         lab.pair()
-        function, alone_s = adopt(lab, darts).estimate_pi, dict[int, float]()
+        function = adopt(lab, darts).estimate_pi
+        alone_s = dict[int, float]()
         for name, buyer, seconds in (
             ("short", FOUNDER, 10),
             ("long", PARTNER, 120 if full else 10),
@@ -76,8 +77,11 @@ def _run(
     calls: list[float],
     alone_s: float,
 ) -> Part:
-    other, stalls = lab.nodes[PARTNER if buyer == FOUNDER else FOUNDER], name.endswith("stalls")
-    burned, found, began_s = lab.count_burned(), list[float](), time.monotonic()
+    other = lab.nodes[PARTNER if buyer == FOUNDER else FOUNDER]
+    stalls = name.endswith("stalls")
+    burned = lab.count_burned()
+    found = list[float]()
+    began_s = time.monotonic()
     try:
         with econode.Executor(node=lab.connect(buyer)) as pool:
             for estimate in pool.map(function, calls):
@@ -87,7 +91,8 @@ def _run(
         seconds = time.monotonic() - began_s
     finally:
         other.send(signal.SIGCONT)
-    cost, burned = pool.spent, lab.count_burned() - burned
+    cost = pool.spent
+    burned = lab.count_burned() - burned
     failed = len(calls) - len({each for each in found if abs(each - math.pi) < 0.1})
     faults = [f"{failed} estimates are wrong, or repeat another"] * bool(failed)
     faults += [f"{burned} credits burned"] * bool(burned and not stalls)

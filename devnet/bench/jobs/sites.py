@@ -63,7 +63,8 @@ class Routers:
     """A site with a NAT router for each machine. `reachable` machines get a forwarded port."""
 
     def __init__(self, internet: Internet, reachable: Collection[str]) -> None:
-        self.internet, self.reachable = internet, reachable
+        self.internet = internet
+        self.reachable = reachable
         for name in reachable:
             internet.forward(name, _PORT)
 
@@ -101,7 +102,8 @@ def _replace_index(folder: Path) -> Iterator[None]:
     """
     folder.mkdir()
     _pack_installed("cloudpickle", folder)
-    settings, before = folder / "uv.toml", os.environ.get(_UV_SETTINGS)
+    settings = folder / "uv.toml"
+    before = os.environ.get(_UV_SETTINGS)
     settings.write_text(f"no-index = true\nfind-links = [{json.dumps(str(folder.resolve()))}]\n")
     os.environ[_UV_SETTINGS] = str(settings.resolve())
     try:
@@ -114,8 +116,10 @@ def _replace_index(folder: Path) -> Iterator[None]:
 
 def _pack_installed(name: str, folder: Path) -> None:
     """Make a wheel of an installed package that is pure Python."""
-    package, record = distribution(name), io.StringIO()
-    stem, rows = f"{name}-{package.version}", csv.writer(record)
+    package = distribution(name)
+    record = io.StringIO()
+    stem = f"{name}-{package.version}"
+    rows = csv.writer(record)
     with zipfile.ZipFile(folder / f"{stem}-py3-none-any.whl", "w") as wheel:
         for file in package.files or ():
             if file.hash and file.name not in ("INSTALLER", "REQUESTED"):

@@ -91,7 +91,8 @@ def _measure_own(nodes: int, scale: float, directory: Path | None) -> Report:
         for client in clients:
             client.close()
         with econode.connect(homes[-1].path) as node:
-            checked, spot = partial(_map, node, {}), partial(_map, node, {"checks": "spot"})
+            checked = partial(_map, node, {})
+            spot = partial(_map, node, {"checks": "spot"})
             checked(others.busy, others.make_inputs(16))  # starts the workers
             lone_ms, lone_cpu_ms = others.measure_lone(partial(_run, node), others.LONE_TASKS)
             return _make_report(

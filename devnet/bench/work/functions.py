@@ -22,7 +22,8 @@ from node.problem import Problem
 ROUND_TRIP_MS = 30
 DELAYED = ("lone_call", "long_map")
 """The figures that are also measured with a round trip of ROUND_TRIP_MS between the two nodes."""
-_SELLER, _BUYER = "founder", "partner"
+_SELLER = "founder"
+_BUYER = "partner"
 
 
 def add_functions(

@@ -22,7 +22,8 @@ EMPTY_ITEMS, EMPTY_TASKS, PACK_ITEMS = 100_000, 5_000, 2_000
 """EMPTY_ITEMS items that do no work are run in packs, and EMPTY_TASKS such items get a task each.
 On Ray and Dask a pack has PACK_ITEMS items.
 """
-BUSY_ITEMS, BUSY_S = 4_000, 0.01
+BUSY_ITEMS = 4_000
+BUSY_S = 0.01
 LONE_TASKS = 30
 
 Work = Callable[[bytes], bytes]
@@ -53,7 +54,8 @@ def read_cpu_s() -> float:
     ticks: dict[int, int] = {}
     for path in Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):  # the process has ended
-            pid, fields = int(path.parent.name), path.read_text().rpartition(")")[2].split()
+            pid = int(path.parent.name)
+            fields = path.read_text().rpartition(")")[2].split()
             children.setdefault(int(fields[1]), []).append(pid)
             ticks[pid] = sum(map(int, fields[11:15]))
     found = [os.getpid()]
@@ -64,7 +66,8 @@ def read_cpu_s() -> float:
 
 def measure_rate(run: Map, count: float) -> float:
     """Run `count` items that do no work, and return the items per second."""
-    inputs, began = make_inputs(count), time.perf_counter()
+    inputs = make_inputs(count)
+    began = time.perf_counter()
     run(empty, inputs)
     return len(inputs) / (time.perf_counter() - began)
 
@@ -74,14 +77,16 @@ def measure_share(run: Map, count: float) -> float:
 
     Only one run of each item counts as useful.
     """
-    inputs, before_s = make_inputs(count), read_cpu_s()
+    inputs = make_inputs(count)
+    before_s = read_cpu_s()
     run(busy, inputs)
     return 100 * BUSY_S * len(inputs) / (read_cpu_s() - before_s)
 
 
 def measure_lone(run: Map, count: float) -> tuple[float, float]:
     """Run empty tasks one at a time; return their median latency and mean CPU time, in ms."""
-    taken, before_s = [], read_cpu_s()
+    taken = []
+    before_s = read_cpu_s()
     for data in make_inputs(count):
         began = time.perf_counter()
         run(empty, [data])

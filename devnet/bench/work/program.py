@@ -16,10 +16,16 @@ from functools import partial
 from statistics import median
 from typing import Any, NamedTuple
 
-LONE_CALLS, ROUNDS, ROUND_CALLS, ROUND_S = 300, 100, 8, 0.005
-EMPTY_ITEMS, CHUNK_ITEMS = 100_000, 1_000
-BUSY_CALLS, BUSY_S = 2_000, 0.01
-LARGE_BYTES, LARGE_CALLS = 50_000_000, 3
+LONE_CALLS = 300
+ROUNDS = 100
+ROUND_CALLS = 8
+ROUND_S = 0.005
+EMPTY_ITEMS = 100_000
+CHUNK_ITEMS = 1_000
+BUSY_CALLS = 2_000
+BUSY_S = 0.01
+LARGE_BYTES = 50_000_000
+LARGE_CALLS = 3
 WARM_CALLS = 600
 """The number of calls before measuring. Econode checks a new seller's results more often until the
 seller has answered this many.

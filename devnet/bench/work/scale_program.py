@@ -42,7 +42,8 @@ def _time(run: Callable[[], list[int]], expected: Sequence[int]) -> float:
 
 def _time_sleep(system: str, slots: int, calls: int, call_ms: int) -> dict[str, float]:
     """Time sleeping calls on other machines. Dask's slots are threads, and start beforehand."""
-    work, numbers = partial(nap, call_ms / 1_000), range(calls)
+    work = partial(nap, call_ms / 1_000)
+    numbers = range(calls)
     if system == "econode":
         with econode.Executor(local=0) as pool:
             seconds = _time(lambda: list(pool.map(work, numbers)), numbers)

@@ -39,7 +39,8 @@ def _run(seeds: range, jobs: int, json: bool) -> bool:
     from devnet.sim.actors.trial import run_seed
     from devnet.sim.run import map_in_processes
 
-    counts, failed = Counter(seeds=len(seeds)), {}
+    counts = Counter(seeds=len(seeds))
+    failed = {}
     with open_progress("seeds", len(seeds), json) as advance:
         for verdict in map_in_processes(run_seed, seeds, jobs):
             counts.update(verdict.counts)

@@ -24,7 +24,8 @@ _PADDING = b" " * 120_000
 def run_program(run: Run) -> Effect:
     """Append the message to the state, and reply with its position. The method `forward` also sends
     a message to the actor `sink`, and `delay` sets a timer."""
-    method, word = run.message.method, run.message.arguments.decode()
+    method = run.message.method
+    word = run.message.arguments.decode()
     notes = [*json.loads(run.state), word]
     sink = ActorAddress(run.actor.owner, run.actor.name, "sink")
     again = f"{word}+".encode()
@@ -58,7 +59,8 @@ class Judge:
 
     def see_store(self, store: MemoryStore) -> None:
         for group, standing in store.standings.items():
-            index, rows = standing.head.index, store.rows[group]
+            index = standing.head.index
+            rows = store.rows[group]
             if self._applied.get((group, index)) != rows and not store.scan(group, index):
                 first = self._applied.setdefault((group, index), dict(rows))
                 self.require(first == rows, "two hosts differ after the same entry")

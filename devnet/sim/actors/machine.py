@@ -27,7 +27,8 @@ class Machine:
     """A machine with a store, a clock and a process. `host` is None while the machine is down."""
 
     def __init__(self, world: "World", key: bytes) -> None:
-        self._world, self.key = world, key
+        self._world = world
+        self.key = key
         self.store = MemoryStore()
         self.host: Host | None = None
         self.deployment: Deployment = world.deployment
@@ -50,7 +51,9 @@ class Machine:
             self._tick(self.host)
 
     def crash(self) -> None:
-        self.host, self._inputs, self._is_syncing = None, [], False
+        self.host = None
+        self._inputs = []
+        self._is_syncing = False
         self.store.crash()
 
     def catch_up(self) -> None:
@@ -84,7 +87,8 @@ class Machine:
         if self._is_syncing or world.now_ms < self.paused_until_ms:
             return
         self._set_times(host.setting)
-        inputs, self._inputs = self._inputs, []
+        inputs = self._inputs
+        self._inputs = []
         for work in inputs:
             work()
         step = host.take_step()

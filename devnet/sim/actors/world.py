@@ -34,19 +34,22 @@ class World:
 
     def __init__(self, seed: int) -> None:
         rng = self.rng = Random(f"actors/{seed}")
-        self.now_ms, self.fence = 10_000_000, 0
+        self.now_ms = 10_000_000
+        self.fence = 0
         self.judge = Judge()
         self.faults = Counter[str]()
         size = rng.choice((1, 2, 3, 3, 3, 3, 3, 5))
         self._keys = [bytes([number]) * 32 for number in range(1, size + 3)]
-        groups, hosts = rng.choice((1, 1, 1, 2)), tuple(self._keys[:size])
+        groups = rng.choice((1, 1, 1, 2))
+        hosts = tuple(self._keys[:size])
         self.deployment = Deployment(owner=OWNER, name="notes", groups=groups, hosts=hosts)
         self._groups = [self.deployment.name_group(n) for n in range(self.deployment.groups)]
         self.machines = {key: Machine(self, key) for key in (OWNER, *self._keys)}
         self._events: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
         self._numbers = count()
         self._cut: set[tuple[bytes, bytes]] = set()
-        self._loss, self._late = rng.choice((0, 0.02, 0.15)), rng.choice((0, 0.01, 0.05))
+        self._loss = rng.choice((0, 0.02, 0.15))
+        self._late = rng.choice((0, 0.01, 0.05))
         self._delay_ms = rng.choice((3, 20, 80))
         self._open = 0
         self._ambush = rng.choice((0, 0, 0.1))
@@ -67,10 +70,14 @@ class World:
             self.after(rng.randrange(FAULTS_MS), self._use)
         ends_ms = self.now_ms + FAULTS_MS
         self._pass(lambda: self.now_ms > ends_ms)
-        self._cut, self._loss, self._late, self._ambush = set(), 0, 0, 0
+        self._cut = set()
+        self._loss = 0
+        self._late = 0
+        self._ambush = 0
         for machine in self.machines.values():
             # Set the clock so far ahead that all timers of the actors are due.
-            machine.paused_until_ms, machine.ahead_ms = 0, 4_000_000
+            machine.paused_until_ms = 0
+            machine.ahead_ms = 4_000_000
             machine.start()
         self._pass(lambda: not self._open and not self.deployment.former)
         self._read_end()
@@ -139,9 +146,12 @@ class World:
             self._ask(group, ("", verb, "", arguments), collect)
 
     def _use(self) -> None:
-        rng, judge = self.rng, self.judge
-        key, method = rng.choice(KEYS), rng.choice(METHODS)
-        word, known = f"{next(self._numbers)}{method}", judge.known[key]
+        rng = self.rng
+        judge = self.judge
+        key = rng.choice(KEYS)
+        method = rng.choice(METHODS)
+        word = f"{next(self._numbers)}{method}"
+        known = judge.known[key]
         verb: Verb = rng.choice(("call", "call", "call", "send", "read"))
 
         def see(answer: Any) -> None:

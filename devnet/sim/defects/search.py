@@ -19,7 +19,10 @@ SEEDS_MAX = 10_000
 EQUIVALENT_SEEDS_MAX = 200
 """Seeds tried for an equivalent defect, unless the user asks for that defect by name."""
 DEFECTS: tuple[Defect, ...] = (
-    *(*normal_case.DEFECTS, *views.DEFECTS, *epochs.DEFECTS, *transfer.DEFECTS),
+    *normal_case.DEFECTS,
+    *views.DEFECTS,
+    *epochs.DEFECTS,
+    *transfer.DEFECTS,
     *readers.DEFECTS,
 )
 
@@ -89,7 +92,8 @@ def find_seed(defect: Defect, seeds: range, run: Callable[[int], str | None], no
         with applied(defect):
             breach = run(seed)
         if breach is not None and run(seed) is None:
-            first_seed, violation = seed, breach
+            first_seed = seed
+            violation = breach
             break
     return Found(
         name=defect.name,

@@ -52,7 +52,9 @@ class Accidents:
         is_bedtime = any(not self._machines[key].is_on[hour + 1] for key in members)
         if is_bedtime and self._rng.random() < _CHANCE_AT_BEDTIME:
             return (hour + 1) * HOUR_MS - self._rng.randrange(1, _TASK_MS)
-        return hour * HOUR_MS + HOUR_MS // 2 if self._rng.random() < _CHANCE_PER_HOUR else None
+        if self._rng.random() < _CHANCE_PER_HOUR:
+            return hour * HOUR_MS + HOUR_MS // 2
+        return None
 
     def play(self, start_ms: int, linked: Collection[bytes]) -> None:
         present = sorted(key for key in linked if key not in self._state.books.closed)

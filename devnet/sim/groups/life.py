@@ -88,7 +88,8 @@ class Life:
 
     def _begin_hour(self) -> set[bytes]:
         """Switch machines on and off; returns those that are connected to each other."""
-        books, hour = self._books, self._hour
+        books = self._books
+        hour = self._hour
         on = {key for key, each in self._machines.items() if each.is_on[hour]}
         for key, machine in self._machines.items():
             if key not in on:
@@ -101,7 +102,8 @@ class Life:
         if not any(self._machines[key].is_reachable for key in on):
             # Nobody can be dialled, so each machine is isolated: count one member as connected.
             on = set(sorted(on & set(books.committee.members))[:1])
-        members, applicants = books.committee.members, books.seating.applicants
+        members = books.committee.members
+        applicants = books.seating.applicants
         for member in members:
             self._decisions[member] = {
                 key: x for key, x in self._decisions[member].items() if key not in members
@@ -118,7 +120,8 @@ class Life:
 
     def _order(self, linked: set[bytes]) -> bool:
         """Execute one batch with the next operation of each machine; False if none had any."""
-        state, now_ms = self._state, self._hour * HOUR_MS
+        state = self._state
+        now_ms = self._hour * HOUR_MS
         reports = {key: self._report(key, linked) for key in self._books.seating.applicants}
         reports = {key: report for key, report in reports.items() if key in linked}
         said = []
@@ -159,7 +162,8 @@ class Life:
         self, machine: Machine, linked: set[bytes], reports: dict[bytes, ShowReadiness]
     ) -> Iterator[AnyBody]:
         """The operations that the machine wants ordered, the most urgent first."""
-        books, me = self._books, machine.key
+        books = self._books
+        me = machine.key
         if me in books.seating.successions:
             yield VetoSuccession()
         if not books.committee.is_member(me):
@@ -168,7 +172,8 @@ class Life:
         if machine.is_greedy:
             yield from self._wish_greedily(me)
             return
-        now_ms, attendance = self._hour * HOUR_MS, self._attendances[me]
+        now_ms = self._hour * HOUR_MS
+        attendance = self._attendances[me]
         observer = Observer(me, now_ms, linked, reports, attendance, self._decisions[me])
         if machine.fate == "leaves" and self._hour >= machine.fate_hour - 12:
             if books.committee.n > 1:
@@ -183,7 +188,8 @@ class Life:
             yield step
 
     def _wish_as_guest(self, machine: Machine) -> Iterator[AnyBody]:
-        books, me = self._books, machine.key
+        books = self._books
+        me = machine.key
         for member in {about for (_, about), wanted in books.votes.items() if wanted == me}:
             if has_quorum(books, member, me) and member not in books.seating.successions:
                 yield TakePlace(member, SUPPORTED)

@@ -7,9 +7,12 @@ from identity.keys import PrivateKey
 
 HOURS = 60 * 24
 HOUR_MS = 3_600_000
-OWNERS_MIN, OWNERS_MAX = 2, 10
+OWNERS_MIN = 2
+OWNERS_MAX = 10
 JOINING_HOURS = 14 * 24
-LAPTOP_SHARE, REACHABLE_SHARE, FOUNDER_INVITES_SHARE = 0.5, 0.4, 0.6
+LAPTOP_SHARE = 0.5
+REACHABLE_SHARE = 0.4
+FOUNDER_INVITES_SHARE = 0.6
 VOLUNTEER_SHARES = {False: 0.9, True: 0.3}
 """The share of owners that volunteer their machine as a member, by whether it is a laptop."""
 OUTAGE_CHANCE, OUTAGE_HOURS_MAX = 1 / 500, 24
@@ -21,7 +24,8 @@ back from a backup after two days. A `lost` one loses its disk and has no backup
 for good: one that `leaves` gives up its committee membership first, and a `gone` one does not.
 """
 RESTORE_HOURS = 48
-GREEDY_SHARE, GREEDY_MACHINES = 0.5, (4, 8)
+GREEDY_SHARE = 0.5
+GREEDY_MACHINES = (4, 8)
 
 
 @dataclass(slots=True)
@@ -63,7 +67,9 @@ def draw_heir(lost: Machine, seed: int) -> Machine:
     """Draw the machine, with a new key, that replaces the machine `lost` a day after its loss."""
     rng = random.Random(f"{seed} {lost.key.hex()}")
     heir = _draw_machine(rng, None, lost.fate_hour + 24)
-    heir.is_laptop, heir.is_reachable, heir.volunteers = lost.is_laptop, lost.is_reachable, False
+    heir.is_laptop = lost.is_laptop
+    heir.is_reachable = lost.is_reachable
+    heir.volunteers = False
     heir.fate, heir.is_on = "stays", _draw_hours(rng, heir.joins, lost.is_laptop)
     return heir
 
@@ -101,5 +107,7 @@ def _draw_hours(rng: random.Random, joins: int, is_laptop: bool) -> list[bool]:
 
 
 def _make_greedy(machine: Machine) -> None:
-    machine.is_greedy, machine.is_laptop, machine.volunteers = True, False, True
+    machine.is_greedy = True
+    machine.is_laptop = False
+    machine.volunteers = True
     machine.fate, machine.is_on = "stays", [hour >= machine.joins for hour in range(HOURS)]

@@ -49,7 +49,9 @@ class Referee:
     def __init__(
         self, seed: int, machines: Mapping[bytes, Machine], heirs: Mapping[bytes, Machine]
     ) -> None:
-        self._seed, self._machines, self._heirs = seed, machines, heirs
+        self._seed = seed
+        self._machines = machines
+        self._heirs = heirs
         self._consents: dict[bytes, set[bytes]] = defaultdict(set)
         self._admitted: set[bytes] = set()
         self._votes: dict[bytes, tuple[bytes, ...]] = {}

@@ -230,8 +230,14 @@ def _render_tables(report: "MarketReport") -> list[str]:
     lines = ["", *render_table(["honest", "agents", "no worse", "cost of runs", "gain"], roles)]
     rows = [
         (
-            *(a.name, a.counts, a.tried, a.paid),
-            *(round(a.gain_mean), round(a.gain_error), a.gain_median, a.gain_max),
+            a.name,
+            a.counts,
+            a.tried,
+            a.paid,
+            round(a.gain_mean),
+            round(a.gain_error),
+            a.gain_median,
+            a.gain_max,
         )
         for a in report.by_attack
     ]

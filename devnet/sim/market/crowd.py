@@ -7,6 +7,7 @@ consensus. Experiments on auctions and prices build on it.
 import hashlib
 import time
 from collections.abc import Callable, Container, Iterable, Sequence
+from functools import partial
 
 from msgspec import UNSET
 
@@ -53,7 +54,8 @@ class Crowd:
         semantics: int = SUPPORTED,
     ) -> None:
         self.members = [make_key(f"m{i}") for i in range(members)]
-        self.buyer, self._seed = make_key("r0"), seed
+        self.buyer = make_key("r0")
+        self._seed = seed
         self.genesis = Genesis(
             name="crowd",
             created_ms=10**12,
@@ -67,7 +69,8 @@ class Crowd:
         self.runs_us: dict[bytes, int] = {}
         """For each seller, the run time in microseconds that it reports with its results."""
         self.input_bytes = 100
-        self.seconds, self.facts = 0.0, 0
+        self.seconds = 0.0
+        self.facts = 0
         self.on_facts: Callable[[Sequence[Fact]], object] = lambda _: None
         self._asked: dict[bytes, None] = {}
         self.run([(key, Offer((CAPABILITY,))) for key in self.members])
@@ -152,5 +155,6 @@ class Crowd:
         return True
 
     def _plan(self, key: bytes) -> list[AnyBody]:
-        price, read_us = self.prices[key], lambda: self.runs_us.get(key, UNSET)
+        price = self.prices[key]
+        read_us = partial(self.runs_us.get, key, UNSET)
         return answer_duties(self.state, key, price, _BLOB, _SLOTS, read_us, self.has_run)

@@ -25,7 +25,8 @@ from protocols.economy.polls.model import sign_ballot
 
 CHEATS = ("silent", "omits", "alters", "replays")
 """The ways in which a third of the representatives cheat in their turns."""
-_DAY_MS, _MEMBERS = 86_400_000, 6
+_DAY_MS = 86_400_000
+_MEMBERS = 6
 
 
 class PollVerdict(msgspec.Struct, frozen=True):
@@ -43,15 +44,19 @@ class _Election:
     """A poll that lasts one day. Its voters cast their ballots at random times."""
 
     def __init__(self, seed: int, voters: int, cheat: str) -> None:
-        self.crowd, self.cheat, rng = Crowd(seed=seed), cheat, random.Random(seed)
-        crowd, state = self.crowd, self.crowd.state
+        self.crowd = Crowd(seed=seed)
+        self.cheat = cheat
+        rng = random.Random(seed)
+        crowd = self.crowd
+        state = self.crowd.state
         for key in crowd.hire([(10_000, 1)] * (_MEMBERS - len(crowd.members))):
             crowd.run([(key, JoinCommittee(0, state.committee.semantics))])
         self.cheats = rng.sample(state.committee.members, _MEMBERS // 3)
         secrets = [PrivateKey(hashlib.sha256(b"voter %d" % n).digest()) for n in range(voters)]
         keys = tuple(sorted(each.public for each in secrets))
         crowd.run([(crowd.buyer, Transfer(key, 1)) for key in keys])
-        self.operations, self.published = 0, dict[bytes, bytes]()
+        self.operations = 0
+        self.published = dict[bytes, bytes]()
         terms = PollTerms("Which?", ("a", "b", "c"), 0, 0, voters)
         self.order(crowd.buyer, OpenPoll(terms, _DAY_MS, keys[:NAMED_MAX]))
         (self.poll,) = state.books.polls.values()
@@ -72,14 +77,17 @@ class _Election:
         self.crowd.run([(signer, body)])
 
     def run(self) -> None:
-        state, times, turn = self.crowd.state, (self.poll.opened_ms, self.poll.ends_ms), None
+        state = self.crowd.state
+        times = (self.poll.opened_ms, self.poll.ends_ms)
+        turn = None
         coming = sorted(self.cast, key=lambda each: -each[0])
         own = [(ballots.choose_own_ms(*times, len(coming), at_ms), x) for at_ms, x in coming]
         while poll := state.books.polls.get(self.poll.id):
             while coming and coming[-1][0] <= state.time_ms:
                 ballot = coming.pop()[1]
                 self.published[ballot.voter] = ballots.encode_ballot(ballot)
-            former, turn = turn, ballots.find_turn(poll, state.time_ms)
+            former = turn
+            turn = ballots.find_turn(poll, state.time_ms)
             if turn is not None and turn != former:
                 carrier = ballots.draw_representative(state.committee, poll.id, turn)
                 for body in ballots.gather(state.books, poll, lambda x: self.published.get(x, b"")):
@@ -111,8 +119,10 @@ class _Election:
 
 
 def run_poll(seed: int, voters: int, cheat: str) -> PollVerdict:
-    election, facts = _Election(seed, voters, cheat), list[Fact]()
-    stake, election.crowd.on_facts = election.crowd.state.stake, facts.extend
+    election = _Election(seed, voters, cheat)
+    facts = list[Fact]()
+    stake = election.crowd.state.stake
+    election.crowd.on_facts = facts.extend
     before = sum(stake.get(key, "free") for key in election.cheats)
     election.run()
     (ended,) = (fact for fact in facts if isinstance(fact, PollEnded))
@@ -129,9 +139,13 @@ def run_pure_buyer(*, has_allowance: bool) -> int:
     With `has_allowance`, each day every seller gives the buyer a fifth of its credits above a
     threshold, which is 1,000 below its starting balance.
     """
-    crowd, facts = Crowd(), list[Fact]()
-    stake, buyer, terms = crowd.state.stake, crowd.buyer, TaskTerms(check_fee=11)
-    crowd.prices, crowd.on_facts = dict.fromkeys(crowd.members, 10), facts.extend
+    crowd = Crowd()
+    facts = list[Fact]()
+    stake = crowd.state.stake
+    buyer = crowd.buyer
+    terms = TaskTerms(check_fee=11)
+    crowd.prices = dict.fromkeys(crowd.members, 10)
+    crowd.on_facts = facts.extend
     # Enough for 400 tasks (price, check fee and operation fee), and the last one's escrow.
     own = 400 * (10 + 11 + 1) + 50
     crowd.run([(buyer, Transfer(crowd.members[0], stake.get(buyer, "free") - own))])

@@ -105,7 +105,8 @@ def compute_earnings(world: MarketWorld, name: str) -> Earnings:
 
 def count_fees(world: MarketWorld, name: str) -> int:
     """The fees that the account paid for its operations, minus its shares of the collected fees."""
-    key, paid = world.parties[name].key, 0
+    key = world.parties[name].key
+    paid = 0
     for fact in world.log:
         buckets = ("treasury", "burned") if isinstance(fact, Rejected) else ("treasury",)
         for move in fact.moves:

@@ -13,8 +13,10 @@ from crdt.reputation import Masses
 from protocols.calls.rates import MICRO
 from protocols.calls.routing import Record, choose
 
-RING, SLANDER = "a ring pays itself", "fresh keys slander"
-NEW_KEY, PRAISED_KEY = "a new key after a bad record", "a new key with a ring"
+RING = "a ring pays itself"
+SLANDER = "fresh keys slander"
+NEW_KEY = "a new key after a bad record"
+PRAISED_KEY = "a new key with a ring"
 CHEATS = (RING, SLANDER, NEW_KEY, PRAISED_KEY)
 BUYERS, KEYS, CALLS, CREDITS = 20, 50, 1_000, 10_000
 """The cheat spreads as many credits over its KEYS as one honest buyer holds."""

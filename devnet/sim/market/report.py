@@ -196,7 +196,8 @@ def compute_share_max(found: int, tried: int) -> float:
     """
     if found >= tried:
         return 1.0
-    low, high = found / tried, 1.0
+    low = found / tried
+    high = 1.0
     for _ in range(60):
         middle = (low + high) / 2
         if _sum_binomial(found, tried, middle) > 0.05:

@@ -35,9 +35,11 @@ from protocols.genesis import PPM
 DEFAULT_RATE = round(NEW_HOME["agent", "price_per_run_second"] * PPM)
 CREDITS = 100_000
 """The credits with which the buyer starts."""
-CHEATS_RATE, CHEATS_TASKS = 10 * PPM, 40
+CHEATS_RATE = 10 * PPM
+CHEATS_TASKS = 40
 _BLOB = hashlib.sha256(b"timed").digest()
-_INPUT_BYTES, _BASE = 100, 10
+_INPUT_BYTES = 100
+_BASE = 10
 _STEP_MS_MAX = 2_000
 
 Way = Literal["exact", "accepted"]
@@ -101,12 +103,16 @@ class TimedMarket:
         semantics: int = SUPPORTED,
     ) -> None:
         self.crowd = crowd = Crowd(seed=seed, semantics=semantics)
-        self.state, self._way, self._cheat = crowd.state, way, cheat
+        self.state = crowd.state
+        self._way = way
+        self._cheat = cheat
         self.referee = TimeReferee(dict(zip(crowd.members, rates, strict=True)))
         self.facts: list[Fact] = []
-        self._history, self._planners = History(crowd.buyer), dict[bytes, Planner]()
+        self._history = History(crowd.buyer)
+        self._planners = dict[bytes, Planner]()
         self._began_ms: dict[tuple[bytes, bytes], int] = {}
-        sellers, offers = [], list[tuple[bytes, AnyBody]]()
+        sellers = []
+        offers = list[tuple[bytes, AnyBody]]()
         for key, rate in zip(crowd.members, rates, strict=True):
             costs = {_BLOB: Cost(_BASE, second_price=rate)}
             planner = self._planners[key] = Planner(
@@ -128,7 +134,9 @@ class TimedMarket:
         """The task that the buyer's node would open now. `budget` is the user's own
         limit, if any.
         """
-        state, supply, buyer = self.state, self._supply, self.crowd.buyer
+        state = self.state
+        supply = self._supply
+        buyer = self.crowd.buyer
         known = self._history.known.get(_BLOB)
         run_us = known.own.find_run_us() if known else 0
         terms = TaskTerms(verification=self._way, run_us=run_us or UNSET)
@@ -165,7 +173,9 @@ class TimedMarket:
             self._began_ms.clear()
 
     def _plan(self, key: bytes, run_ms: int) -> list[AnyBody]:
-        now_ms, outcomes, beats = self.state.time_ms, {}, {}
+        now_ms = self.state.time_ms
+        outcomes = {}
+        beats = {}
         duties = self.state.duties(key)
         for duty in duties:
             if duty.kind in ("work", "reveal_work", "deliver"):
@@ -220,7 +230,8 @@ def _run(seed: int, cheat: Cheat, behaviour: Cheat) -> tuple[int, int]:
     tenth cheaper than the others, and so wins every task."""
     rates = [CHEATS_RATE] * 4
     rates[0 if cheat.executes else 1] = CHEATS_RATE * 9 // 10
-    market, rng = TimedMarket(rates, cheat.way, behaviour, seed), random.Random(seed)
+    market = TimedMarket(rates, cheat.way, behaviour, seed)
+    rng = random.Random(seed)
     for _ in range(CHEATS_TASKS):
         market.buy(rng.randint(1_000, 20_000))
     purse = [market.crowd.members[0], *[market.crowd.buyer] * cheat.with_buyer]

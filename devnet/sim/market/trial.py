@@ -80,7 +80,8 @@ def make_plan(
     setting = setting or choose_setting(seed, attack)
     rng = random.Random(f"market/{seed}/{attack or ''}")
     n = rng.choice(SIZES)
-    strangers, requesters = rng.randint(1, 3), ("r0", "r1")
+    strangers = rng.randint(1, 3)
+    requesters = ("r0", "r1")
     scale = rng.choice(SCALES)
     think_ms = rng.randint(0, THINK_MS_MAX) if attack is None else 0
     traders = draw_traders(rng, n, strangers, scale * BUDGET_MIN // COST_SHARE_MAX, think_ms)
@@ -280,7 +281,9 @@ def run_market_seed(seed: int) -> SeedVerdict:
 
 
 def _name_version(plan: MarketPlan) -> str:
-    return str(plan.semantics) if plan.switch_ms is None else f"{plan.semantics} to {SUPPORTED}"
+    if plan.switch_ms is None:
+        return str(plan.semantics)
+    return f"{plan.semantics} to {SUPPORTED}"
 
 
 def list_honest(world: MarketWorld) -> list[str]:
@@ -303,7 +306,8 @@ def run_market_seeds(
     """
     began = time.monotonic()
     results = list_in_processes(run_market_seed, range(first, first + count), jobs, on_done)
-    many_keys, grinding = try_many_keys(first), try_grinding(first)
+    many_keys = try_many_keys(first)
+    grinding = try_grinding(first)
     report = make_report(results, first, jobs, time.monotonic() - began)
     violations = report.violations + many_keys.has_paid + sum(each.has_paid for each in grinding)
     return msgspec.structs.replace(

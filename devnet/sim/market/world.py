@@ -62,7 +62,8 @@ class MarketWorld:
     """One run of a plan. Its cheats cheat if `attacking`, and are honest otherwise."""
 
     def __init__(self, plan: MarketPlan, *, attacking: bool = True) -> None:
-        self.plan, self.attacking = plan, attacking
+        self.plan = plan
+        self.attacking = attacking
         sizes = (plan.n, len(plan.traders), len(plan.requesters), len(plan.spares))
         self.genesis, self.committee = make_genesis(*sizes, plan.parameters, plan.semantics)
         self.state = EconomyState(self.genesis, self.committee, check_receipt)
@@ -116,7 +117,8 @@ class MarketWorld:
         return views[self.plan.seed % len(views)] if views else 0
 
     def _make_parties(self) -> None:
-        plan, cheats = self.plan, dict(self.plan.cheats)
+        plan = self.plan
+        cheats = dict(self.plan.cheats)
         traders = {trader.name: trader for trader in plan.traders}
         for name in (*traders, *plan.requesters, *plan.spares):
             kind: type[Party] = Party
@@ -219,8 +221,10 @@ class MarketWorld:
             for tuning in party.tunings:
                 self.wake(self.start_ms + tuning.at_ms)
         for _ in range(STEPS_MAX):
-            is_news, self._is_news = self._is_news, False
-            woken, self._woken = self._woken, set()
+            is_news = self._is_news
+            self._is_news = False
+            woken = self._woken
+            self._woken = set()
             for party in self.parties.values():
                 if is_news or party.name in woken or not party.is_honest:
                     party.act(self)

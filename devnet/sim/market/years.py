@@ -97,7 +97,10 @@ class Village:
         self.fees = Fees(self.fold, self.genesis.parameters.operation_fee, semantics)
         self._planners = {
             name: Planner(
-                *(self.committee, self.keys[name], self.keys[name], cost_plus),
+                self.committee,
+                self.keys[name],
+                self.keys[name],
+                cost_plus,
                 {CAPABILITY.id: Cost(base=self.rng.randint(10, COST_MAX))},
             )
             for name in NAMES

@@ -71,7 +71,8 @@ class Market:
             return send.allowance_s
         slots = sum(each.slots for each in self.sellers.values())
         fund = Fund(int((self._budget - self.spent) * MICRO), round(self.held * MICRO), slots)
-        asked_ms, least_ms = int(1_000 * send.allowance_s), int(1_000 * send.least_s)
+        asked_ms = int(1_000 * send.allowance_s)
+        least_ms = int(1_000 * send.least_s)
         allowance_ms = fit_allowance(_RATES, 0, asked_ms, least_ms, [fund])
         return allowance_ms / 1_000 if allowance_ms else None
 
@@ -124,4 +125,6 @@ class Market:
 
 
 def _compute(seller: SellerPlan, kind: str) -> Result:
-    return Result(seller.peer, seller.peer) if kind == "lies" else Result(seller.peer)
+    if kind == "lies":
+        return Result(seller.peer, seller.peer)
+    return Result(seller.peer)

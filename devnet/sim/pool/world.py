@@ -240,7 +240,8 @@ class World:
             if allowance_s is None and market.under_way:
                 return
             send = self._unpaid.popleft()
-            end_s, ended = self.now, events.PackEnded(send.pack, Failed(Fault.REFUSED, "budget"))
+            end_s = self.now
+            ended = events.PackEnded(send.pack, Failed(Fault.REFUSED, "budget"))
             if allowance_s is not None:
                 end_s, ended = market.run_pack(send, allowance_s, self.now)
             market.held += (allowance_s or 0) * RATE

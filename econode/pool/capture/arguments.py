@@ -15,7 +15,9 @@ from typing import Any
 from econode.formats.file_list import FILES_MAX
 from econode.pool.pickling import LARGE_BYTES, Packer, Pickled, Seen, Shared, is_plain
 
-_SMALL_ITEMS, _VISITS, _PARTS = 16, 1_024, 8
+_SMALL_ITEMS = 16
+_VISITS = 1_024
+_PARTS = 8
 _DEFINITIONS = (type, ModuleType, FunctionType, BuiltinFunctionType, CodeType)
 _WITHOUT_IDENTITY = (str, bytes, tuple, frozenset, Enum, Shared, *_DEFINITIONS)
 

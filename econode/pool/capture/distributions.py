@@ -20,7 +20,8 @@ def list_needed(names: Iterable[str]) -> set[str]:
     """The installed packages among `names`, with their transitive dependencies on this machine."""
     from packaging.requirements import InvalidRequirement, Requirement
 
-    installed, found = modules.list_versions(), set[tuple[str, str]]()
+    installed = modules.list_versions()
+    found = set[tuple[str, str]]()
     waiting = [(name, "") for name in names]
     while waiting:
         name, extra = pair = waiting.pop()

@@ -45,11 +45,14 @@ class Secrets:
 
 def _list_secrets(name: str, value: str) -> list[str]:
     if url := _URL_PASSWORD.search(value):
-        in_url, password = url[0], url[1]
+        in_url = url[0]
+        password = url[1]
         return [in_url, password] if len(password) >= _CHARS_MIN else [in_url]
     is_path = value.startswith(("/", "~")) and os.path.exists(os.path.dirname(value))
     is_secret = _NAME.search(name.upper()) or _RANDOM.search(value)
-    return [value] if is_secret and not is_path and len(value) >= _CHARS_MIN else []
+    if is_secret and not is_path and len(value) >= _CHARS_MIN:
+        return [value]
+    return []
 
 
 def holds_key(content: bytes, secrets: Secrets) -> bool:

@@ -42,7 +42,9 @@ class Locker:
 
     def __init__(self, asked: Sequence[str], works_along: bool, warn: Warner, machine: str) -> None:
         self._make_lock = partial(environments.make_lock, machine=machine)
-        self._asked, self._works_along, self._warn = asked, works_along, warn
+        self._asked = asked
+        self._works_along = works_along
+        self._warn = warn
         self._named = set(map(modules.read_name, asked))
 
     def lock(self, name: str, packages: set[str], obstacle: str) -> Locked:
@@ -60,7 +62,9 @@ class Locker:
                 raise
             self._warn(f"{name} runs on this machine alone: {error.detail}")
             return _ONLY_HERE
-        locked, installed, differing = _list_locked(lock), modules.list_versions(), _compare(lock)
+        locked = _list_locked(lock)
+        installed = modules.list_versions()
+        differing = _compare(lock)
         told = [
             f"{x} {locked[x]} (here {installed[x]})" for x in sorted(differing) if x in installed
         ]
@@ -129,7 +133,8 @@ class Locker:
         Packages without a wheel in the index are returned separately, to be sent as files. Raises
         Error.
         """
-        installed, carried = modules.list_versions(), set[str]()
+        installed = modules.list_versions()
+        carried = set[str]()
         needed = distributions.list_needed(packages | self._named)
         pure = {name for name in needed if distributions.is_pure(name) and self._permits(name)}
         while True:

@@ -133,7 +133,8 @@ _resolve = lru_cache(256)(os.path.realpath)
 
 @lru_cache(_REMEMBERED)
 def _is_own_path(path: str) -> bool:
-    path, is_in_site = f"{os.path.normpath(path)}/", False
+    path = f"{os.path.normpath(path)}/"
+    is_in_site = False
     for folder in _list_folders():
         for start in {f"{folder.path}/", f"{_resolve(folder.path)}/"}:
             if path.startswith(start):

@@ -32,7 +32,8 @@ class Offer:
     """Supplies calls with files. `variables` names the environment variables that may be sent."""
 
     def __init__(self, rules: OfferRules, store: Store, variables: Collection[str] = ()) -> None:
-        self.rules, self._variables = rules, variables
+        self.rules = rules
+        self._variables = variables
         self._store = store
         self._lister = Lister(rules, store)
         self._contents = Contents(rules, store)
@@ -76,7 +77,8 @@ class Offer:
             return name in reads.sent
 
     def _supply_files(self, call: Call) -> None:
-        reads, program = call.reads, call.program
+        reads = call.reads
+        program = call.program
         names = [*sorted(reads.missed), *reads.named, *program.common, *program.read_twice]
         if not self._is_current(_select(reads.listing, names).items()):
             reads.listed = self._lister.renew()
@@ -131,7 +133,9 @@ class Offer:
                 self._select_sendable(call, listing if is_small else ()).items()
             )
         is_listed = all(listing.get(name) == entry for name, entry in self._whole)
-        return self._whole if is_listed and self._is_current(self._whole) else None
+        if is_listed and self._is_current(self._whole):
+            return self._whole
+        return None
 
     def _read_ahead(self, call: Call) -> dict[str, Entry]:
         """Small files near those that a call has missed: twice as many after each miss."""

@@ -131,8 +131,12 @@ class Programs:
     def __init__(
         self, options: Options, store: Store, warn: Warner, own: OwnPool | None = None
     ) -> None:
-        self._options, self._store, self._warn, self._own = options, store, warn, own
-        self._packer, self._nonce = Packer(store.hold), os.urandom(16)
+        self._options = options
+        self._store = store
+        self._warn = warn
+        self._own = own
+        self._packer = Packer(store.hold)
+        self._nonce = os.urandom(16)
         self._locker = Locker(options.packages, own is not None, warn, options.machine)
         self._lock = threading.RLock()
         # A system call for each seed would switch threads.
@@ -151,13 +155,14 @@ class Programs:
             shared = self._packer.share(given)
             assert shared._pickled is not None
             has_code = shared._pickled.has_main or shared._pickled.codes
-            return (
-                replace(shared, _own=self._own.share(given)) if self._own and has_code else shared
-            )
+            if self._own and has_code:
+                return replace(shared, _own=self._own.share(given))
+            return shared
         path = Path(given).expanduser().absolute()
         if path.is_dir():
             raise IsADirectoryError(errno.EISDIR, "offer a folder by `files`", str(path))
-        copy, file = SharedCopy(path, self._store.scratch), self._store.put(path)
+        copy = SharedCopy(path, self._store.scratch)
+        file = self._store.put(path)
         if self._copies.setdefault((file, path), copy).stamp != copy.stamp:
             self._copies[file, path] = copy
         return Shared(file, path)
@@ -178,7 +183,8 @@ class Programs:
         if not callable(function):
             raise TypeError(f"expected a function, got {type(function).__name__}")
         inner = function.func if isinstance(function, partial) else function
-        name, context = getattr(inner, "__name__", type(inner).__name__), self._read_context()
+        name = getattr(inner, "__name__", type(inner).__name__)
+        context = self._read_context()
         identity = getattr(inner, "__code__", None) or (type(inner), name), is_chunked
         sent = partial(travelling.run_chunk, function) if is_chunked else function
         code = self._pack(self._packer.pack, sent, seen)
@@ -307,7 +313,8 @@ class Programs:
         if len(paths) > FILES_MAX - 2:
             detail = f"expected at most {FILES_MAX - 2} shared files in a call, got {len(paths)}"
             raise Error("too-many-files", detail, remedy="share an archive of them")
-        own, needs = None, Pickled()
+        own = None
+        needs = Pickled()
         if self._own and bound.own:
             own, needs = self._own.make_call(bound.own, arguments, given, seen)
             classes |= {name_class(x): x for x in needs.classes if reach.needs.obstacle}
@@ -390,7 +397,8 @@ class Programs:
     def _make_job(
         self, bound: _Bound, reach: Reach, packages: set[str], own: list[str], data: PackageData
     ) -> _Known:
-        options, sources = self._options, dict(sorted(reach.sources.items()))
+        options = self._options
+        sources = dict(sorted(reach.sources.items()))
         found = self._locker.lock(bound.name, packages, reach.needs.obstacle)
         lock, locked, is_installed, unlocked = found
         carried = pack_files(data, sources, unlocked, self._packer.secrets) if locked else Carried()

@@ -38,7 +38,8 @@ class Reach:
     """
 
     def __init__(self, pack: Callable[[Any], Pickled], warn: Callable[[str], None]) -> None:
-        self._pack, self._warn = pack, warn
+        self._pack = pack
+        self._warn = warn
         self.needs = Pickled()
         self.sources: dict[str, Source] = {}
         self.names: set[str] = set()

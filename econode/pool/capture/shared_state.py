@@ -32,7 +32,9 @@ _OTHER_HANDLES = {
     "multiprocessing.synchronize.SemLock",
     "socket.socket",
 }
-_ARRAY, _C_DATA, _TENSOR = "numpy.ndarray", "_ctypes._CData", "torch.Tensor"
+_ARRAY = "numpy.ndarray"
+_C_DATA = "_ctypes._CData"
+_TENSOR = "torch.Tensor"
 _BUFFERS = {_ARRAY, _C_DATA, "builtins.memoryview", "mmap.mmap"}
 _CANDIDATES = {*_NAMED_HANDLES, *_OTHER_HANDLES, *_BUFFERS, _TENSOR, "_io.TextIOWrapper"}
 
@@ -130,7 +132,9 @@ def find_memmap(value: Any) -> Any:
     if _name_base(value) != _ARRAY:
         return None
     memmaps = [each for each in _list_bases(value) if getattr(each, "filename", None)]
-    return memmaps[-1] if memmaps and os.path.exists(memmaps[-1].filename) else None
+    if memmaps and os.path.exists(memmaps[-1].filename):
+        return memmaps[-1]
+    return None
 
 
 def reduce_mapped(array: Any, memmap: Any) -> tuple[Any, ...]:

@@ -79,7 +79,8 @@ def read_module(name: str) -> OwnModule:
     """Read a module that `is_own`. Raises NoSource."""
     spec = _find_spec(name)
     assert spec is not None
-    places, path = spec.submodule_search_locations, spec.origin if spec.has_location else None
+    places = spec.submodule_search_locations
+    path = spec.origin if spec.has_location else None
     if path is not None and not path.endswith(".py"):
         raise NoSource(f"your module {name} is compiled, and no index has it")
     try:

@@ -49,7 +49,8 @@ class _Process:
     """One worker process, which `start` launches at the first request."""
 
     def __init__(self, start: Callable[[], Child]) -> None:
-        self._start, self._lock = start, threading.Lock()
+        self._start = start
+        self._lock = threading.Lock()
         self._child: Child | None = None
         self.is_stopped = False
         self.requests = 0
@@ -133,7 +134,8 @@ class _Process:
             child.channel.send(None)
         code = child.wait(EXIT_SECONDS_MAX)
         with self._lock:
-            self._child, self.requests = None, 0
+            self._child = None
+            self.requests = 0
         if code is None:
             child.kill()
             code = child.wait(inf)
@@ -155,11 +157,13 @@ class OwnWorker:
         start: Callable[[], Child] | None = None,
         calls_max: int | None = None,
     ) -> None:
-        self._folder, self._listen = scratch.resolve() / os.urandom(8).hex(), listen
+        self._folder = scratch.resolve() / os.urandom(8).hex()
+        self._listen = listen
         self._profile = {} if list_missing_flags() else dict(NUMERIC_PROFILE)
         variables = {**os.environ, **self._profile}
         self._checking = _Process(partial(start_interpreter, check_worker.work, variables))
-        self._pooled, self._calls_max = start and _Process(start), calls_max
+        self._pooled = start and _Process(start)
+        self._calls_max = calls_max
         self._context: Context | None = None
         self._listed: Listed | None = None
         self._lock = threading.Lock()
@@ -214,7 +218,10 @@ class OwnWorker:
         missed = tuple(call.program.missed) if is_study else call.program.first_missed
         earlier = (x for x in missed if Path(call.context.folder, x).is_file())
         check = check_worker.Check(
-            *(str(paths[code]), arguments, links, _list_protected(call, links)),
+            str(paths[code]),
+            arguments,
+            links,
+            _list_protected(call, links),
             None if is_known else reads.listed,
             reads.sent.union(earlier),
             call.context._replace(variables=call.context.variables | self._profile),

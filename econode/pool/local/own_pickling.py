@@ -160,10 +160,12 @@ class OwnReach(Reach):
 
     def __init__(self, packer: OwnPacker, seen: Seen) -> None:
         super().__init__(partial(packer.pack_variable, seen), lambda _: None)
-        self._heritage, self._pack_all = packer.heritage, partial(packer.pack, seen=seen)
+        self._heritage = packer.heritage
+        self._pack_all = partial(packer.pack, seen=seen)
         self._mutable: dict[object, tuple[Any, Pickled]] = {}
         """The variables that may share objects with others, by their keys in `variables`."""
-        self.sources[MAIN], self._codes[MAIN] = Source(None, "", None), frozenset()
+        self.sources[MAIN] = Source(None, "", None)
+        self._codes[MAIN] = frozenset()
 
     def list_groups(self) -> tuple[Group, ...]:
         """Group the variables that share objects. Pickled separately, each would get copies."""
@@ -173,10 +175,12 @@ class OwnReach(Reach):
         groups: list[tuple[list[object], set[int]]] = []
         for key, (_, pickled) in self._mutable.items():
             memo = pickled.pickler.memo.copy()
-            keys, ids = [key], {x for x, (_, held) in memo.items() if _has_identity(held)}
+            keys = [key]
+            ids = {x for x, (_, held) in memo.items() if _has_identity(held)}
             for other in [each for each in groups if not ids.isdisjoint(each[1])]:
                 groups.remove(other)
-                keys, ids = [*other[0], *keys], ids | other[1]
+                keys = [*other[0], *keys]
+                ids = ids | other[1]
             groups.append((keys, ids))
         return tuple(self._join(keys, numbers) for keys, _ in groups if len(keys) > 1)
 
@@ -208,7 +212,9 @@ class OwnReach(Reach):
             is_method = len(place) == 3 and isinstance(
                 self._heritage.definitions.get(place[1]), type
             )
-            return id(value) in self._heritage.methods if is_method else is_code(value)
+            if is_method:
+                return id(value) in self._heritage.methods
+            return is_code(value)
         return self._heritage.find(value) == list(place[1:])
 
     def _list_steps(self, value: Any) -> list[str | int]:

@@ -60,8 +60,11 @@ class OwnPool:
         rules: OfferRules,
         is_checked: bool,
     ) -> None:
-        self.options, self._rules, self._is_checked = options, rules, is_checked
-        self.heritage, self._lock = Heritage(), threading.RLock()
+        self.options = options
+        self._rules = rules
+        self._is_checked = is_checked
+        self.heritage = Heritage()
+        self._lock = threading.RLock()
         self._packer = OwnPacker(store, self.heritage)
         self._method = ""
         self._start: Callable[[], starters.Child] | None = None
@@ -110,12 +113,14 @@ class OwnPool:
         """
         if given.has_main or given.codes:
             given = self._packer.pack(arguments, dict(seen))
-        call, reach = bound.call, bound.reach
+        call = bound.call
+        reach = bound.reach
         if not reach.covers(given):
             reach = reach.fork().add(given)
             call = self._describe(bound.code, reach, call.settings)
         needs = replace(reach.needs, paths=reach.needs.paths | given.paths)
-        function, shared = next(bound.pickles), _locate_all(needs)
+        function = next(bound.pickles)
+        shared = _locate_all(needs)
         return call._replace(function=function, arguments=given.data, shared=shared), needs
 
     def _bind(self, code: Pickled, seen: Seen, settings: Settings) -> OwnBound:
@@ -128,7 +133,8 @@ class OwnPool:
             spec = getattr(sys.modules.get(name), "__spec__", None)
             if name != MAIN and spec is not self.heritage.specs.get(name):
                 reloaded[name] = self._number(spec), source
-        variables, groups = tuple(reach.variables.values()), reach.list_groups()
+        variables = tuple(reach.variables.values())
+        groups = reach.list_groups()
         shared = _locate_all(reach.needs)
         return OwnCall(
             code.data, b"", variables, groups, shared, (*reach.sources,), reloaded, settings
@@ -171,7 +177,8 @@ class OwnPool:
         call = self._bind(code, seen, settings).call
         inherited = (*first.call.variables, *call.variables) if self._method == "fork" else None
         call = call._replace(function=b"") if initializer else call
-        names, rest = tuple(self.heritage.definitions), (self._rules, self._is_checked)
+        names = tuple(self.heritage.definitions)
+        rest = (self._rules, self._is_checked)
         start = own_worker.Start(call, context, initializer, inherited, names, *rest)
         if self._method == "fork":
             self._template = starters.Template(partial(_work_forked, start, self.heritage))
@@ -214,5 +221,7 @@ def _choose_method(context: Any) -> str:
     cuda = getattr(sys.modules.get("torch"), "cuda", None)
     has_threads = any(x in sys.modules for x in _HANG_IN_A_FORK) or (cuda and cuda.is_initialized())
     if chosen in (None, "fork"):
-        return "fork" if sys.platform == "linux" and not has_threads else "spawn"
+        if sys.platform == "linux" and not has_threads:
+            return "fork"
+        return "spawn"
     return str(chosen)

@@ -90,9 +90,11 @@ class _Worker:
             except BaseException as error:  # whatever the initializer raises breaks the pool
                 return "broken", "".join(traceback.format_exception(error))
         self._enter(context or self._context)
-        SURROUNDINGS.notes, SURROUNDINGS.protected = dict(self._lasting or {}), protected
+        SURROUNDINGS.notes = dict(self._lasting or {})
+        SURROUNDINGS.protected = protected
         SURROUNDINGS.carried = call.carried
-        attach, notes = _AttachmentsAtHome(SURROUNDINGS.has_written), dict[str, Any]()
+        attach = _AttachmentsAtHome(SURROUNDINGS.has_written)
+        notes = dict[str, Any]()
         unseen = UnseenWrites(count_sent) if call.seeks_writes else None
         try:
             value = self._call(call)
@@ -125,11 +127,13 @@ class _Worker:
             limit_threads()
         else:
             self._globals.accept(start.inherited)
-            self._context, self._folder = start.context, start.context.folder
+            self._context = start.context
+            self._folder = start.context.folder
             self._settings = start.first.settings
         self._names = {id(value): name for name, value in loading.INHERITED.items()}
         self._enter(start.context)
-        warnings.showwarning, OUTPUT.is_muted = OUTPUT.show_warning, False
+        warnings.showwarning = OUTPUT.show_warning
+        OUTPUT.is_muted = False
         OUTPUT.take_logs(start.first.settings.log_levels)
         OUTPUT.replace_streams()
         with SURROUNDINGS.watch(start.first.own, self._home):
@@ -138,14 +142,16 @@ class _Worker:
             with SEEDS.watch_initializer():
                 if initializer := start.initializer or loaded:
                     initializer()
-        self._folder, self._lasting = os.getcwd(), dict(SURROUNDINGS.notes)
+        self._folder = os.getcwd()
+        self._lasting = dict(SURROUNDINGS.notes)
 
     def _enter(self, context: Context | None) -> None:
         """Apply the program's changes to its folder, `sys.path` and environment.
 
         Unchanged parts are left alone, so that the initializer's changes last.
         """
-        before, self._context = self._context, context
+        before = self._context
+        self._context = context
         if context is not None and context is not before:
             before = before or Context("", [], context.variables)
             for name in before.variables.keys() - context.variables.keys():
@@ -186,7 +192,8 @@ class _Worker:
             with SURROUNDINGS.watch(call.own, self._home):
                 OUTPUT.is_muted = True  # the user has already seen what the modules print on import
                 with SURROUNDINGS.skip_imports():
-                    function, (args, kwargs) = self._load(call), loading.load(call.arguments)
+                    function = self._load(call)
+                    (args, kwargs) = loading.load(call.arguments)
                 OUTPUT.flush_streams()
                 OUTPUT.is_muted = False
                 if not SEEDS.is_seeded_by_initializer:

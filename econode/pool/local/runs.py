@@ -150,7 +150,9 @@ class OwnRuns:
             outcome = worker.run(call, listen, seeks_writes=run.check is not None)
             return replace(outcome, ended_ns=time.time_ns())
         except Interrupted:
-            return CancelledError() if self._is_killed and run.is_imitation else None
+            if self._is_killed and run.is_imitation:
+                return CancelledError()
+            return None
         except FunctionFailed as failed:
             return CancelledError() if self._is_killed else failed
         except Exception as error:  # a future that never ends would hang its program

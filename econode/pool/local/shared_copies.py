@@ -24,7 +24,8 @@ class SharedCopy:
     def __init__(self, original: Path, scratch: Path) -> None:
         self.original = original.resolve()
         self._path = scratch / os.urandom(8).hex() / original.name
-        self.stamp, self._copied = read_stamp(original), tuple[int, ...]()
+        self.stamp = read_stamp(original)
+        self._copied = tuple[int, ...]()
         self._lock = threading.Lock()
 
     def get(self) -> Path:

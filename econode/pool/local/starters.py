@@ -48,7 +48,8 @@ class Child(NamedTuple):
     pid: int
 
     def wait(self, seconds: float) -> int | None:
-        until_s, pause_s = time.monotonic() + seconds, _POLL_SECONDS
+        until_s = time.monotonic() + seconds
+        pause_s = _POLL_SECONDS
         while (code := self.poll()) is None and time.monotonic() < until_s:
             time.sleep(pause_s)
             pause_s = min(2 * pause_s, 32 * _POLL_SECONDS)

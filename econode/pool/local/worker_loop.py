@@ -38,7 +38,9 @@ class _Relay:
     sent_bytes = 0
 
     def __init__(self, channel: Connection) -> None:
-        self._channel, self._lock, self._pid = channel, threading.RLock(), os.getpid()
+        self._channel = channel
+        self._lock = threading.RLock()
+        self._pid = os.getpid()
         self._has_output_under_way = False
         self.is_in_call = self.is_abandoned = False
 
@@ -93,7 +95,8 @@ def serve(channel: Connection, answer: Callable[..., Reply]) -> None:
     os.set_inheritable(channel.fileno(), False)
     relay = _Relay(channel)
     signal.signal(INTERRUPT, relay.abandon)
-    OUTPUT.listen, OUTPUT.wait_until_shown = relay.send_output, relay.wait_until_shown
+    OUTPUT.listen = relay.send_output
+    OUTPUT.wait_until_shown = relay.wait_until_shown
     with termination.masking(is_blocked=False), channel, suppress(EOFError, ConnectionError):
         while request := channel.recv():
             if request is True:  # the response to a `HAS_SHOWN` whose wait a signal interrupted

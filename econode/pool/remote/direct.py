@@ -305,7 +305,9 @@ class Direct:
 
 def _explain_loss(answers: list[Given] | Failed) -> str:
     if isinstance(answers, Failed):
-        return answers.detail if answers.fault in (Fault.LEFT, Fault.REFUSED) else ""
+        if answers.fault in (Fault.LEFT, Fault.REFUSED):
+            return answers.detail
+        return ""
     return "" if any(answers) else "its owner needed the machine"
 
 

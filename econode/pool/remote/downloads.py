@@ -56,7 +56,9 @@ class Downloads:
     """Downloads results' files, and has the sellers banned whose files do not arrive."""
 
     def __init__(self, caller: Caller, endings: Endings) -> None:
-        self._caller, self._endings, self._lock = caller, endings, threading.Lock()
+        self._caller = caller
+        self._endings = endings
+        self._lock = threading.Lock()
         self._waiting: dict[str, deque[tuple[Delivery, IsNeeded, Then]]] = {}
         self._threads = Counter[str]()
         self._away_s: dict[str, float] = {}

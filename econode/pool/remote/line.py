@@ -32,7 +32,9 @@ from econode.formats.direct_packs import (
 )
 from econode.pool.termination import start_thread
 
-_CONTINUATION, _BINARY, _CLOSE = 0x0, 0x2, 0x8
+_CONTINUATION = 0x0
+_BINARY = 0x2
+_CLOSE = 0x8
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
@@ -62,7 +64,9 @@ class Line:
         on_notice: Callable[[str], None],
     ) -> None:
         self._on_notice = on_notice
-        self._opened, self._socket, self._on_fault = opened, opened.socket, on_fault
+        self._opened = opened
+        self._socket = opened.socket
+        self._on_fault = on_fault
         self._socket.setblocking(False)
         self._lock = threading.Lock()
         """Guards this object and each use of the socket, since TLS is not thread-safe."""
@@ -138,11 +142,13 @@ class Line:
             then(Ending(NotRunning("not-running", "the connection to the node was lost")))
 
     def _read(self) -> None:
-        frames, unread = Frames(), bytearray()
+        frames = Frames()
+        unread = bytearray()
         for data in self._receive():
             unread += data
             while (payload := find_payload(unread)) and len(unread) >= payload[1]:
-                opcode, message = unread[0] & 0xF, unread[slice(*payload)]
+                opcode = unread[0] & 0xF
+                message = unread[slice(*payload)]
                 del unread[: payload[1]]
                 if opcode == _CLOSE:
                     return

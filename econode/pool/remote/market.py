@@ -45,7 +45,8 @@ _VERSION = re.compile(r"(3\.[0-9]+)-(\w+)-([0-9]+)")
 _MACHINES = ("x86_64", "aarch64")
 """The architectures for which a sandbox exists. Offers that name another one are ignored."""
 _START = "a partner starts its node by `econode up`; `econode peers` shows the connections"
-_AVOIDED_MAX, _NAMED = 16, 3
+_AVOIDED_MAX = 16
+_NAMED = 3
 
 
 class NeedsSecond(Error):
@@ -76,7 +77,9 @@ class Market:
     results is enough, which allows buying from a lone seller."""
 
     def __init__(self, caller: Caller, terms: Terms, *, may_sample: bool = True) -> None:
-        self._caller, self._terms, self._may_sample = caller, terms, may_sample
+        self._caller = caller
+        self._terms = terms
+        self._may_sample = may_sample
         self.machine = package_index.MACHINE
         """The sellers' architecture. It is fixed by `open`, since packages are locked for it."""
         self._asked: dict[str, list[str]] = {}
@@ -99,7 +102,8 @@ class Market:
 
     def without(self, sellers: Sequence[str]) -> "Market | None":
         """A copy of this market that avoids `sellers`; None if a task cannot avoid that many."""
-        other, avoid = copy(self), list(dict.fromkeys([*self._terms.get("avoid", ()), *sellers]))
+        other = copy(self)
+        avoid = list(dict.fromkeys([*self._terms.get("avoid", ()), *sellers]))
         other._terms = {**self._terms, "avoid": avoid}
         return other if len(avoid) <= _AVOIDED_MAX else None
 
@@ -137,7 +141,8 @@ class Market:
 
         If none has sellers, choose one whose sellers may still come, and return its error.
         """
-        own, errors = package_index.MACHINE, dict[str, Error]()
+        own = package_index.MACHINE
+        errors = dict[str, Error]()
         largest = sorted(offers, key=lambda each: -len(each.agents))
         others = (each.machine for each in largest if each.machine in _MACHINES)
         for machine in dict.fromkeys([own, *others]):
@@ -359,7 +364,8 @@ def is_lone(capability: str) -> bool:
 
 async def _list_offers(caller: Caller) -> list[_Offer]:
     """The offers of `native`, for the versions of Python on which Econode runs."""
-    offers, params = list[_Offer](), dict[str, str]()
+    offers = list[_Offer]()
+    params = dict[str, str]()
     while True:
         page = await caller.ask_json("GET", "/v1/capabilities", params)
         for each in page["capabilities"]:

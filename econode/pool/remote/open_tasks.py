@@ -38,7 +38,8 @@ task's age divided by this number.
 
 An older task thus waits longer, so that a long run is not lost while its checker restarts.
 """
-_CANCELLABLE, _CANCELS = ("opened", "bidding", "working"), 4
+_CANCELLABLE = ("opened", "bidding", "working")
+_CANCELS = 4
 
 Ended = Callable[[OpenTask, list[Any]], None]
 """A callback that gets an ended task, and its inputs that have no outcome and were not paid for."""
@@ -68,7 +69,9 @@ class OpenTasks:
     the node is unreachable."""
 
     def __init__(self, caller: Caller, intake: Intake, purse: Purse) -> None:
-        self._caller, self._intake, self._purse = caller, intake, purse
+        self._caller = caller
+        self._intake = intake
+        self._purse = purse
         self._dispatcher = intake.endings.dispatcher
         self.watcher = Watcher(caller, self._dispatcher.changed)
         self._open: dict[str, _Open] = {}
@@ -92,12 +95,15 @@ class OpenTasks:
         `lone_seconds` is how long there has been only one seller. Returns whether any task was
         given up.
         """
-        oldest_s, has_found = time.monotonic() - lone_seconds * _PATIENCE_PARTS, False
+        oldest_s = time.monotonic() - lone_seconds * _PATIENCE_PARTS
+        has_found = False
         for each in self._open.values():
             if each.ended and each.needs_checker and each.opened_s > oldest_s:
                 items: Sequence[Any] = each.task.inputs
                 each.task.inputs = [Item(item.number, b"", b"") for item in items]
-                each.needs_checker, each.is_given_up, has_found = False, True, True
+                each.needs_checker = False
+                each.is_given_up = True
+                has_found = True
                 each.ended(each.task, [])
                 for item in reversed(items):
                     self._dispatcher.tell(Returned(item.given))
@@ -138,7 +144,8 @@ class OpenTasks:
         consensus.
         """
         own = (each for each in self._open.values() if each.ended and not each.is_cancelled)
-        needless, errors = [each for each in own if each.is_needless], list[Error]()
+        needless = [each for each in own if each.is_needless]
+        errors = list[Error]()
         coming = iter(needless)
 
         def cancel() -> None:
@@ -185,7 +192,8 @@ class OpenTasks:
             self._due.discard(task)
 
     async def _collect(self, each: _Open) -> None:
-        opened, paid = each.task, None
+        opened = each.task
+        paid = None
         outcomes: list[tuple[Any, Result | Error]]
         try:
             if (found := await self._look(opened))["state"] not in FINAL_STATES:
@@ -200,7 +208,8 @@ class OpenTasks:
         except Error as error:
             if is_away(error):
                 raise
-            outcomes, unfinished = [(x.given, error) for x in opened.inputs if x.given], []
+            outcomes = [(x.given, error) for x in opened.inputs if x.given]
+            unfinished = []
         self._purse.note_ended(opened.task, paid)
         self._drop(opened.task)
         if each.ended is None:  # an earlier program's task: queue its unfinished calls again

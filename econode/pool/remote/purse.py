@@ -37,7 +37,8 @@ class Purse:
     def note_billed(self, millionths: int) -> None:
         """Add the bill of a batch of direct calls. Only the sum is rounded up to whole credits."""
         with self._lock:
-            before, self._billed = self._billed, self._billed + millionths
+            before = self._billed
+            self._billed = self._billed + millionths
             self.spent += ceil(self._billed / MICRO) - ceil(before / MICRO)
 
     def note_ended(self, task: str, paid: int | None) -> None:

@@ -49,7 +49,8 @@ class Runs:
     def connect(self, line: Line) -> None:
         with self._lock:
             self._line = line
-            unsent, self._unsent = self._unsent, []
+            unsent = self._unsent
+            self._unsent = []
         for request in unsent:
             self.send(request)
 
@@ -109,6 +110,7 @@ class Runs:
 
     def _end(self, request: Request, ending: Ending) -> None:
         with self._lock:
-            had_ended, request.has_ended = request.has_ended, True
+            had_ended = request.has_ended
+            request.has_ended = True
         if not had_ended:
             request.then(ending)

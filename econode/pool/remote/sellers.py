@@ -31,7 +31,9 @@ class Sellers:
     """Caches the current way to buy tasks (capability and terms), or the error that prevents it."""
 
     def __init__(self, market: Market) -> None:
-        self._market, self._due_s, self._shunned = market, 0.0, 0
+        self._market = market
+        self._due_s = 0.0
+        self._shunned = 0
         self._found: Way | Error | None = None
         self._lone_s: float | None = None
         self._absent_s: float | None = None
@@ -56,7 +58,8 @@ class Sellers:
         Raises Error while the node is unreachable.
         """
         if len(shunned) > self._shunned:
-            self._found, self._shunned = None, len(shunned)
+            self._found = None
+            self._shunned = len(shunned)
         began_s = time.monotonic()
         if self._found is None or began_s >= self._due_s:
             try:

@@ -63,11 +63,14 @@ class _Lane:
     def __init__(
         self, dispatcher: Dispatcher, program: Program, supply: Callable[[Call], None]
     ) -> None:
-        self._dispatcher, self.program, self._supply = dispatcher, program, supply
+        self._dispatcher = dispatcher
+        self.program = program
+        self._supply = supply
         self.held: dict[Call, None] = {}
         """The calls that were taken from the scheduler, and are in no open task."""
         self.scheduler = Scheduler(Pace())
-        self.allowed, self.paused_s = 0, 0.0
+        self.allowed = 0
+        self.paused_s = 0.0
         self.refused_s = inf
         self.feeder: Feeder[Any] | None = None
         self.way: Way | None = None
@@ -97,7 +100,9 @@ class _Lane:
 
     def reset(self) -> None:
         """Drop the feeder, and return the calls that are in no open task to the scheduler."""
-        held, self.held, self.feeder = self.held, {}, None
+        held = self.held
+        self.held = {}
+        self.feeder = None
         for call in reversed(held):
             self._dispatcher.tell(Returned(call))
 
@@ -129,22 +134,28 @@ class Network:
         count: Callable[[], dict[str, Any]],
         traffic: Traffic | None = None,
     ) -> None:
-        self._caller, self._purse, self._direct = caller, purse, direct
-        self._endings, self._tasks = intake.endings, OpenTasks(caller, intake, purse)
-        self._dispatcher, self._supply, self._warn = (
-            intake.endings.dispatcher,
-            direct.supply,
-            Warner(),
-        )
-        self._market, self._sellers = market, Sellers(market)
+        self._caller = caller
+        self._purse = purse
+        self._direct = direct
+        self._endings = intake.endings
+        self._tasks = OpenTasks(caller, intake, purse)
+        self._dispatcher = intake.endings.dispatcher
+        self._supply = direct.supply
+        self._warn = Warner()
+        self._market = market
+        self._sellers = Sellers(market)
         self._others: tuple[list[str], Sellers | None] = [], None
         """A cache: the sellers that get direct calls or are shunned, and the market without
         them."""
-        self._traffic, self._record, self._count = traffic, record, count
+        self._traffic = traffic
+        self._record = record
+        self._count = count
         self._lanes: dict[Program, _Lane] = {}
         self._adopted: list[tuple[Call, Placed]] = []
-        self._slots, self._away_s = FIRST_TASKS, inf
-        self._has_ended, self._leaves_tasks = threading.Event(), False
+        self._slots = FIRST_TASKS
+        self._away_s = inf
+        self._has_ended = threading.Event()
+        self._leaves_tasks = False
         self._waits = ""
 
     def tell_alone(self, error: Error) -> None:
@@ -255,7 +266,9 @@ class Network:
     async def _step(self) -> None:
         """Do one round: cancel needless work, collect results, and open further tasks. If no task
         was opened, wait briefly."""
-        dispatcher, tasks, had_ended = self._dispatcher, self._tasks, self._has_ended.is_set()
+        dispatcher = self._dispatcher
+        tasks = self._tasks
+        had_ended = self._has_ended.is_set()
         submissions = dispatcher.submissions
         while self._adopted:
             tasks.adopt(*self._adopted.pop())
@@ -285,7 +298,9 @@ class Network:
 
         `had_ended` and `submissions`, a count, are the values from the start of the step.
         """
-        dispatcher, tasks, direct = self._dispatcher, self._tasks, self._direct
+        dispatcher = self._dispatcher
+        tasks = self._tasks
+        direct = self._direct
         if direct.is_connected and not (tasks or self._adopted or had_ended):
             self._has_ended.wait(_LOOK_SECONDS / 2)  # waking for each call would slow direct calls
             return
@@ -297,7 +312,8 @@ class Network:
                 )
 
     async def _report(self) -> None:
-        record, dispatcher = self._record, self._dispatcher
+        record = self._record
+        dispatcher = self._dispatcher
         self._waits = self._waits if dispatcher.has_calls else ""
         await record.report(closed=False, waits=self._waits, **self._count_all())
         if record.shown and record.shown["state"] == "cancelled":
@@ -322,7 +338,8 @@ class Network:
         A lone seller gets more tasks in advance. It has no other seller's results to check, so it
         would be idle while the next task is opened.
         """
-        scheduler, depth = lane.scheduler, 1.5 if is_lone(lane.order[0]) else 1
+        scheduler = lane.scheduler
+        depth = 1.5 if is_lone(lane.order[0]) else 1
         first = FIRST_TASKS if scheduler.like else self._slots
         scheduler.share(Pace(first=first, patience_s=0, depth=depth), self._tasks.count_awaited())
         return scheduler.find_room() is not None
@@ -359,7 +376,8 @@ class Network:
         advice = self._advise(program)
         if not advice.is_wanted:
             lane.reset()
-            self._waits, lane.refused_s = "", inf
+            self._waits = ""
+            lane.refused_s = inf
             return None
         is_due = self._has_room(lane) and time.monotonic() >= lane.paused_s
         if not (is_due and (lane.held or advice.items)):
@@ -368,7 +386,9 @@ class Network:
         await self._record.open()
         if (way := await self._find_way(lane, advice.serving)) is None:
             return None
-        self._purse.fee, lane.way, self._waits = way.fee, way, ""
+        self._purse.fee = way.fee
+        lane.way = way
+        self._waits = ""
         terms = way.terms.copy()
         terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *sorted(advice.excluded)]))
         if lane.feeder is None or lane.order != (way.capability, terms):
@@ -393,7 +413,8 @@ class Network:
     async def _find_way(self, lane: _Lane, serving: list[str]) -> Way | None:
         """Plan how to buy the lane's calls as tasks. The sellers in `serving` are left out, since
         they get direct calls. If no task can be bought now, pause the lane and return None."""
-        shunned, way = self._list_banned(), None
+        shunned = self._list_banned()
+        way = None
         if not serving:
             way = await self._sellers.look(shunned)
         else:
@@ -434,7 +455,8 @@ class Network:
             self._warn(self._waits, "waiting")
 
     def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]], done: Any) -> None:
-        opened, cache = [each for each in parcels if each.fault is None], self._endings.cache
+        opened = [each for each in parcels if each.fault is None]
+        cache = self._endings.cache
         if opened:
             self._purse.note_opened(done["tasks"], done["reserved"], done["fees"])
         for parcel in parcels:
@@ -445,7 +467,8 @@ class Network:
                 elif cache is not None and not (call.run or call.future.checks):
                     # A call that Ctrl-C has just failed counts, too: the next run collects it.
                     cache.note_placed(call, Placed(parcel.task, number, len(parcel.inputs)))
-        ended, needs_checker = partial(lane.note_ended, lane.order[0]), not is_lone(lane.order[0])
+        ended = partial(lane.note_ended, lane.order[0])
+        needs_checker = not is_lone(lane.order[0])
         for parcel in opened:
             self._tasks.add(parcel, ended, needs_checker)
 

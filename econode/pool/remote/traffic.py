@@ -4,7 +4,8 @@ import time
 
 from econode.client.caller import Caller
 
-_LOOK_SECONDS, _MEGABYTE = 1.0, 1_000_000
+_LOOK_SECONDS = 1.0
+_MEGABYTE = 1_000_000
 
 
 class Traffic:
@@ -14,7 +15,8 @@ class Traffic:
     """
 
     def __init__(self, caller: Caller) -> None:
-        self._caller, self._looked_s = caller, -_LOOK_SECONDS
+        self._caller = caller
+        self._looked_s = -_LOOK_SECONDS
         self._last: dict[str, int] = {}
         self._sums = {"sent": 0, "received": 0}
         self.parts: list[str] = []
@@ -23,12 +25,14 @@ class Traffic:
         """Poll the node, and update `parts`, the texts for the progress bar. Raises Error."""
         if (seconds := time.monotonic() - self._looked_s) < _LOOK_SECONDS:
             return
-        self._looked_s, parts = time.monotonic(), []
+        self._looked_s = time.monotonic()
+        parts = []
         found = await self._caller.ask_json("GET", "/v1/files", {"limit": 1})
         for way in self._sums:
             # Older nodes lack a counter; a restart resets both.
             count = found.get(f"{way}_bytes", 0)
-            new, self._last[way] = max(0, count - self._last.get(way, count)), count
+            new = max(0, count - self._last.get(way, count))
+            self._last[way] = count
             self._sums[way] += new
             if self._sums[way] >= _MEGABYTE:
                 rate = f" at {new / seconds / _MEGABYTE:.1f} MB/s" * bool(new)

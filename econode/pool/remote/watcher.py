@@ -26,7 +26,9 @@ class Watcher:
     """Collects the ids of tasks that may have ended, and notifies the condition `changed`."""
 
     def __init__(self, caller: Caller, changed: threading.Condition) -> None:
-        self._caller, self._changed, self._adding = caller, changed, threading.RLock()
+        self._caller = caller
+        self._changed = changed
+        self._adding = threading.RLock()
         self._followers: dict[str, Follower] = {}
         self._news: set[str] = set()
         self._polled: set[str] = set()
@@ -66,7 +68,8 @@ class Watcher:
 
     def take_news(self) -> set[str]:
         with self._changed:
-            news, self._news = self._news, set()
+            news = self._news
+            self._news = set()
         if time.monotonic() >= self._poll_s:
             self._poll_s = time.monotonic() + _POLL_SECONDS
             news |= self._polled

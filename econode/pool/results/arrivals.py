@@ -30,7 +30,8 @@ from econode.runtime.surroundings import READ
 Content = bytes | Path | None
 """A file's bytes, or the path of its downloaded copy; None if it was too large to be sent."""
 
-_DEPTH_MAX, _PATH_CHARS_MAX = 32, 512
+_DEPTH_MAX = 32
+_PATH_CHARS_MAX = 512
 _TOO_MUCH = "writes more files than can travel with one call"
 _CHANGED = "has also changed on this machine"
 _MIGHT_RUN = "a program might run as code, so only a trusted partner may change it"
@@ -75,8 +76,11 @@ class Arrivals:
         keeps_returned: bool = False,
         is_open: bool = True,
     ) -> None:
-        self._results, self._rules, self._warn = results, rules, Warner()
-        self._keeps_returned, self._is_open = keeps_returned, is_open
+        self._results = results
+        self._rules = rules
+        self._warn = Warner()
+        self._keeps_returned = keeps_returned
+        self._is_open = is_open
         self._returned: set[Path] = set()
         self._replaced = ReplacedFiles()
 

@@ -47,8 +47,11 @@ class Cache:
     def __init__(
         self, folder: Path, checks: str, tolerance: float, avoid: Collection[str] = ()
     ) -> None:
-        self._folder, self._checks, self._tolerance = folder, checks, tolerance
-        self._avoid, self._has_warned = set(avoid), False
+        self._folder = folder
+        self._checks = checks
+        self._tolerance = tolerance
+        self._avoid = set(avoid)
+        self._has_warned = False
         self._lock = threading.Lock()
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -190,7 +190,9 @@ def _compare(call: Call, own: Outcome, theirs: Outcome, tolerance: float) -> str
         remaining: dict[str, Blob] = {
             name: _locate(folder, name) for name in files.keys() - consumed
         }
-        return _OTHER_FILES if compare_files(call.program, files | remaining, files) else ""
+        if compare_files(call.program, files | remaining, files):
+            return _OTHER_FILES
+        return ""
     except (InvalidFileList, OSError):
         return _OTHER_FILES
 

@@ -98,7 +98,8 @@ def _read_result(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
             failed = FunctionFailed(f"{call.program.name} did not get all the files that it reads")
             return Reply(None, failed, missing=tuple(x for x in names if type(x) is str))
         case (str(kind), str(why), pickled, told) if kind == PICKLED:
-            why, notes = clean(why[:1_000]), read_notes(told)
+            why = clean(why[:1_000])
+            notes = read_notes(told)
             if is_trusted and type(pickled) is bytes:
                 return Reply(_unpickle(call, outcome, pickled), None, notes, why)
             remedy = "or let this machine run such calls, or name partners in `trust`"
@@ -134,7 +135,9 @@ def _unpickle(call: Call, outcome: Outcome, data: bytes) -> Any:
 def _locate(outcome: Outcome) -> str:
     if task := outcome.task:
         return f"in task {task[:16]}{task[64:]}"
-    return f"on worker {outcome.executor}" if outcome.executor else "on this machine"
+    if outcome.executor:
+        return f"on worker {outcome.executor}"
+    return "on this machine"
 
 
 def _refuse(outcome: Outcome, why: str) -> Reply:
@@ -187,7 +190,8 @@ def _trace(
     error: BaseException, lines: str, sources: Collection[Source], outcome: Outcome
 ) -> BaseException:
     def add_source(frame: re.Match[str]) -> str:
-        number, function = int(frame[2]), frame[3]
+        number = int(frame[2])
+        function = frame[3]
         files = {each.file for each in sources if each.name == function and number in each.lines}
         if len(files) != 1:
             return frame[0]

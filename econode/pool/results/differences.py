@@ -158,7 +158,9 @@ class Differ:
                     yield found
 
     def _limit_unpacking(self, folder: str) -> int:
-        return shutil.disk_usage(folder).free // 4 if self._is_first_own else UNPACKED_BYTES_MAX
+        if self._is_first_own:
+            return shutil.disk_usage(folder).free // 4
+        return UNPACKED_BYTES_MAX
 
 
 def _divide(first: Tree, second: Tree) -> tuple[Tree, Tree] | None:
@@ -170,7 +172,9 @@ def _divide(first: Tree, second: Tree) -> tuple[Tree, Tree] | None:
     if first[0] == "array":
         ours = _split_columns(first)
         theirs = _split_columns(second)
-        return (ours, theirs) if ours and theirs and first[:3] == second[:3] else None
+        if ours and theirs and first[:3] == second[:3]:
+            return (ours, theirs)
+        return None
     is_long = len(first) - 1 > ROW_ITEMS_MAX and first[0] not in ("dict", "tuple")
     is_row = is_long and not any(type(item) is list for item in first)
     return None if is_row else (first, second)
@@ -209,7 +213,9 @@ def _has_data(tree: Tree) -> bool:
 
 
 def _to_bytes(leaf: str | memoryview) -> bytes:
-    return leaf.encode(errors="surrogatepass") if isinstance(leaf, str) else bytes(leaf)
+    if isinstance(leaf, str):
+        return leaf.encode(errors="surrogatepass")
+    return bytes(leaf)
 
 
 def _are_equal(first: Blob, second: Blob) -> bool:

@@ -47,7 +47,8 @@ class Disputes:
         self._endings = endings
         self._dispatcher = endings.dispatcher
         self._sealed = sealed
-        self._scratch, self._tolerance = scratch, tolerance
+        self._scratch = scratch
+        self._tolerance = tolerance
         self.workers: set[OwnWorker] = set()
         """One local worker for each dispute in progress."""
         self._is_stopped = False

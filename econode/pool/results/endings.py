@@ -46,7 +46,8 @@ class Endings:
         review: Review | None = None,
         arrivals: Arrivals | None = None,
     ) -> None:
-        self._incoming, self.cache = scratch / "incoming", cache
+        self._incoming = scratch / "incoming"
+        self.cache = cache
         self._arrivals = arrivals or Arrivals(scratch / "results")
         self.speaker = Speaker()
         self.dispatcher = dispatcher
@@ -110,7 +111,8 @@ class Endings:
 
         Returns None if the call must run again.
         """
-        is_trusted, is_in_place = self.review.trusts(outcome), is_new and outcome.checks == OWN
+        is_trusted = self.review.trusts(outcome)
+        is_in_place = is_new and outcome.checks == OWN
         reply = read_result(call, outcome, is_trusted=is_trusted)
         touched = reply.notes.touched
         note_read(call, touched if is_in_place else call.reads.sent.intersection(touched))

@@ -70,9 +70,12 @@ def read_notes(told: Any = None) -> Notes:
     """Parse untrusted notes, dropping the parts that are malformed or exceed their limits."""
 
     def get(key: str, kind: type) -> Any:
-        return told[key] if type(told) is dict and type(told.get(key)) is kind else kind()
+        if type(told) is dict and type(told.get(key)) is kind:
+            return told[key]
+        return kind()
 
-    output, room = [], 2 * OUTPUT_BYTES_MAX
+    output = []
+    room = 2 * OUTPUT_BYTES_MAX
     for event in get("output", list):
         shape = _shape(event)
         if shape[:1] == [str] and shape == _SHAPES.get(event[0]):
@@ -163,7 +166,8 @@ class Speaker:
         """
         category = find_class(module, name, Warning)
         if category is None or category.__str__ is not Warning.__str__:
-            category, text = UserWarning, f"{clean(name[:80])}: {text}"
+            category = UserWarning
+            text = f"{clean(name[:80])}: {text}"
         place = f"<{clean(file[-200:])}>"
         warnings.warn_explicit(
             category.__new__(category, text), category, place, line % 10**9, "__main__", self._shown

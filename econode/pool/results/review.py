@@ -232,7 +232,8 @@ class Review:
         return ""
 
     def _explain_path(self, call: Call, kind: str, name: str) -> str:
-        folder, shown = call.context.folder, repr(name[:200])
+        folder = call.context.folder
+        shown = repr(name[:200])
         path = os.path.normpath(os.path.join(folder, name))
         if kind == WRITE:
             # Later replies repeat a failed write as a note, and any reply may be read first.

@@ -71,7 +71,9 @@ class Idleness:
         if account.fitness is not Fitness.FIT:
             return f"it {account.reason}"
         if not workload.waiting:
-            return "the last results waited for checks" if account.held else _NO_WORK
+            if account.held:
+                return "the last results waited for checks"
+            return _NO_WORK
         is_worth = sending.count_spare(state, workload, sending.WORTH_SECONDS)
         if not is_worth or sending.is_too_slow(state, account):
             return "this machine was expected to finish the waiting calls sooner"

@@ -15,7 +15,8 @@ from typing import Any, TypeVar
 from econode.pool.scheduling.check_rate import ONE_IN_MAX, find_one_in
 
 T = TypeVar("T")
-_WEIGHT_SECONDS, _WEIGHT_MAX = 0.25, 10
+_WEIGHT_SECONDS = 0.25
+_WEIGHT_MAX = 10
 
 
 def weigh(seconds: float) -> int:

@@ -14,7 +14,9 @@ from econode.pool.scheduling.model import Account, Check, Checker, Workload
 from econode.pool.scheduling.records import Records
 from econode.pool.scheduling.state import State
 
-TINY_SECONDS, SHORT_SECONDS, LONG_SECONDS = 0.25, 2.0, 30.0
+TINY_SECONDS = 0.25
+SHORT_SECONDS = 2.0
+LONG_SECONDS = 30.0
 _ONE_IN_MIN = 4
 _BACKLOG_SECONDS = 0.5
 _ROUNDS_MIN = 4
@@ -68,7 +70,9 @@ class Sampling:
             return Checker.SELLER if others else None
         if workload.runs_here:  # two new sellers may be one dishonest party
             others = [each for each in others if self.is_reliable(each)]
-        return Checker.SELLER if others and item_s < SHORT_SECONDS else Checker.HOME
+        if others and item_s < SHORT_SECONDS:
+            return Checker.SELLER
+        return Checker.HOME
 
     def choose_first_checker(
         self, account: Account, item_s: float, *, is_direct: bool, is_late: bool

@@ -24,7 +24,8 @@ LOSSES_MAX = 3
 """The most times that an item is sent again after its seller has left: it may crash sellers."""
 DOUBTS_MAX = 2
 """An item that was in this many disputed packs is not sent again."""
-_PATIENCE_SECONDS, _PATIENCE_SECONDS_MAX = 2.0, 600.0
+_PATIENCE_SECONDS = 2.0
+_PATIENCE_SECONDS_MAX = 600.0
 _REPEATABLE = (Stage.IN_PACK, Stage.IN_TASK, Stage.HELD, Stage.RELEASED)
 _REACHABLE = (Presence.ACTIVE, Presence.BUSY)
 

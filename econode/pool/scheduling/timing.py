@@ -12,7 +12,8 @@ from dataclasses import dataclass, field
 from heapq import heappush, heappushpop
 from statistics import median
 
-PACK_SECONDS, PACK_CALLS_MAX = 0.25, 4_096
+PACK_SECONDS = 0.25
+PACK_CALLS_MAX = 4_096
 LONG_SECONDS = 60.0
 """Longer calls become auctioned tasks if all are checked, or if their seller keeps no runs."""
 FIRST_ALLOWANCE_SECONDS, ALLOWANCE_SECONDS_MIN, ALLOWANCE_FACTOR = 600.0, 30.0, 10
@@ -26,7 +27,8 @@ DEAR_FACTOR, LONE_DEAR_FACTOR = 3, 10
 A lone seller is compared with the buyer's machine instead. That may well be a few times faster, so
 the larger `LONE_DEAR_FACTOR` applies.
 """
-_PACKS_MIN, _EXCESS_CREDITS_MIN = 4, 2.0
+_PACKS_MIN = 4
+_EXCESS_CREDITS_MIN = 2.0
 
 
 @dataclass(slots=True)
@@ -150,4 +152,6 @@ class Timing:
         if bills is None or bills.packs < _PACKS_MIN or not usual:
             return None
         factor, credits = bills.compute_excess(usual)
-        return factor if factor > most and credits >= _EXCESS_CREDITS_MIN else None
+        if factor > most and credits >= _EXCESS_CREDITS_MIN:
+            return factor
+        return None

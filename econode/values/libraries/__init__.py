@@ -73,7 +73,8 @@ def split_object(value: Any, own: Collection[str]) -> tuple[Any, ...] | None:
     """
     if callable(value) and (name := _find_name(value, _CONSTANTS_BY_LAST_NAME)):
         return "constant", name
-    cls, name = type(value), _find_name(type(value), _CLASSES_BY_LAST_NAME)
+    cls = type(value)
+    name = _find_name(type(value), _CLASSES_BY_LAST_NAME)
     label = _KIND_OF_CLASS.get(name or "")
     if label is None and (name := name_class(cls)) in own:
         label = next((each for each, kind in KINDS.items() if kind.accepts_own(cls)), None)

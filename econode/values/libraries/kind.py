@@ -124,7 +124,9 @@ def build_named_tuple(cls: Any, items: tuple[Any, ...], attributes: dict[str, An
     """Build a named tuple without its constructor."""
     require(len(expect(items, tuple)) == len(cls._fields), f"{len(cls._fields)} items")
     value = tuple.__new__(cls, items)
-    return set_attributes(value, attributes) if expect(attributes, dict) else value
+    if expect(attributes, dict):
+        return set_attributes(value, attributes)
+    return value
 
 
 def build_attribute_dict(cls: Any, items: dict[str, Any]) -> Any:

@@ -50,7 +50,9 @@ def _build_graph(
     else:
         predecessors = successors
     _check_edges(successors, predecessors, nodes, graph.is_multigraph())
-    graph.graph, graph._node, graph._adj = _expect_dict(labels), nodes, successors
+    graph.graph = _expect_dict(labels)
+    graph._node = nodes
+    graph._adj = successors
     require(not set(_STATE).intersection(_expect_dict(attributes)), "the graph's state only once")
     return set_attributes(graph, attributes)
 

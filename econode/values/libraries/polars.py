@@ -98,7 +98,8 @@ def _split_series(series: Any) -> tuple[Any, ...]:
 
 
 def _split_content(series: Any) -> tuple[Any, ...]:
-    polars, name = _polars(), type(series.dtype).__name__
+    polars = _polars()
+    name = type(series.dtype).__name__
     if name == "Struct":
         return tuple(series.struct.unnest().get_columns())
     if name in ("List", "Array"):
@@ -131,7 +132,8 @@ def _build_series(_: type, name: str, dtype: Any, is_valid: bytes, *content: Any
 
 
 def _build_content(dtype: Any, *content: Any) -> Any:
-    polars, name = _polars(), type(dtype).__name__
+    polars = _polars()
+    name = type(dtype).__name__
     if name == "Struct":
         return _build_frame(polars.DataFrame, *content).to_struct()
     if name in ("List", "Array"):

@@ -41,7 +41,8 @@ def _build_compressed(cls: Any, shape: Any, data: Any, indices: Any, pointers: A
     if cls.__name__.startswith("bsr"):
         _, block_lines, block_width = expect_array(data, _NUMBERS, (None, None, None)).shape
         require(lines % block_lines == width % block_width == 0, "blocks that tile the matrix")
-        lines, width = lines // block_lines, width // block_width
+        lines = lines // block_lines
+        width = width // block_width
     else:
         expect_array(data, _NUMBERS, (None,))
     indices = expect_indices(indices, width, len(data))
@@ -50,7 +51,8 @@ def _build_compressed(cls: Any, shape: Any, data: Any, indices: Any, pointers: A
     require((pointers[:-1] <= pointers[1:]).all(), "pointers that never decrease")
     matrix = cls((data.copy(), indices, pointers), shape=shape)
     if indices.dtype == pointers.dtype == "int64":  # the matrix classes would convert them to int32
-        matrix.indices, matrix.indptr = indices, pointers
+        matrix.indices = indices
+        matrix.indptr = pointers
     return matrix
 
 
@@ -59,7 +61,8 @@ def _split_coordinates(matrix: Any) -> tuple[Any, ...]:
 
 
 def _build_coordinates(cls: Any, shape: Any, data: Any, *coordinates: Any) -> Any:
-    shape, count = _expect_shape(shape), len(expect_array(data, _NUMBERS, (None,)))
+    shape = _expect_shape(shape)
+    count = len(expect_array(data, _NUMBERS, (None,)))
     axes = zip(coordinates, shape, strict=True)
     checked = tuple(expect_indices(indices, size, count) for indices, size in axes)
     return cls((data.copy(), checked), shape=shape)

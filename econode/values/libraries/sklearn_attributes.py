@@ -103,7 +103,8 @@ def check_contents(part: Any) -> None:
     """
     if part is None or isinstance(part, int | float | str | bytes | range):
         return
-    numpy, cls = import_module("numpy"), type(part)
+    numpy = import_module("numpy")
+    cls = type(part)
     if cls in (list, tuple, set, frozenset):
         inner = part
     elif cls is dict:
@@ -132,7 +133,8 @@ def _may_hold(part: Any) -> bool:
     Objects of these types were checked when they were built, and only listed functions and classes
     can be decoded.
     """
-    numpy, cls = import_module("numpy"), type(part)
+    numpy = import_module("numpy")
+    cls = type(part)
     if cls.__module__.startswith(_HELD_MODULES):
         return True
     if isinstance(part, numpy.dtype | import_module("sklearn.base").BaseEstimator):

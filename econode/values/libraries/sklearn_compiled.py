@@ -58,13 +58,16 @@ def _build_nodes(fields: dict[str, Any], dtype: Any) -> Any:
 def _measure_depth(is_leaf: Any, left: Any, right: Any) -> int:
     """Return a tree's depth. Raises ValueError unless each node but the first has one parent,
     which comes before it; so no path runs in a circle or leaves the nodes."""
-    numpy, count = _numpy(), len(is_leaf)
+    numpy = _numpy()
+    count = len(is_leaf)
     parents = numpy.tile(numpy.flatnonzero(~is_leaf), 2)
     children = numpy.concatenate([left[~is_leaf], right[~is_leaf]]).astype(numpy.int64)
     require(numpy.array_equal(numpy.sort(children), numpy.arange(1, count)), "one parent a node")
     require((children > parents).all(), "each child after its parent")
-    ancestors, distances = numpy.zeros(count, numpy.int64), numpy.zeros(count, numpy.int64)
-    ancestors[children], distances[children] = parents, 1
+    ancestors = numpy.zeros(count, numpy.int64)
+    distances = numpy.zeros(count, numpy.int64)
+    ancestors[children] = parents
+    distances[children] = 1
     while ancestors.any():  # each round doubles the distance, until all ancestors are the root
         ancestors, distances = ancestors[ancestors], distances + distances[ancestors]
     return int(distances.max())
@@ -81,7 +84,8 @@ def build_tree(features: int, classes: Any, depth: int, fields: Any, values: Any
     """Build a decision tree's compiled `Tree` from untrusted parts."""
     module = import_module("sklearn.tree._tree")
     nodes = _build_nodes(fields, module.NODE_DTYPE)
-    left, right = nodes["left_child"], nodes["right_child"]
+    left = nodes["left_child"]
+    right = nodes["right_child"]
     is_leaf = left == -1
     require((right[is_leaf] == -1).all(), "leaves without children")
     # `decision_path` sizes its buffer by the depth.

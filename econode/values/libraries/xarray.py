@@ -60,8 +60,10 @@ def _expect_variables(variables: Any) -> dict[Any, Any]:
 
 
 def _build_coordinates(variables: Any, indexes: Any) -> Any:
-    xarray, pandas = _xarray(), import_module("pandas")
-    variables, by_name = _expect_variables(variables), {}
+    xarray = _xarray()
+    pandas = import_module("pandas")
+    variables = _expect_variables(variables)
+    by_name = {}
     for labels, names in expect(indexes, list):
         covered = {name: variables[name] for name in expect(names, tuple)}
         first = covered[names[0]]
@@ -87,7 +89,8 @@ def _split_array(array: Any) -> tuple[Any, ...]:
 def _build_array(cls: type, name: Any, variable: Any, *coordinates: Any) -> Any:
     expect(variable, _xarray().Variable)
     array = cls(variable, _build_coordinates(*coordinates), variable.dims, attrs=variable.attrs)
-    array.name, array.encoding = name, variable.encoding
+    array.name = name
+    array.encoding = variable.encoding
     return array
 
 

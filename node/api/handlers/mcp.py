@@ -30,7 +30,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("econode.api")
 
-PATH, BODY_BYTES_MAX = MCP.path, MCP.body_bytes_max
+PATH = MCP.path
+BODY_BYTES_MAX = MCP.body_bytes_max
 _TOKEN: ContextVar[str] = ContextVar("token")
 
 
@@ -41,7 +42,8 @@ class McpDoor:
     """
 
     def __init__(self) -> None:
-        self._wanted, self._is_ready = trio.Event(), trio.Event()
+        self._wanted = trio.Event()
+        self._is_ready = trio.Event()
         self._failure = ""
         self._manager: StreamableHTTPSessionManager
 

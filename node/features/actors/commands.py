@@ -149,14 +149,13 @@ def _read_program(name: str, program: str | None) -> dict[str, Any]:
     if program is None or "://" in program:
         return {"url": program}
     named = re.fullmatch(r"(.+):(\w+)", program)
-    path, class_name = Path(named[1] if named else program).expanduser(), named[2] if named else ""
+    path = Path(named[1] if named else program).expanduser()
+    class_name = named[2] if named else ""
     try:
         source = files.read_text(path, VALUE_BYTES_MAX)
     except OSError as error:
-        detail, remedy = (
-            f"the actor's program cannot be read: {error.strerror}",
-            "give a Python file, or a URL",
-        )
+        detail = f"the actor's program cannot be read: {error.strerror}"
+        remedy = "give a Python file, or a URL"
         raise Problem("unreadable", detail, where=str(path), remedy=remedy) from None
     return {"source": source, "file": path.name, "class_name": class_name}
 
@@ -187,7 +186,8 @@ def list_actors(
       econode actor list
     """
     with open_client(home) as client:
-        found, me = client.actors.list(owner), client.info.peer_id
+        found = client.actors.list(owner)
+        me = client.info.peer_id
     rows = [
         (
             each.name if each.owner == me else f"{each.name}@{each.owner}",
@@ -260,7 +260,8 @@ def _deliver(
 
     from node.features.actors.schemas import CALL_S_MAX, ActorMessage
 
-    seconds, key = parse_duration(timeout) / 1000, key or token_hex(8)
+    seconds = parse_duration(timeout) / 1000
+    key = key or token_hex(8)
     if seconds > CALL_S_MAX:
         raise typer.BadParameter(
             f"a call to an actor can wait at most {CALL_S_MAX}s", param_hint="--timeout"

@@ -39,8 +39,11 @@ class DeploymentService:
     """
 
     def __init__(self, node: NodeContext, actors: Actors, calls: ActorService) -> None:
-        self._node, self._actors, self._calls = node, actors, calls
-        self._me, self._registry = node.key.public, actors.registry
+        self._node = node
+        self._actors = actors
+        self._calls = calls
+        self._me = node.key.public
+        self._registry = actors.registry
         self._turns: dict[str, trio.Lock] = defaultdict(trio.Lock)
 
     async def list(
@@ -137,7 +140,8 @@ class DeploymentService:
             raise Problem(
                 "invalid-request", "an actor's program is a file or a URL, not both", where="url"
             )
-        source, url = wanted.source or "", wanted.url or ""
+        source = wanted.source or ""
+        url = wanted.url or ""
         given = Program(source, wanted.file, wanted.class_name, url, is_exact=bool(source))
         program = check_size("the program", msgspec.json.encode(given))
         effect = await self._actors.try_program(wanted.name, program)
@@ -185,7 +189,9 @@ class DeploymentService:
             plan = replace(plan, callers=named, is_open=ANYONE in wanted.callers)
         if wanted.readers is not None:
             plan = replace(plan, readers=self._find_peers(wanted.readers, "readers"))
-        return plan if wanted.price is None else replace(plan, price=wanted.price)
+        if wanted.price is None:
+            return plan
+        return replace(plan, price=wanted.price)
 
     def _find_peers(self, texts: Iterable[str], where: str) -> tuple[bytes, ...]:
         return tuple(dict.fromkeys(self._calls.find_peer(text, where) for text in texts))

@@ -59,7 +59,8 @@ dropped, and the peer sends them again.
 """
 DIALLED_MAX = 64
 PROGRAMS_MAX = 64
-AGAIN_S, AGAIN_S_MAX = 1.0, 60.0
+AGAIN_S = 1.0
+AGAIN_S_MAX = 60.0
 LEAVE_S_MAX = 1.0
 
 Input = Callable[[Host], None]
@@ -73,7 +74,9 @@ class Actors:
     """
 
     def __init__(self, node: NodeContext, scratch: Path, on_peers: Callable[[], None]) -> None:
-        self._node, self._scratch, self._on_peers = node, scratch, on_peers
+        self._node = node
+        self._scratch = scratch
+        self._on_peers = on_peers
         self.registry = Registry(node)
         self.groups: dict[bytes, Group] = {}
         """The hosted groups by id. Read-only outside the driver."""
@@ -95,7 +98,8 @@ class Actors:
         """The last estimate of the committee's agreed time, and the local timer's reading when that
         estimate was made.
         """
-        self._spares, self._has_spared = Spares(), trio.Event()
+        self._spares = Spares()
+        self._has_spared = trio.Event()
         self._owners: set[bytes] = set()
         self._programs: dict[bytes, bytes] = {}
         self._troubles: dict[str, str] = {}
@@ -104,7 +108,8 @@ class Actors:
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Host actors until cancelled, restarting after each failure."""
-        node, pause_s = self._node, AGAIN_S
+        node = self._node
+        pause_s = AGAIN_S
         node.driver.add_listener(node.main_id, self)
         async with trio.open_nursery() as nursery:
             limits = read_method_limits(node.config)
@@ -218,7 +223,9 @@ class Actors:
 
     async def try_program(self, name: str, program: bytes) -> Effect:
         """Load a program in a worker process as a test; the reply lists its methods."""
-        me, id_, effects = self._node.key.public, compute_id(program), list[Effect]()
+        me = self._node.key.public
+        id_ = compute_id(program)
+        effects = list[Effect]()
         run = Run(b"", 0, ActorAddress(me, name, ""), id_, b"", b"", Message(b"", me, "", b""))
         await self._runner.run_alone(Job(run, {id_: program}, effects.append))
         return effects[0]
@@ -236,7 +243,8 @@ class Actors:
     # --- effects ------------------------------------------------------------------------------
 
     async def _drive(self, store: ActorStore) -> None:
-        node, reads = self._node, (self.registry.find, self.registry.count_paid)
+        node = self._node
+        reads = (self.registry.find, self.registry.count_paid)
         setting = Setting(node.key.public, store, *reads, random.randrange, read_timer_ms())
         host = Host(setting)
         self.groups = host.groups
@@ -266,7 +274,8 @@ class Actors:
 
         A slow disk sync and any failure are still left to the driver's task.
         """
-        step, self._idle = self._idle, None
+        step = self._idle
+        self._idle = None
         if step is None:
             return
         try:
@@ -296,7 +305,8 @@ class Actors:
         if now_ms >= self._dated_ms + TIMER_MS:
             self._dated_ms, self._date_ms = now_ms, self._node.main.estimate_agreed_ms()
         setting.date_ms = self._date_ms + now_ms - self._dated_ms
-        inputs, self._inputs = self._inputs, []
+        inputs = self._inputs
+        self._inputs = []
         self._frames.clear()
         for work in inputs:
             work(host)
@@ -317,7 +327,8 @@ class Actors:
             self._send_vows()
 
     def _send_vows(self) -> None:
-        vows, self._vows = self._vows, []
+        vows = self._vows
+        self._vows = []
         self._troubles.pop("disk", None)
         self._send(vows)
 
@@ -386,7 +397,8 @@ class Actors:
         while True:
             await self._fence_wanted.wait()
             self._fence_wanted = trio.Event()
-            groups, self._without_fence = self._without_fence, []
+            groups = self._without_fence
+            self._without_fence = []
             self._post(partial(Host.on_fence, groups=groups, fence=await self._draw_fence()))
 
     async def _draw_fence(self) -> int:

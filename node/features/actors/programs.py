@@ -51,8 +51,10 @@ class Turn:
     """
 
     def __init__(self, run: Run, ask: Callable[[Letter], Awaitable[bytes]]) -> None:
-        self._run, self._ask = run, ask
-        self.key, self.fence = run.actor.key, run.fence
+        self._run = run
+        self._ask = ask
+        self.key = run.actor.key
+        self.fence = run.fence
         self.caller = _name_peer(run.message.caller)
         self.printed = ""
         self.letters: list[Letter] = []
@@ -93,7 +95,8 @@ class Turn:
         self.letters.append(Letter(self._find(actor), "send", _check(method), packed))
 
     def subscribe(self, actor: str, topic: str, method: str | None, wildcard: bool = False) -> None:
-        to, named = self._find(actor), topic.encode()
+        to = self._find(actor)
+        named = topic.encode()
         if len(named) > TOPIC_BYTES_MAX:
             raise ValueError(f"the name of a topic has at most {TOPIC_BYTES_MAX} bytes")
         if wildcard:
@@ -161,7 +164,8 @@ class ClassProgram:
         file = f"{program.file}@{id_.hex()[:8]}"
         linecache.cache[file] = (len(program.source), None, program.source.splitlines(True), file)
         exec(compile(program.source, file, "exec"), vars(module))
-        self._class, self._is_exact = _choose_class(module, program), program.is_exact
+        self._class = _choose_class(module, program)
+        self._is_exact = program.is_exact
         self._fields = {
             name: kind
             for name, kind in get_type_hints(self._class, include_extras=True).items()
@@ -208,7 +212,8 @@ class ClassProgram:
 
     async def run(self, run: Run, state: bytes, turn: Turn) -> tuple[bytes, bytes]:
         """Call the method that the message names; return the encoded reply and the new state."""
-        name, is_owner = run.message.method, run.message.caller == run.actor.owner
+        name = run.message.method
+        is_owner = run.message.caller == run.actor.owner
         if name not in (self._methods if is_owner else self.methods):
             raise Mistake(f"there is no async method {name!r}, only {', '.join(self.methods)}")
         given = msgspec.json.decode(run.message.arguments, type=Arguments)
@@ -224,7 +229,9 @@ class ClassProgram:
         """Return the arguments and keywords, each converted to the type of its parameter."""
         signature, kinds = self._methods[method]
         read: Callable[[Any, Any, bool], Any] = _read_word if given.are_words else _read_value
-        name, arguments, keywords = "", given.arguments, given.keywords
+        name = ""
+        arguments = given.arguments
+        keywords = given.keywords
         try:
             for name, place in self._recall_places(method, len(arguments), *keywords):
                 holder: Any = arguments if isinstance(place, int) else keywords
@@ -325,7 +332,8 @@ class UrlProgram:
         url = httpx.URL(program.url)
         if url.scheme not in ("http", "https") or not url.host:
             raise Mistake("a URL begins with http:// or https:// and names a host")
-        self._url, self._trust = url, url.scheme == "https" and make_context()
+        self._url = url
+        self._trust = url.scheme == "https" and make_context()
         self.methods: list[str] = []
 
     def migrate(self, state: bytes) -> bytes:
@@ -373,7 +381,9 @@ class UrlProgram:
 def _open(id_: bytes, text: bytes) -> ClassProgram | UrlProgram:
     try:
         program = msgspec.json.decode(text, type=Program)
-        return UrlProgram(program) if program.url else ClassProgram(program, id_)
+        if program.url:
+            return UrlProgram(program)
+        return ClassProgram(program, id_)
     except BaseException as error:  # loading runs the owner's code, which may raise anything
         raise Unavailable(f"the program cannot be loaded: {_describe(error)}") from None
 
@@ -421,8 +431,10 @@ def _list_own_frames(error: BaseException) -> list[traceback.FrameSummary]:
 def _describe(error: BaseException) -> str:
     if isinstance(error, Mistake):
         return str(error)[:2_000]
-    text, places = str(error), [(x.filename, x.lineno) for x in _list_own_frames(error)]
+    text = str(error)
+    places = [(x.filename, x.lineno) for x in _list_own_frames(error)]
     if isinstance(error, SyntaxError) and not places:
-        text, places = error.msg, [(error.filename or "", error.lineno)]
+        text = error.msg
+        places = [(error.filename or "", error.lineno)]
     where = "".join(f" ({file[:-9]}, line {line})" for file, line in places[-1:])
     return f"{type(error).__name__}: {text[:2_000]}{where}"

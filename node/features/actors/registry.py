@@ -32,7 +32,8 @@ class Registry:
     and builds the requests that change these records."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._me = node, node.key.public
+        self._node = node
+        self._me = node.key.public
 
     @property
     def _cells(self) -> Cells:

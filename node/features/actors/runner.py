@@ -95,8 +95,11 @@ class Runner:
         ask_other: AskOther,
         on_told: Callable[[], None],
     ) -> None:
-        self._nursery, self._limits, self._scratch = nursery, limits, scratch
-        self._ask_other, self._on_told = ask_other, on_told
+        self._nursery = nursery
+        self._limits = limits
+        self._scratch = scratch
+        self._ask_other = ask_other
+        self._on_told = on_told
         self._shifts: dict[tuple[bytes, str], _Shift] = {}
         self._working: set[_Shift] = set()
         self._alone = trio.CapacityLimiter(ALONE_MAX)
@@ -177,15 +180,20 @@ class Runner:
 
     def _is_over(self, shift: _Shift) -> bool:
         oldest = next(iter(shift.jobs.values()), None)
-        return self._is_late(oldest) if oldest else trio.current_time() - shift.used_at > IDLE_S
+        if oldest:
+            return self._is_late(oldest)
+        return trio.current_time() - shift.used_at > IDLE_S
 
     async def _write(self, shift: _Shift, process: WorkerProcess) -> None:
         with suppress(trio.BrokenResourceError):  # `_read` reports why the pipe broke
             while True:
                 while not shift.unsent:
-                    shift.idle, shift.news = process, trio.Event()
+                    shift.idle = process
+                    shift.news = trio.Event()
                     await shift.news.wait()
-                data, shift.unsent, shift.idle = b"".join(shift.unsent), [], None
+                data = b"".join(shift.unsent)
+                shift.unsent = []
+                shift.idle = None
                 await process.send(data)
 
     async def _read(self, shift: _Shift, process: WorkerProcess, nursery: trio.Nursery) -> None:

@@ -14,7 +14,8 @@ from protocols.actors.messages import METHOD_CHARS_MAX, VALUE_BYTES_MAX
 
 BODY_BYTES_MAX = 4 * VALUE_BYTES_MAX
 ADDRESS_CHARS_MAX = 256
-CALL_S, CALL_S_MAX = 30, 50
+CALL_S = 30
+CALL_S_MAX = 50
 
 _Address = Annotated[str, msgspec.Meta(min_length=1, max_length=ADDRESS_CHARS_MAX)]
 _Peers = Annotated[tuple[str, ...], msgspec.Meta(max_length=PEERS_MAX)]

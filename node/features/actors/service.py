@@ -36,7 +36,9 @@ class ActorService:
     """
 
     def __init__(self, node: NodeContext, actors: Actors) -> None:
-        self._node, self._actors, self._me = node, actors, node.key.public
+        self._node = node
+        self._actors = actors
+        self._me = node.key.public
 
     async def deliver(
         self, verb: Verb, message: schemas.ActorMessage, key: str | None

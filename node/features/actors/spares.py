@@ -49,7 +49,8 @@ class Spares:
 
     def release(self) -> dict[bytes, list[AnyPart]]:
         """Return all held-back messages by peer, and empty the queue."""
-        waiting, self.waiting = self.waiting, defaultdict(list)
+        waiting = self.waiting
+        self.waiting = defaultdict(list)
         return waiting
 
     def _is_spare(self, peer: bytes, part: AnyPart) -> bool:

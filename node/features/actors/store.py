@@ -86,7 +86,8 @@ class ActorStore:
         May run in another thread, if no other method runs meanwhile.
         """
         began = time.perf_counter()
-        data, self._unsynced = dump(self._unsynced), _Changes()
+        data = dump(self._unsynced)
+        self._unsynced = _Changes()
         self._recent_bytes += len(data)
         if self._recent_bytes > RECENT_BYTES_MAX:
             self._fold()

@@ -48,7 +48,8 @@ class _Log(io.TextIOBase):
 class Worker:
     def __init__(self, seconds_max: float) -> None:
         self._seconds_max = seconds_max
-        self._input, self._output = os.dup(0), os.fdopen(os.dup(1), "wb")
+        self._input = os.dup(0)
+        self._output = os.fdopen(os.dup(1), "wb")
         os.set_blocking(self._input, False)
         null = os.open(os.devnull, os.O_RDWR)
         for descriptor in (0, 1, 2):
@@ -62,8 +63,10 @@ class Worker:
         self._woken: set[Loop] = set()
         """The loops that were told to take over the pipe, and have not done so yet."""
         self._reader: Loop | None = None
-        self._splitter, self._reading = FrameSplitter(), threading.Lock()
-        self._has_read, self._is_closed = threading.Event(), False
+        self._splitter = FrameSplitter()
+        self._reading = threading.Lock()
+        self._has_read = threading.Event()
+        self._is_closed = False
         self._unanswered = 0
         """The number of frames in the last read from the node, minus the frames sent since. When it
         reaches 0, no further output is expected soon, so the output is flushed at once.
@@ -107,7 +110,8 @@ class Worker:
         return True
 
     def _take(self, frames: Iterable[bytes]) -> dict[Loop, list[pipe.Reply]]:
-        replies, self._unanswered = defaultdict(list), 0
+        replies = defaultdict(list)
+        self._unanswered = 0
         for told in map(pipe.read_of_node, frames):
             self._unanswered += 1
             if isinstance(told, pipe.Start):

@@ -142,7 +142,8 @@ def _show_rules(flag: Path | None, output: Path | None, json: bool) -> None:
 
     home = open_home(flag)
     home.check_initialised()
-    rules, path = load_rules(home.ask_path), home.ask_path
+    rules = load_rules(home.ask_path)
+    path = home.ask_path
     if output is not None:
         show_bytes({}, "\n".join([*render_rules(rules), ""]).encode(), output, json)
         return

@@ -43,7 +43,8 @@ class AskService:
     """
 
     def __init__(self, node: NodeContext, at: Callable[[str], TaskService]) -> None:
-        self._node, self._at = node, at
+        self._node = node
+        self._at = at
 
     async def plan(self, wanted: AskPlanOrder, committee: str | None) -> AskPlan:
         """Return the settings that `submit` would choose now."""
@@ -55,10 +56,12 @@ class AskService:
             committee = begun.hex()  # a retry: another committee would open the task again
         if wanted.after is not None:
             wanted = await self._deduct(wanted, wanted.after)
-        digest, store = bytes.fromhex(wanted.input), self._node.blobs.store.store
+        digest = bytes.fromhex(wanted.input)
+        store = self._node.blobs.store.store
         if not store.has(digest):
             raise not_found("blob", wanted.input, "upload the input first (PUT /v1/blobs)")
-        size, sealed = store.size(digest), await is_sealed_here(self._node.main, digest)
+        size = store.size(digest)
+        sealed = await is_sealed_here(self._node.main, digest)
         plan = await self._choose(wanted, committee, size, sealed)
         batch = TaskBatch(
             tasks=(TaskRequest(capability=plan.capability, input=wanted.input),),
@@ -157,7 +160,8 @@ class AskService:
         )
 
     async def _list_ways(self, place: Place, named: str, size: int) -> list[Way]:
-        node, me = self._node, self._node.key.public
+        node = self._node
+        me = self._node.key.public
         offered = list_offered(place.chain.state, named)
         if not offered:
             return []

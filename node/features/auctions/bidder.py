@@ -119,7 +119,8 @@ class Bidder:
     async def _act(self, nursery: trio.Nursery, *, only_reveals: bool = False) -> float:
         """Submit the bids and reveals that are due; return the seconds until the next poll."""
         await self._close_ended()
-        place, now_ms = self._place, self._place.estimate_agreed_ms()
+        place = self._place
+        now_ms = self._place.estimate_agreed_ms()
         if (
             not self.trader.wants
             and not self.trader.passes
@@ -217,7 +218,8 @@ class Bidder:
     # --- ended auctions -----------------------------------------------------------------------
 
     async def _close_ended(self) -> None:
-        ended, self._ended = self._ended, []
+        ended = self._ended
+        self._ended = []
         if self._has_gap:
             self._has_gap = False
             await self._forget_ended()

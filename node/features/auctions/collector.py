@@ -39,7 +39,9 @@ async def fetch_delivery(place: Place, delivered: Delivered) -> bytes:
 
     Raises Problem, which lists each peer that was tried and why it failed.
     """
-    node, seller, blob = place.node, delivered.party, delivered.blob
+    node = place.node
+    seller = delivered.party
+    blob = delivered.blob
     assert blob is not None
     linked = {link.peer for link in node.transport.links() if link.connected}
     members = [peer for peer in place.committee.members if peer in linked]

@@ -41,7 +41,8 @@ class Known:
 
 
 def describe(known: Known) -> schemas.Auction:
-    view, terms = known.view, known.terms
+    view = known.view
+    terms = known.terms
     ended = next((fact for fact in known.facts if isinstance(fact, AuctionEnded)), None)
     return schemas.Auction(
         summary=describe_summary(known.row),

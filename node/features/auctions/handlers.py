@@ -53,7 +53,8 @@ class AuctionHandlers(Handlers):
         """
         found = await self._get_auctions(committee).show(prefix.lower())
         if proof:
-            committee_id, id_ = self._node.at(committee).get_id(), found.summary.id
+            committee_id = self._node.at(committee).get_id()
+            id_ = found.summary.id
             return answer(await self._node.proofs.prove(committee_id, "auction", id_))
         asker = ASKER.get()
         if asker is not None and not includes(asker.grant.may, "trade"):

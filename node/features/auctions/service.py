@@ -68,8 +68,10 @@ class AuctionService:
     """
 
     def __init__(self, place: Place, bidder: Bidder, news: LogNews) -> None:
-        self._place, self._node = place, place.node
-        self._bidder, self._news = bidder, news
+        self._place = place
+        self._node = place.node
+        self._bidder = bidder
+        self._news = news
         self._me = place.node.key.public
 
     # --- reading --------------------------------------------------------------------------------
@@ -166,13 +168,15 @@ class AuctionService:
     # --- changing -------------------------------------------------------------------------------
 
     async def open(self, wanted: schemas.AuctionOrder) -> schemas.AuctionOpened:
-        terms, rules = _parse_terms(wanted), self._place.chain.state.parameters
+        terms = _parse_terms(wanted)
+        rules = self._place.chain.state.parameters
         with explained():
             check_terms(rules, self._me, terms)
         deposit = compute_seller_deposit(rules, terms) * count_awards_max(terms)
         self._require_free(compute_budget(terms) + deposit)
         ordered = await order(self._place, OpenAuction(terms))
-        nonce, network = ordered.request.operation.nonce, self._node.network
+        nonce = ordered.request.operation.nonce
+        network = self._node.network
         id_ = compute_auction_id(network, self._place.id, self._me, nonce)
         began = next(
             fact for fact in ordered.facts if isinstance(fact, AuctionBegan) and fact.auction == id_
@@ -263,7 +267,8 @@ class AuctionService:
                 check_bidder(books, auction, self._me)
 
     def _check_bundles(self, view: AuctionView, bundles: Bundles) -> None:
-        terms, rules = view.terms, self._place.chain.state.parameters
+        terms = view.terms
+        rules = self._place.chain.state.parameters
         fault = find_fault(terms, bundles, rules.auction_bundles_max)
         if fault is not None:
             raise explain_reason(fault)
@@ -276,7 +281,8 @@ class AuctionService:
                 raise explain_reason("price_out_of_range", f"the bid must be {least}")
 
     def _check_open_price(self, view: AuctionView, price: int, now_ms: int) -> None:
-        state, terms = self._place.chain.state, view.terms
+        state = self._place.chain.state
+        terms = view.terms
         if view.standing == self._me:
             raise explain_reason("already_best")
         quote = state.quote(view.auction, self._me, now_ms)
@@ -331,7 +337,8 @@ class AuctionService:
         """Copy a delivered file to committee members, so that the buyer can fetch it even when it
         has no connection to this node.
         """
-        blobs, committee = self._node.blobs, self._place.committee
+        blobs = self._node.blobs
+        committee = self._place.committee
         others = [key for key in committee.members if key != self._me]
         if blobs.store.store.has(blob):
             with trio.move_on_after(SPREAD_SECONDS_MAX):

@@ -63,7 +63,8 @@ class Solver(Woken):
                 await self._solve(wanted)
 
     def _find_wanted(self) -> SolutionWanted | None:
-        place, me = self._place, self._place.node.key.public
+        place = self._place
+        me = self._place.node.key.public
         if place.seat.catch_up.is_behind() or not place.committee.is_member(me):
             return None
         while len(self._tried) > TRIED_MAX:
@@ -88,7 +89,8 @@ class Solver(Woken):
 
     def _get_turn(self, auction: bytes) -> int:
         """How many members have their turn to submit before this one."""
-        members, me = self._place.committee.members, self._place.node.key.public
+        members = self._place.committee.members
+        me = self._place.node.key.public
         order = sorted(members, key=lambda key: hashlib.sha256(auction + key).digest())
         return order.index(me) if me in order else len(order)
 

@@ -42,7 +42,8 @@ class StandingSales:
     """Opens the recurring auctions in the founding committee. Missed intervals are skipped."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._path = node, node.home.path / SALES_FILE
+        self._node = node
+        self._path = node.home.path / SALES_FILE
         self._sales = [
             (item, read_duration(item.every))
             for item in node.config.sell
@@ -52,13 +53,15 @@ class StandingSales:
     async def run(self) -> None:
         if not self._sales:
             return
-        place, opened = self._node.main, await self._read_opened()
+        place = self._node.main
+        opened = await self._read_opened()
         while True:
             await await_beat(_LOOK_SECONDS)
             if place.seat.catch_up.is_behind() or not place.seat.catch_up.has_heard():
                 continue
             for item, every_ms in self._sales:
-                lot, now_ms = item.lots[0], place.estimate_agreed_ms()
+                lot = item.lots[0]
+                now_ms = place.estimate_agreed_ms()
                 # `abs`: a stored time far in the future was written under a wrong clock, and must
                 # not stop the sales.
                 if abs(now_ms - opened[lot]) >= every_ms and not self._is_on_sale(lot):
@@ -96,8 +99,10 @@ class StandingSales:
         )
 
     async def _open(self, item: Sell, every_ms: int) -> None:
-        place, me = self._node.main, self._node.key.public
-        state, lot = place.chain.state, item.lots[0]
+        place = self._node.main
+        me = self._node.key.public
+        state = place.chain.state
+        lot = item.lots[0]
         rules = state.parameters
         terms = AuctionTerms(
             kind="multi_unit",

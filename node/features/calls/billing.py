@@ -61,7 +61,8 @@ class Billing:
         return self._take(till, pay.total)
 
     def _take(self, till: Till, statement: bytes) -> list[Billed]:
-        signed, amount = till.signed, till.amount
+        signed = till.signed
+        amount = till.amount
         paid = till.take(statement)
         if till.signed == signed:
             return paid
@@ -92,7 +93,9 @@ class Billing:
 
     def _count_unbilled_cover(self, customer: Customer) -> int:
         till = customer.till
-        return 0 if till is None else max(0, self._read_cover(till) - till.billed)
+        if till is None:
+            return 0
+        return max(0, self._read_cover(till) - till.billed)
 
     def count_credit(self, buyer: bytes) -> int:
         others = sum(each.uncovered for each in self._customers.values() if each.buyer != buyer)

@@ -46,8 +46,10 @@ _TICK_SECONDS = 0.5
 _NOTICE_SECONDS = 5.0
 _YOUNG_SECONDS = 2.0
 """Younger runs get no larger share of a budget, which short calls would then lack."""
-_COVERED_MS, _COVERED_MAX = 60_000, 500 * MICRO
-_RELEASED_MAX, _RELEASED_BYTES_MAX = 512, 32 << 20
+_COVERED_MS = 60_000
+_COVERED_MAX = 500 * MICRO
+_RELEASED_MAX = 512
+_RELEASED_BYTES_MAX = 32 << 20
 _STALLS = {
     None: "cannot be reached; its calls go on there, and their results come when it is back",
     "pause": "has frozen its calls while its owner pauses sharing; that time is free",
@@ -230,7 +232,8 @@ class BoughtRuns:
             exchange.payer.release()  # the seller may never return
         is_movable = cause != "ceiling" and exchange.cancelled_at is None and exchange.may_move()
         exchange.movable_s += _TICK_SECONDS * is_movable
-        move_s, wait_s = 0.0, STREAM_WAIT_SECONDS
+        move_s = 0.0
+        wait_s = STREAM_WAIT_SECONDS
         if (run := exchange.run) is not None:
             # An unreachable seller may have worked for all the time that this node was away.
             unseen_s = (read_clock_ms() - run.began_ms) / 1_000 - exchange.movable_s

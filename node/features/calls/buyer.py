@@ -46,7 +46,8 @@ from protocols.calls.routing import Record
 MARKETS_MAX = 64
 """The most capabilities and models whose sellers are tracked at a time."""
 CONVERSATIONS_MAX = 16_384
-_WAIT_SECONDS, _AGAIN_SECONDS = 0.25, 0.5
+_WAIT_SECONDS = 0.25
+_AGAIN_SECONDS = 0.5
 _BILL_SECONDS = 2.0
 
 Deliver = Callable[[list[bytes]], Awaitable[None]]
@@ -201,7 +202,8 @@ class Buyer:
     """Makes calls for the local API. The methods raise Problem."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._wire = node, node.services[Wire]
+        self._node = node
+        self._wire = node.services[Wire]
         self._wire.buyer = self
         self.markets: dict[bytes, Market] = {}
         self.deals = Deals(node, self.markets)
@@ -298,7 +300,8 @@ class Buyer:
             except Problem as problem:
                 raise problem if search.rejected is None else search.rejected[1] from None
             exchange = await self._exchange(search, deal, record, most, deliver)
-            end, seller = exchange.end, compute_peer_id(record.seller)
+            end = exchange.end
+            seller = compute_peer_id(record.seller)
             if isinstance(end, Paid) and exchange.cancelled_at is None:
                 self._note_answer(search, record)
                 self.scout.note_outcome(record.seller, True, end.price)
@@ -341,11 +344,13 @@ class Buyer:
         """
         why = f"it made no output in {search.order.silence_s:.0f} s, the limit by [calls] silence_s"
         record.note_failure(why, read_trio_ms())
-        record.note, search.tries[record.seller] = why, 2
+        record.note = why
+        search.tries[record.seller] = 2
         search.overdue.add(record.seller)
         if has_delivered:
             detail = f"the seller failed in the middle of its answer: {why}"
-            where, remedy = compute_peer_id(record.seller), "send the request again"
+            where = compute_peer_id(record.seller)
+            remedy = "send the request again"
             raise Problem("seller-failed", detail, where=where, remedy=remedy, status=502)
 
     def note_conversation(self, conversation: bytes | None, seller: bytes) -> None:
@@ -361,7 +366,8 @@ class Buyer:
     async def _exchange(
         self, search: _Search, deal: Deal, record: Record, most: int, deliver: Deliver | None
     ) -> Exchange:
-        order, began = search.order, trio.current_time()
+        order = search.order
+        began = trio.current_time()
         exchange = self._make_exchange(search, deal, record, most)
         exchange.may_move = lambda: (
             order.may_move
@@ -460,7 +466,10 @@ class Buyer:
 
     async def _follow(self, exchange: Exchange, deliver: Deliver | None, silence_s: float) -> None:
         """Deliver a call's output until the call ends, or its seller is silent for too long."""
-        asker, seen, is_announced, deadline = ASKER.get(), -1, False, math.inf
+        asker = ASKER.get()
+        seen = -1
+        is_announced = False
+        deadline = math.inf
         while not (exchange.end or exchange.problem) or (deliver and exchange.pieces):
             if exchange.meter.outputs_seen > seen:  # events without text are no progress
                 seen = exchange.meter.outputs_seen
@@ -544,7 +553,8 @@ class Buyer:
         return found
 
     def _choose(self, search: _Search) -> tuple[Deal, Record, int] | None:
-        market, now_ms = search.market, read_trio_ms()
+        market = search.market
+        now_ms = read_trio_ms()
         priced = self._list_priced(search, now_ms)
         ready = [(record, most) for record, most in priced if self._is_ready(record, most)]
         if not priced:
@@ -563,11 +573,9 @@ class Buyer:
         reserve = partial(self._spending.reserve, grows=record.seller in search.budgets)
         if not (search.order.payer or reserve(search.asker, prices[record.seller])):
             return None
-        deal, most, search.uncovered_since = (
-            self.deals.all[record.seller],
-            prices[record.seller],
-            None,
-        )
+        deal = self.deals.all[record.seller]
+        most = prices[record.seller]
+        search.uncovered_since = None
         needs_cover = not (deal.tab.credit or self._is_free(record))
         if self.deals.nursery and needs_cover and self._wire.can_reach(record.seller):
             self._prepayments.cover(deal.tab, most, self.deals.nursery)
@@ -575,7 +583,8 @@ class Buyer:
 
     def _list_priced(self, search: _Search, now_ms: int) -> list[tuple[Record, int]]:
         """The sellers that may get the call, each with the most that it would cost there."""
-        order, able = search.order, []
+        order = search.order
+        able = []
         for seller, record in search.market.records.items():
             if (
                 order.seller not in (None, seller)
@@ -616,7 +625,8 @@ class Buyer:
         """If the caller cannot afford the longest possible answer even at the cheapest seller,
         rewrite the input to ask for only as many tokens as it can afford.
         """
-        order, meter = search.order, search.meter
+        order = search.order
+        meter = search.meter
         best = min(rates, key=lambda each: compute_most(each, meter))
         if order.shorten is not None and compute_most(best, meter) > left and best.per_output:
             spare = left - best.compute_price(meter.inputs_max + 2 * OUTPUT_TOKENS_MIN, 0)
@@ -626,7 +636,8 @@ class Buyer:
 
     def _wait_or_refuse(self, search: _Search) -> None:
         """Handle a call with no seller left: raise Problem, unless quotes may still arrive."""
-        market, seller = search.market, search.order.seller
+        market = search.market
+        seller = search.order.seller
         if seller is not None and search.too_dear is None:
             why = market.records[seller].note if seller in market.records else ""
             detail = f"seller {compute_peer_id(seller)} gave no result: {why or UNREACHED}"
@@ -660,15 +671,19 @@ class Buyer:
         take the call meanwhile; an empty list makes the call wait. Raises Problem if waiting cannot
         help.
         """
-        deal, problem, now = self.deals.get(record.seller), None, trio.current_time()
+        deal = self.deals.get(record.seller)
+        problem = None
+        now = trio.current_time()
         if deal.exchanges and not self._wire.can_reach(record.seller):
-            record.rates, record.note = None, UNREACHED
+            record.rates = None
+            record.note = UNREACHED
         elif (deal.tab.cover or deal.tab.credit) and not deal.is_ready:
             self.deals.begin(deal)  # first, since the seller may know of a higher total
         elif record.seller in search.market.waiting:
             pass  # wait for its new quote before locking credits for a long time
         elif not self._wire.can_reach(record.seller):
-            record.rates, record.note = None, UNREACHED
+            record.rates = None
+            record.note = UNREACHED
         elif self._is_free(record):
             self.deals.begin(deal, is_free=True)
         elif self._node.services[Debts].is_committee_away:

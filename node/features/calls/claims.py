@@ -46,7 +46,9 @@ class Claims:
     in the next round; the log has its reason."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._totals, self._seller = node, node.services[Totals], node.services[Seller]
+        self._node = node
+        self._totals = node.services[Totals]
+        self._seller = node.services[Seller]
 
     async def run(self) -> None:
         for round_number in count(1):
@@ -81,7 +83,8 @@ class Claims:
         return [warning]
 
     def _list_own(self) -> list[HeldTab]:
-        main, me = self._node.main, self._node.key.public
+        main = self._node.main
+        me = self._node.key.public
         tabs = [tab for tab in main.chain.state.books.tabs.list_of(me) if tab.seller == me]
         is_ready = tabs and self._totals.is_read and not main.seat.catch_up.is_behind()
         return tabs if is_ready else []

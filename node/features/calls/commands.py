@@ -46,7 +46,9 @@ def _render(found: "Tabs") -> list[str]:
         lines += ["", *(f"{label}: {text}" for label, text in labelled)]
     sellers = [
         (
-            *(x.name, x.peer, _render_rates(x.rates)),
+            x.name,
+            x.peer,
+            _render_rates(x.rates),
             "" if x.first_byte_ms is None else f"{x.first_byte_ms:.0f} ms",
             x.note,
         )

@@ -78,7 +78,8 @@ class Deals:
         elif deal.tab.terms.tab != cover.tab:
             self.interrupt(deal, "the tab has ended", "well")
             deal.tab = self._open_tab(seller, cover.tab)
-            exchanges, deal.exchanges = deal.exchanges, {}
+            exchanges = deal.exchanges
+            deal.exchanges = {}
             for exchange in exchanges.values():
                 self.add(deal, exchange, 0)
         deal.tab.cover = cover.credits
@@ -234,7 +235,8 @@ class Deals:
         """
         if deal.session is None:
             return
-        deal.session, deal.is_ready = None, False
+        deal.session = None
+        deal.is_ready = False
         is_resumed = deal.keeps_runs and verdict != "cheated"
         if verdict != "well" and not (is_resumed and deal.exchanges):
             for market in self._markets.values():
@@ -461,7 +463,8 @@ class Deals:
 
     def take_pieces(self, exchange: Exchange) -> list[bytes]:
         """Remove and return the output that has arrived since the last take."""
-        pieces, exchange.pieces = exchange.pieces, []
+        pieces = exchange.pieces
+        exchange.pieces = []
         self._held_bytes -= exchange.held_bytes
         exchange.held_bytes = 0
         return pieces
@@ -484,7 +487,8 @@ class Deals:
 
 def _fit_last_bill(exchange: Exchange) -> None:
     """Lower a cancelled run's ceiling to what its funds, which were released, can still pay."""
-    run, payer = exchange.run, exchange.payer
+    run = exchange.run
+    payer = exchange.payer
     if run is None or payer is None:
         return
     if payer.list_funds() and run.rates.per_output:

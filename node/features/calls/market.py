@@ -69,7 +69,9 @@ class Market:
                 record.note = make_plain(quote.detail)
             elif record.rates != quote.rates and not record.failures:
                 record.note = ""
-            record.rates, record.window, record.slots = quote.rates, quote.window, quote.slots or 1
+            record.rates = quote.rates
+            record.window = quote.window
+            record.slots = quote.slots or 1
             record.context = None if quote.context is UNSET else quote.context
             record.has_wide_tabs = bool(quote.wide_tabs)
             record.bills_cores = bool(quote.per_core)
@@ -91,9 +93,12 @@ class Scout:
     """Asks sellers for their quotes. It asks only those that the owner's settings allow."""
 
     def __init__(self, node: NodeContext, wire: Wire, dial: Callable[[], None]) -> None:
-        self._node, self._wire, self._dial = node, wire, dial
+        self._node = node
+        self._wire = wire
+        self._dial = dial
         settings = node.config.calls
-        self._only, self._avoided = _parse(settings.sellers, "sellers"), _parse(settings.avoid)
+        self._only = _parse(settings.sellers, "sellers")
+        self._avoided = _parse(settings.avoid)
         self.on_outcome: Callable[[bytes, bool, int], None] = lambda *_: None
         self.read_score: Callable[[bytes], int] = lambda _: 0
         """Returns a seller's score for direct work. The feature `ratings` sets both callbacks."""
@@ -105,7 +110,9 @@ class Scout:
     def invite(self, market: Market) -> None:
         """Choose the sellers to ask: the owner's machines, those in use, the cheapest, and some at
         random, so that a few cheap offers that never answer cannot hide all others."""
-        now_ms, records, most = read_trio_ms(), market.records, market.asked_max
+        now_ms = read_trio_ms()
+        records = market.records
+        most = market.asked_max
         offering = [seller for seller in market.list_sellers() if self.allows(seller)]
         fit = [x for x in offering if x not in records or not records[x].is_barred(now_ms)]
         used = [x for x in fit if x in records and records[x].rates and records[x].first_byte_us]
@@ -124,7 +131,8 @@ class Scout:
         for seller in chosen:
             records.setdefault(seller, Record(seller))
             records[seller].score_ppm = self.read_score(seller)
-        market.invited, market.waiting = [*chosen, *barred], set(chosen)
+        market.invited = [*chosen, *barred]
+        market.waiting = set(chosen)
         market.asked_at = trio.current_time()
         market.is_asking = market.is_deciding = True
         self._dial()
@@ -137,7 +145,8 @@ class Scout:
 
     async def collect(self, market: Market) -> None:
         """Ask the invited sellers as they become reachable, until all answer or time is up."""
-        unasked, first = set(market.waiting), None
+        unasked = set(market.waiting)
+        first = None
         try:
             with trio.move_on_after(QUOTE_SECONDS):
                 while market.waiting:
@@ -152,7 +161,8 @@ class Scout:
                         market.is_deciding = False
                         market.lot.unpark_all()
             for seller in market.waiting:
-                market.records[seller].rates, market.records[seller].note = None, UNREACHED
+                market.records[seller].rates = None
+                market.records[seller].note = UNREACHED
         finally:
             market.is_asking = market.is_deciding = False
             market.lot.unpark_all()
@@ -162,5 +172,6 @@ def _parse(names: Sequence[str], key: str = "avoid") -> frozenset[bytes]:
     try:
         return frozenset(map(parse_peer_id, names))
     except InvalidKey as error:
-        where, remedy = f"config.toml, [calls] {key}", "give whole PeerIds, as `econode id` does"
+        where = f"config.toml, [calls] {key}"
+        remedy = "give whole PeerIds, as `econode id` does"
         raise Problem("invalid-config", str(error), where=where, remedy=remedy) from None

@@ -93,5 +93,7 @@ class Outlook:
             return "it has not answered yet"
         if not record.quote.keeps_runs:  # release 0.3.0 quotes only for a named ware
             has_offer = self._node.main.chain.state.get_offer(record.seller)
-            return "" if has_offer else "its release cannot say whether it sells now"
+            if has_offer:
+                return ""
+            return "its release cannot say whether it sells now"
         return "" if record.rates else record.note or "it sells nothing now"

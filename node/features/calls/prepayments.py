@@ -70,7 +70,9 @@ class Prepayments:
     """Makes prepayments in the background, at most one at a time for each seller."""
 
     def __init__(self, node: NodeContext, deals: Deals) -> None:
-        self._node, self._deals, self._totals = node, deals, node.services[Totals]
+        self._node = node
+        self._deals = deals
+        self._totals = node.services[Totals]
         self._payments: dict[bytes, _Payment] = {}
         self.demands: dict[bytes, Demand] = {}
         """By seller with packs under way. The feature `functions` keeps it up to date."""
@@ -79,7 +81,8 @@ class Prepayments:
     def cover(self, tab: Tab, most: int, nursery: trio.Nursery) -> Problem | None:
         """Prepay in the background, if that is due before a call that may cost `most`. Returns the
         reason if the call lacks cover and cannot get it."""
-        seller, (lacking, wanted) = tab.terms.seller, tab.plan_prepayment(most)
+        seller = tab.terms.seller
+        (lacking, wanted) = tab.plan_prepayment(most)
         demand = self._find_demand(tab, most)
         is_short = demand is not None and demand.held > tab.left
         if not wanted and not is_short:
@@ -120,7 +123,8 @@ class Prepayments:
 
         The sellers share the account's credits and the owner's limit in proportion to their slots.
         """
-        main, seller = self._node.main, tab.terms.seller
+        main = self._node.main
+        seller = tab.terms.seller
         limit = self._node.config.calls.prepaid_max
         unspent = sum(self.list_unspent().values())
         pending = sum(
@@ -155,12 +159,15 @@ class Prepayments:
         """The credits that the tab's next funding locks as a deposit."""
         books = self._node.main.chain.state.books
         if books.rules.escrowed_tabs:
-            return 0 if books.tabs.get(tab.terms.buyer, tab.terms.seller) else TAB_DEPOSIT
+            if books.tabs.get(tab.terms.buyer, tab.terms.seller):
+                return 0
+            return TAB_DEPOSIT
         return 0 if tab.cover else PREPAID_DEPOSIT
 
     def list_unspent(self) -> dict[bytes, int]:
         """The unspent credits in each of this buyer's tabs, by seller."""
-        me, held = self._node.key.public, self._node.main.chain.state.books.tabs
+        me = self._node.key.public
+        held = self._node.main.chain.state.books.tabs
         sellers = [terms.seller for terms, _ in self._totals.list_open() if terms.buyer == me]
         sellers += [tab.seller for tab in held.list_of(me) if tab.buyer == me]
         return {seller: self._count_unspent(seller) for seller in dict.fromkeys(sellers)}
@@ -202,7 +209,8 @@ class Prepayments:
         `wanted` as far as the balance and the owner's limit allow. Raises Problem if even `lacking`
         is too much.
         """
-        state, me = self._node.main.chain.state, self._node.key.public
+        state = self._node.main.chain.state
+        me = self._node.key.public
         deposit = self._find_deposit(tab)
         extra = state.parameters.operation_fee + deposit
         if (free := state.stake.get(me, "free")) < lacking + extra:
@@ -233,7 +241,8 @@ class Prepayments:
         ASKER.set(None)  # API tokens are charged for their calls, not for prepayments
         ASKED.set(None)
         payment = self._payments[seller]
-        main, credits = self._node.main, payment.credits
+        main = self._node.main
+        credits = payment.credits
         has_escrow = main.committee.rules.escrowed_tabs
         try:
             await order(

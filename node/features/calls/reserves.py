@@ -49,8 +49,10 @@ class Reserves:
     """Notes the sellers that this account calls, and funds and renews their tabs ahead of need."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._path = node, node.home.path / FILE
-        self._buyer, self._totals = node.services[Buyer], node.services[Totals]
+        self._node = node
+        self._path = node.home.path / FILE
+        self._buyer = node.services[Buyer]
+        self._totals = node.services[Totals]
         self._prepayments = node.services[Prepayments]
         self._used_ms: dict[bytes, int] = {}
         """By seller: the committee's time of the last call to it. The least recently used seller
@@ -60,7 +62,8 @@ class Reserves:
         """By seller: the tab's number, and its count of calls at the last poll."""
         self._pauses: dict[bytes, tuple[float, float]] = {}
         """By seller whose funding failed: the end of its pause, and the pause's length."""
-        self._is_saved, self._trouble = True, ""
+        self._is_saved = True
+        self._trouble = ""
         self._news = trio.Event()
 
     async def load(self) -> None:
@@ -107,7 +110,8 @@ class Reserves:
 
     def _note_calls(self) -> None:
         """Record the sellers that have billed a call since the last poll, and forget old ones."""
-        deals, used_ms = self._buyer.deals.all, self._used_ms
+        deals = self._buyer.deals.all
+        used_ms = self._used_ms
         if not deals and not used_ms:
             return
         now_ms = self._node.main.estimate_agreed_ms()
@@ -130,7 +134,8 @@ class Reserves:
         except Problem as problem:
             self._trouble = f"{problem.detail}; {problem.remedy}"
         else:
-            self._is_saved, self._trouble = True, ""
+            self._is_saved = True
+            self._trouble = ""
 
     async def _keep_funded(self) -> None:
         """Fund the tabs that need it, one at a time. The plan is made anew after each, because
@@ -154,16 +159,20 @@ class Reserves:
         none. Before version 6 of the rules, unspent cover is never refunded, so no tab is funded in
         advance.
         """
-        node, main = self._node, self._node.main
+        node = self._node
+        main = self._node.main
         if not (node.config.calls.fund_ahead and main.committee.rules.escrowed_tabs):
             return None
-        state, me, now_ms = main.chain.state, node.key.public, main.estimate_agreed_ms()
+        state = main.chain.state
+        me = node.key.public
+        now_ms = main.estimate_agreed_ms()
         tabs = {
             seller: Held(unspent, (self._totals.read_cover(me, seller).ends_ms or 0) - now_ms)
             for seller, unspent in self._prepayments.list_unspent().items()
         }
         recent = [seller for seller in reversed(self._used_ms) if self._buyer.scout.allows(seller)]
-        free, fee = state.stake.get(me, "free"), state.parameters.operation_fee
+        free = state.stake.get(me, "free")
+        fee = state.parameters.operation_fee
         plan = plan_reserves(recent, tabs, Funds(free, node.config.calls.prepaid_max, fee))
         for seller, credits in plan.items():
             is_paused = trio.current_time() < self._pauses.get(seller, (0.0, 0.0))[0]

@@ -35,7 +35,8 @@ from protocols.calls.selling import choose_window
 from protocols.calls.tabs import Terms, read_total
 from protocols.economy.tabs.rules import GRACE_MS
 
-LOOK_SECONDS, BUSY_LOOK_SECONDS = 1.0, 0.25
+LOOK_SECONDS = 1.0
+BUSY_LOOK_SECONDS = 0.25
 SILENCE_SECONDS, IDLE_SECONDS = 15.0, 600.0
 """A session ends after this long without a message from its buyer: the first limit applies if it
 has calls, the second otherwise."""
@@ -134,7 +135,9 @@ class Seller:
 
     def count_under_way(self, buyer: bytes) -> int:
         customer = self.customers.get(buyer)
-        return sum(run.ended_ms is None for run in customer.runs.values()) if customer else 0
+        if customer:
+            return sum(run.ended_ms is None for run in customer.runs.values())
+        return 0
 
     def end_if_idle(self, buyer: bytes) -> bool:
         """End the session with a buyer whose tab is about to be closed. Returns False, and keeps

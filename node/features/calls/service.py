@@ -43,7 +43,8 @@ class CallService:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._buyer, self._seller = node.services[Buyer], node.services[Seller]
+        self._buyer = node.services[Buyer]
+        self._seller = node.services[Seller]
         self._totals = node.services[Totals]
         self._listings = node.services[Listings]
         self._names: dict[str, tuple[float, Chosen]] = {}
@@ -53,7 +54,8 @@ class CallService:
     async def call(self, name: str, data: bytes, deliver: Deliver | None = None) -> Receipt:
         await self._buyer.look_at_market(is_known=name in self._names)
         chosen = self._choose(name)
-        sellers, judge = partial(self._list_sellers, chosen), partial(self._judge, chosen.id)
+        sellers = partial(self._list_sellers, chosen)
+        judge = partial(self._judge, chosen.id)
         return await self._buyer.call(Order(chosen.id, name, sellers, data, judge=judge), deliver)
 
     def remember(self, key: str, request: bytes, receipt: Receipt) -> None:
@@ -98,7 +100,9 @@ class CallService:
         """The rates in a seller's price list; None if it has posted none for the capability."""
         told = self._node.logs.directory.get_data(agent, *PRICES)
         try:
-            return make_rates(_decode_prices(told.value)[capability]) if told else None
+            if told:
+                return make_rates(_decode_prices(told.value)[capability])
+            return None
         except (InvalidBytes, KeyError):
             return None
 
@@ -116,7 +120,8 @@ class CallService:
         )
 
     def _describe(self, terms: Terms, statement: bytes) -> schemas.OpenTab:
-        is_buyer, total = terms.buyer == self._node.key.public, terms.read(statement)
+        is_buyer = terms.buyer == self._node.key.public
+        total = terms.read(statement)
         deal = self._buyer.deals.all.get(terms.seller)
         cover = self._totals.read_cover(terms.buyer, terms.seller)
         held = self._node.main.chain.state.books.tabs.get(terms.buyer, terms.seller)

@@ -88,7 +88,8 @@ class Spending:
         """
         if asker is None:
             return True
-        purse, left = self._get(asker), self.find_left(asker)
+        purse = self._get(asker)
+        left = self.find_left(asker)
         if left is not None and grows and most:
             left -= left // 4
         if left is not None and purse.held and purse.held + most > left:

@@ -86,10 +86,12 @@ class Totals:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._file = node, TotalFile(node.home.path / NAME)
+        self._node = node
+        self._file = TotalFile(node.home.path / NAME)
         self._kept: dict[tuple[bytes, bytes], _Kept] = {}
         self._unwritten: dict[int, bytes] = {}
-        self.is_read, self._damaged = False, 0
+        self.is_read = False
+        self._damaged = 0
         self.trouble = ""
 
     async def load(self) -> None:
@@ -188,7 +190,9 @@ class Totals:
 
     def get(self, terms: Terms) -> bytes | None:
         kept = self._kept.get((terms.buyer, terms.seller))
-        return kept.statement if kept is not None and kept.tab == terms.tab else None
+        if kept is not None and kept.tab == terms.tab:
+            return kept.statement
+        return None
 
     def put(self, terms: Terms, statement: bytes) -> None:
         pair = (terms.buyer, terms.seller)

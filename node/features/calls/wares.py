@@ -36,7 +36,10 @@ class CallFailed(Exception):
 
     def __init__(self, failure: Failure, detail: str, code: str = "", report: bytes = b"") -> None:
         super().__init__(detail)
-        self.failure, self.detail, self.code, self.report = failure, detail, code, report
+        self.failure = failure
+        self.detail = detail
+        self.code = code
+        self.report = report
 
 
 @dataclass(slots=True)
@@ -142,7 +145,9 @@ class _Capability:
     behind at most one of them."""
 
     def __init__(self, node: NodeContext, offered: OfferedCapability) -> None:
-        self._executor, self._offers, self._id = node.executor, node.services[Offers], offered.id
+        self._executor = node.executor
+        self._offers = node.services[Offers]
+        self._id = offered.id
         self._turns = trio.CapacityLimiter(1)
         self.update(offered)
 
@@ -190,7 +195,8 @@ class Wares:
     feature `functions` sets `make_timed`."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._offers = node, node.services[Offers]
+        self._node = node
+        self._offers = node.services[Offers]
         self.models: dict[bytes, ModelWare] = {}
         self.make_timed: Callable[[OfferedCapability], dict[bytes, Ware]] = lambda _: {}
         """Given an offered capability, returns the wares, by id, that sell its run time by the
@@ -257,10 +263,13 @@ class Wares:
         if changes == self._offers.changes and trio.current_time() < until:
             return
         self._known = (self._offers.changes, trio.current_time() + _KNOWN_SECONDS)
-        state, me = self._node.main.chain.state, self._node.key.public
+        state = self._node.main.chain.state
+        me = self._node.key.public
         away = {each.capability for each in state.list_strikes(me) if each.renewed_ms is None}
         away |= self._offers.list_away()
-        before, self._capabilities, self._timed = self._capabilities, {}, {}
+        before = self._capabilities
+        self._capabilities = {}
+        self._timed = {}
         for offered in (each for each in self._offers.list_offered() if each.id not in away):
             self._timed |= self.make_timed(offered)
             if takes_calls(offered):

@@ -31,12 +31,14 @@ class CellService:
     """
 
     def __init__(self, place: Place, news: LogNews) -> None:
-        self._place, self._news = place, news
+        self._place = place
+        self._news = news
         self._me = place.node.key.public
 
     async def list(self, owner: str | None) -> schemas.Cells:
         await trio.lowlevel.checkpoint()
-        state, key = self._place.chain.state, self._parse(owner)
+        state = self._place.chain.state
+        key = self._parse(owner)
         return schemas.Cells(
             owner=compute_peer_id(key),
             cells=tuple(
@@ -89,7 +91,8 @@ class CellService:
         require_rules(self._place, SINCE.cells, "accounts write cells")
         if name.startswith(ACTORS_PREFIX):
             raise explain_reason("reserved_cell")
-        key, asker = self._parse(owner), ASKER.get()
+        key = self._parse(owner)
+        asker = ASKER.get()
         if asker is not None and key == self._me and name.startswith((NAMES, PREPAID)):
             raise explain_right(asker.grant, "owner")
         if asker is not None and name.startswith(SPACES):
@@ -112,7 +115,8 @@ class CellService:
     async def name_writer(self, writer: str, may_write: bool) -> Executed:
         """Grant or revoke an account's write access to this node's cells. Problems: as `write`."""
         require_rules(self._place, SINCE.cells, "accounts write cells")
-        asker, books = ASKER.get(), self._place.chain.state.books
+        asker = ASKER.get()
+        books = self._place.chain.state.books
         if asker is not None and may_write and not books.rules.reserved_cells:
             own = (cell.name for cell in books.cells if cell.owner == self._me)
             if any(name.startswith(SPACES) for name in own):  # a writer could edit a space's roster

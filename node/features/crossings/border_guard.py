@@ -49,7 +49,9 @@ class BorderGuard:
     """
 
     def __init__(self, places: dict[bytes, Place], ledger: Ledger, docket: Docket) -> None:
-        self._places, self._ledger, self._docket = places, ledger, docket
+        self._places = places
+        self._ledger = ledger
+        self._docket = docket
         self._put, self._get = trio.open_memory_channel[light.Bundle](WAITING_MAX)
 
     def list_alarms(self) -> list[str]:
@@ -63,7 +65,9 @@ class BorderGuard:
             logger.error(
                 "committee %s: transfers of credits with committee %s are frozen (%s): more of"
                 " its members lie than it can tolerate",
-                *(place.name, fact.committee.hex(), fact.reason),
+                place.name,
+                fact.committee.hex(),
+                fact.reason,
                 extra=about("border_frozen_alarm", committee=place.name),
             )
         if executed.find(*_TOLD_OF_IMPORTS):

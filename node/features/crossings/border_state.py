@@ -58,14 +58,16 @@ def is_closed(place: Place, other: Place) -> bool:
 
 def compute_left_ms(place: Place, other: Place) -> int:
     """How long `place` still accepts transfers from `other`, if nobody renews the bridge."""
-    border, state = place.chain.state.get_border(other.id), place.chain.state
+    border = place.chain.state.get_border(other.id)
+    state = place.chain.state
     assert border is not None
     return border.time_ms + state.parameters.unbonding_ms - place.estimate_agreed_ms()
 
 
 def list_closing(places: Iterable[Place]) -> list[str]:
     """List an alarm for each bridge that is closed, or overdue for renewal and will soon close."""
-    known, found = {place.id: place for place in places}, []
+    known = {place.id: place for place in places}
+    found = []
     for place in known.values():
         for border in place.chain.state.borders():
             other = known.get(border.committee)

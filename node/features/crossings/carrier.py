@@ -119,7 +119,9 @@ class Carrier:
         waiting = count_waiting(source, target)
         number = border.imported + 1 if waiting else 0
         if number != task.number or not (waiting or is_old(target, border.time_ms)):
-            task.number, task.since, task.refusals = number, trio.current_time(), 0
+            task.number = number
+            task.since = trio.current_time()
+            task.refusals = 0
             task.senders = frozenset()
         if number and not task.senders:
             found = await list_exports(source, target, number)
@@ -127,7 +129,8 @@ class Carrier:
 
     def _is_due(self, source: Place, target: Place, task: _Task) -> bool:
         """Whether it is this node's turn to submit an import or a renewal now."""
-        now, border = trio.current_time(), target.chain.state.get_border(source.id)
+        now = trio.current_time()
+        border = target.chain.state.get_border(source.id)
         assert border is not None
         if border.frozen or not (task.number or is_old(target, border.time_ms)):
             return False
@@ -222,11 +225,13 @@ _OTHERS_WERE_FASTER = ("already_imported", "nothing_new")
 
 async def _prove(source: Place, target: Place) -> Import | None:
     """Build the next import or renewal with its proof; None if it cannot be proven yet."""
-    border, node = target.chain.state.get_border(source.id), target.node
+    border = target.chain.state.get_border(source.id)
+    node = target.node
     if border is None:
         return None
     await source.flush()  # the proof is read from the ledger file
-    path, origin = node.home.ledger_path, (node.network, source.id)
+    path = node.home.ledger_path
+    origin = (node.network, source.id)
     if count_waiting(source, target):
         prove = partial(prove_import, path, *origin, target.id, border)
     else:
@@ -263,7 +268,9 @@ def count_waiting(source: Place, target: Place) -> int:
     """Count the transfers that have left `source` and not yet arrived in `target`."""
     sent = source.chain.state.get_border(target.id)
     come = target.chain.state.get_border(source.id)
-    return 0 if sent is None or come is None else max(0, sent.exported - come.imported)
+    if sent is None or come is None:
+        return 0
+    return max(0, sent.exported - come.imported)
 
 
 async def read_exports(source: Place) -> AsyncGenerator[tuple[int, Exported]]:

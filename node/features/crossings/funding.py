@@ -154,7 +154,8 @@ class Funder:
             raise
         finally:
             if not is_ending:
-                self._open[funding.id], self._resumed[funding.id] = funding, ordered
+                self._open[funding.id] = funding
+                self._resumed[funding.id] = ordered
                 place.account.release(ordered)
                 self._wake()
 
@@ -295,7 +296,8 @@ class Funder:
 
     async def _return(self, funding: Funding) -> Funding:
         source, target = self._get_places(funding)
-        state, me = target.chain.state, self._node.key.public
+        state = target.chain.state
+        me = self._node.key.public
         amount = funding.returned
         if not funding.statement:
             await self._wait_for(lambda: not is_shut(target, source))
@@ -379,7 +381,8 @@ class Funder:
 
         Raises Rejection if it was refused, and _Failed if this node lacks that part of the log.
         """
-        ledger, me = self._node.ledger, self._node.key.public
+        ledger = self._node.ledger
+        me = self._node.key.public
         request, _ = parse_request(funding.statement, place.committee)
         ids = self._compute_ids(funding, place)
         after: tuple[int, int] | None = (funding.signed_at, 0)
@@ -410,7 +413,8 @@ class Funder:
         """The ids that the tasks get if the stored operation is the one that opens them."""
         note = self._open[funding.id]
         nonce = parse_request(note.statement, place.committee)[0].operation.nonce
-        network, me = self._node.network, self._node.key.public
+        network = self._node.network
+        me = self._node.key.public
         return tuple(
             compute_task_id(network, place.id, me, nonce, index)
             for index in range(len(funding.tasks))
@@ -422,7 +426,8 @@ class Funder:
 
         If this node's ledger lacks a task's events, that task is assumed to have cost its maximum.
         """
-        ledger, me = self._node.ledger, self._node.key.public
+        ledger = self._node.ledger
+        me = self._node.key.public
         await target.flush()
         total = 0
         for spec, task in zip(funding.tasks, funding.opened, strict=True):

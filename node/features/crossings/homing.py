@@ -33,9 +33,11 @@ class Homing:
     setting `[committees] home` names one."""
 
     def __init__(self, node: NodeContext, funder: Funder) -> None:
-        self._node, self._funder = node, funder
+        self._node = node
+        self._funder = funder
         settings = node.config.committees
-        self._home, self._keep = settings.home, settings.keep_free
+        self._home = settings.home
+        self._keep = settings.keep_free
         self._busy: set[bytes] = set()
         """Committees with a pending export of this node, or that refused one lately."""
         self.is_held: Callable[[bytes], bool] = lambda _: False
@@ -56,8 +58,10 @@ class Homing:
 
     def _compute_surplus(self, place: Place, home: Place) -> int:
         """The credits to send from `place` to the home committee now; 0 for none."""
-        state, me = place.chain.state, self._node.key.public
-        there, here = state.get_border(home.id), home.chain.state.get_border(place.id)
+        state = place.chain.state
+        me = self._node.key.public
+        there = state.get_border(home.id)
+        here = home.chain.state.get_border(place.id)
         if there is None or here is None or find_obstacle(place, home) is not None:
             return 0
         is_needed = self._funder.is_busy(place.id) or self.is_held(place.id)

@@ -72,8 +72,11 @@ class _Prover:
         source: bytes,
         border: Border,
     ) -> None:
-        self._connection, self._network, self._source = connection, network, source
-        self._border, self._known = border, border.epochs[-1]
+        self._connection = connection
+        self._network = network
+        self._source = source
+        self._border = border
+        self._known = border.epochs[-1]
         self._reader = ProofReader(connection, path, source)
 
     def carry(self, target: bytes) -> Import | None:
@@ -102,7 +105,9 @@ class _Prover:
         if self._is_known(entry, certificate):
             return None
         proof = self._prove(entry, certified, certificate)
-        return self._renew_part(certified) if proof is None else _make_import(proof, [])
+        if proof is None:
+            return self._renew_part(certified)
+        return _make_import(proof, [])
 
     def _is_known(self, entry: ProvenEntry, certificate: bytes) -> bool:
         is_same_epoch = self._read_epoch(certificate) == self._known.epoch
@@ -126,7 +131,8 @@ class _Prover:
         None if it needs more epochs or headers than one import may carry, or an epoch end is
         missing.
         """
-        ends, position = self._list_ends(certified), entry.header.position
+        ends = self._list_ends(certified)
+        position = entry.header.position
         if len(ends) > IMPORT_EPOCHS_MAX or certified - position > HEADERS_MAX:
             return None
         if self._known.epoch + len(ends) != self._read_epoch(certificate):

@@ -43,7 +43,8 @@ class CrossingService:
     """
 
     def __init__(self, place: Place, funder: Funder) -> None:
-        self._place, self._funder = place, funder
+        self._place = place
+        self._funder = funder
 
     async def export(self, wanted: CrossingRequest) -> Crossing:
         """Send credits to another committee, and return once they have left this one.
@@ -51,7 +52,8 @@ class CrossingService:
         Nodes deliver the transfer on their own; this one does so after a restart too. Problems:
         not-found, no-border, frozen, insufficient-credits.
         """
-        place, target = self._place, find_neighbour(self._place, wanted.to_committee)
+        place = self._place
+        target = find_neighbour(self._place, wanted.to_committee)
         _check_open(place, target)
         body = Export(target.id, parse_peer_id(wanted.to), wanted.amount)
         ordered = await finish(place, await once.submit(place, body))
@@ -75,7 +77,8 @@ class CrossingService:
         )
 
     async def list(self) -> Crossings:
-        place, found = self._place, []
+        place = self._place
+        found = []
         for border in place.chain.state.borders():
             other = place.node.places.get(border.committee)
             if other is None:
@@ -110,7 +113,8 @@ class CrossingService:
             for funding in (await self.fundings()).fundings:
                 if funding.id == begun.hex():
                     return funding
-        target, source = self._place, find_neighbour(self._place, wanted.funded_by)
+        target = self._place
+        source = find_neighbour(self._place, wanted.funded_by)
         if wanted.options.pool:
             raise Problem(
                 "invalid-option",
@@ -168,7 +172,8 @@ class CrossingService:
         if target is not None:
             border = target.chain.state.get_border(place.id)
             if border is not None and border.imported >= fact.number:
-                state, arrived = "imported", await _find_arrival(target, fact)
+                state = "imported"
+                arrived = await _find_arrival(target, fact)
         return Crossing(
             operation=fact.operation.hex(),
             number=fact.number,

@@ -275,7 +275,9 @@ def _render_value(value: DataValue) -> str:
     escaped = escape(text)
     is_cut = len(escaped) > SHOWN_CHARS_MAX or value.size_bytes > 4 * SHOWN_CHARS_MAX
     escaped = escaped[:SHOWN_CHARS_MAX] + "…" * is_cut
-    return f"{escaped}  (its author forked its log)" if value.frozen else escaped
+    if value.frozen:
+        return f"{escaped}  (its author forked its log)"
+    return escaped
 
 
 def register(root: typer.Typer) -> None:

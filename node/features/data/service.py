@@ -48,7 +48,8 @@ class DataService:
     """
 
     def __init__(self, logs: DataLogs, me: bytes) -> None:
-        self._logs, self._me = logs, me
+        self._logs = logs
+        self._me = me
 
     async def set(self, namespace: str, key: str, value: bytes | None) -> schemas.DataWritten:
         """Set one of this node's values, or remove it if `value` is None.
@@ -152,13 +153,17 @@ class DataService:
 
     def look(self, author: bytes, place: Place) -> schemas.DataValue | None:
         register = self._logs.directory.get_data(author, *place)
-        return None if register is None else self._describe(author, place, register)
+        if register is None:
+            return None
+        return self._describe(author, place, register)
 
     def list_keys(self, author: bytes, namespace: str) -> Iterable[str]:
         return self._logs.directory.list_namespace(author, namespace)
 
     def _choose(self, peer: str | None) -> Iterable[bytes]:
-        return self._logs.directory.get_authors() if peer is None else [_parse_peer(peer)]
+        if peer is None:
+            return self._logs.directory.get_authors()
+        return [_parse_peer(peer)]
 
     def _describe(self, author: bytes, place: Place, register: Register) -> schemas.DataValue:
         try:
@@ -193,7 +198,9 @@ class DataWatch:
         authors: Iterable[bytes],
         wildcard: bool = False,
     ) -> None:
-        self._data, self._place, self._watched = data, place, watched
+        self._data = data
+        self._place = place
+        self._watched = watched
         self._wildcard = wildcard
         self._pending = dict.fromkeys(
             (author, key)
@@ -206,7 +213,9 @@ class DataWatch:
         self._news = trio.Event()
 
     def _is_watched(self, key: str) -> bool:
-        return is_match(self._place.key, key) if self._wildcard else key == self._place.key
+        if self._wildcard:
+            return is_match(self._place.key, key)
+        return key == self._place.key
 
     def hear(self, touched: Touched) -> None:
         for place in touched.data if self._watched in (None, touched.author) else ():

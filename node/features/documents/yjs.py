@@ -33,4 +33,6 @@ def _convert(value: Any) -> Any:
         return {key: _convert(inner) for key, inner in value.items()}
     if isinstance(value, list):
         return [_convert(inner) for inner in value]
-    return str(value) if isinstance(value, int) and abs(value) > AMOUNT_MAX else value
+    if isinstance(value, int) and abs(value) > AMOUNT_MAX:
+        return str(value)
+    return value

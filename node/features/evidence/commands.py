@@ -55,7 +55,10 @@ def list_evidence(
     head = ("id", "kind", "offender", "committee", "signed twice", "state", "punished")
     rows = [
         (
-            *(shorten(item.id, _ID_DIGITS), item.kind, item.offender, item.committee),
+            shorten(item.id, _ID_DIGITS),
+            item.kind,
+            item.offender,
+            item.committee,
             f"{item.statement} {_render_slot(item)}",
             item.state,
             "; ".join(_describe_punished(item)),

@@ -112,7 +112,9 @@ def _remove(
 
     if bool(names) == unused:
         raise typer.BadParameter("give either ids from `econode file list`, or --unused")
-    files, removed, freed = [_read_id(name) for name in names or ()], [], 0
+    files = [_read_id(name) for name in names or ()]
+    removed = []
+    freed = 0
     with open_client(home) as client:
         if unused:
             found = client.call_pages(routes.LIST, "files").files

@@ -45,14 +45,16 @@ class FileService:
     """Stores, fetches, lists and removes files for the API. Each method may raise Problem."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._files = node, node.services[Files]
+        self._node = node
+        self._files = node.services[Files]
 
     def list_files(self, limit: int, cursor: str | None) -> schemas.StoredFiles:
         store = self._files.store
         found = sorted((x for x, entry in store.entries.items() if not entry.is_private), key=_name)
         page, following = cut_page(found, _name, limit, cursor)
         totals = store.count_bytes(), store.compute_capacity(), self._files.transfers.received_bytes
-        busy, keep_s = store.list_busy(), 3_600 * self._node.config.storage.file_retention_hours
+        busy = store.list_busy()
+        keep_s = 3_600 * self._node.config.storage.file_retention_hours
         idle = set(page) - busy if keep_s else ()
         ends = {x: int(1_000 * (store.entries[x].date_s + keep_s)) for x in idle}
         files = tuple(replace(self._describe(x), expires_ms=ends.get(x)) for x in page)
@@ -71,7 +73,8 @@ class FileService:
         return schemas.RemovedFile(True, held)
 
     def announce(self, wanted: schemas.UploadRequest, sealed: bool) -> schemas.UploadPlan:
-        store, known = self._files.store, self._files.marks.get(wanted.mark)
+        store = self._files.store
+        known = self._files.marks.get(wanted.mark)
         if known is not None and store.find(known):
             return schemas.UploadPlan(self._describe(known))
         with _explain("cannot store the file"):
@@ -91,16 +94,20 @@ class FileService:
     async def fetch(
         self, wanted: schemas.FetchRequest, brief: bool = False, patient: bool = False
     ) -> schemas.StoredFile:
-        node, file = self._node, FileRef(bytes.fromhex(wanted.root), wanted.size_bytes)
-        places, parties = list(node.places.values()), list[bytes]()
+        node = self._node
+        file = FileRef(bytes.fromhex(wanted.root), wanted.size_bytes)
+        places = list(node.places.values())
+        parties = list[bytes]()
         if wanted.task is not None and self._files.store.find(file) is None:
             await node.ledger.flush()
             for place in tuple(places):
                 for row in await node.ledger.find_tasks(place.id, wanted.task.partition(".")[0]):
                     holders = (row.holders[at : at + 32] for at in range(0, len(row.holders), 32))
-                    places, parties = [place], [*filter(None, [row.winner]), *holders]
+                    places = [place]
+                    parties = [*filter(None, [row.winner]), *holders]
         if wanted.seller is not None:
-            places, parties = [], [read_peer_id(wanted.seller, "seller")]
+            places = []
+            parties = [read_peer_id(wanted.seller, "seller")]
         seconds = _BRIEF_SECONDS if brief else FETCH_SECONDS_MAX
         with trio.move_on_after(seconds), _explain("cannot get the file"):
             await self._files.fetch(file, places, parties, node.key.public, inf if patient else 0.0)
@@ -120,7 +127,8 @@ class FileService:
             return chain([next(pieces)], pieces)
 
     def _describe(self, file: FileRef) -> schemas.StoredFile:
-        entry, held = self._files.store.entries.get(file), self._files.transfers.count_fetched_bytes
+        entry = self._files.store.entries.get(file)
+        held = self._files.transfers.count_fetched_bytes
         is_whole = entry is not None and entry.is_whole
         return schemas.StoredFile(file.root.hex(), file.size, held(file), is_whole)
 
@@ -243,5 +251,6 @@ def _explain(what: str) -> Iterator[None]:
         detail = f"{what}: it is sealed for another account"
         raise Problem("sealed", detail, remedy="get it on the buyer's node", status=409) from None
     except OSError as error:
-        detail, remedy = f"{what}: {error.strerror}", "check the disk: `econode doctor`"
+        detail = f"{what}: {error.strerror}"
+        remedy = "check the disk: `econode doctor`"
         raise Problem("file-unavailable", detail, remedy=remedy, status=409) from None

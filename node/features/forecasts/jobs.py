@@ -19,7 +19,8 @@ from protocols.economy.tasks.packs import is_packable
 def forecast_job(
     place: Place, supply: Supply, demand: Demand, plan: TaskPlan, size: int
 ) -> JobForecast:
-    books, me = place.chain.state.books, place.node.key.public
+    books = place.chain.state.books
+    me = place.node.key.public
     checks = (plan.verifiers_min or 0) / (ONE_IN if plan.checks.startswith("spot") else 1)
     found = JobForecast(credits=_count_credits(supply, demand, plan, size, checks))
     if found.credits:
@@ -29,7 +30,8 @@ def forecast_job(
         return found
     track = known.choose_track()
     found = replace(found, failed=sum(track.failed), ended=len(track.failed))
-    half_ms, most_ms = track.half.forecast(size), track.most.forecast(size)
+    half_ms = track.half.forecast(size)
+    most_ms = track.most.forecast(size)
     if half_ms is None or most_ms is None:
         return found
     run_ms = max(1, (track.find_run_us(size) or track.find_run_us()) / 1_000 or half_ms)
@@ -50,11 +52,13 @@ def forecast_job(
 
 def _tell_shortfall(credits: int, count: int, owned: int) -> str:
     """Return a warning if the account or the request's API token cannot pay for the job, or ""."""
-    has, unless = f"the account has {owned}", "credits come in"
+    has = f"the account has {owned}"
+    unless = "credits come in"
     if (asker := ASKER.get()) and (grant := asker.grant).limit is not None:
         grant.begin_period(read_clock_ms())
         if (left := max(0, grant.limit - grant.spent)) < owned:
-            owned, has = left, f"the API token {grant.name!r} has {left} left"
+            owned = left
+            has = f"the API token {grant.name!r} has {left} left"
             unless = f"a new {grant.period} begins" if grant.period else "it gets another token"
     if credits <= owned:
         return ""

@@ -23,15 +23,19 @@ from protocols.step import Executed
 
 logger = logging.getLogger("econode.agent")
 
-NAME, SELLERS_MAX, FILE_BYTES_MAX = "outvoted.json", 256, 1 << 16
+NAME = "outvoted.json"
+SELLERS_MAX = 256
+FILE_BYTES_MAX = 1 << 16
 
 
 class Outvoted:
     """The outvoted sellers, stored in `outvoted.json` by PeerId with the time of the last loss."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._path, self._me = node.home.path / NAME, node.key.public
-        self._sellers, self._trouble = dict[bytes, int](), ""
+        self._path = node.home.path / NAME
+        self._me = node.key.public
+        self._sellers = dict[bytes, int]()
+        self._trouble = ""
         try:
             found = msgspec.json.decode(self._path.read_bytes(), type=dict[str, int])
             self._sellers = {parse_peer_id(peer): at_ms for peer, at_ms in found.items()}
@@ -85,7 +89,9 @@ class Outvoted:
         """
         asked = (place.chain.state.books, capability, self._me)
         narrower = add_avoided(*asked, terms, self._sellers)
-        return terms if narrower is terms or find_misfit(*asked, narrower) else narrower
+        if narrower is terms or find_misfit(*asked, narrower):
+            return terms
+        return narrower
 
 
 class OutvotedListener(Woken):
@@ -93,7 +99,8 @@ class OutvotedListener(Woken):
 
     def __init__(self, place: Place) -> None:
         super().__init__()
-        self._place, self._outvoted = place, place.services[Outvoted]
+        self._place = place
+        self._outvoted = place.services[Outvoted]
 
     def on_executed(self, executed: Executed) -> None:
         for fact in executed.find(SpotChecked, facts.Outvoted, facts.Slashed):

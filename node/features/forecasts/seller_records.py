@@ -25,7 +25,9 @@ from node.problem import Problem
 from protocols.agents.shunning import SHUN_MS
 from protocols.bounded import put_newest
 
-NAME, RECORDS_MAX, FILE_BYTES_MAX = "seller-records.json", 1024, 1 << 19
+NAME = "seller-records.json"
+RECORDS_MAX = 1024
+FILE_BYTES_MAX = 1 << 19
 _SAVE_SECONDS = 30.0
 _LOSS = "all sellers are checked like new ones"
 
@@ -69,13 +71,16 @@ class SellerRecords:
     """The node's lasting record of each seller. Call its methods from the node's event loop."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._outvoted = node, node.services[Outvoted]
+        self._node = node
+        self._outvoted = node.services[Outvoted]
         self._path = node.home.path / NAME
         self._entries: dict[bytes, _Entry] = {}
         self._inviters: dict[bytes, Inviters] = {}
         self._untraced: dict[bytes, None] = {}
-        self._wake, self._saving = trio.Event(), trio.Lock()
-        self._is_changed, self._trouble = False, ""
+        self._wake = trio.Event()
+        self._saving = trio.Lock()
+        self._is_changed = False
+        self._trouble = ""
 
     def read(self, seller: bytes) -> SellerRecord:
         """Return the seller's record, without I/O.
@@ -86,7 +91,8 @@ class SellerRecords:
         if seller not in self._inviters:
             put_newest(self._untraced, seller, None, RECORDS_MAX)
             self._wake.set()
-        entry, outvoted_ms = self._find_entry(seller), self._outvoted.get_time_ms(seller)
+        entry = self._find_entry(seller)
+        outvoted_ms = self._outvoted.get_time_ms(seller)
         is_avoided = outvoted_ms is not None and read_clock_ms() < outvoted_ms + SHUN_MS
         return SellerRecord(entry.passed, entry.blamed is not None, is_avoided)
 
@@ -178,7 +184,8 @@ class SellerRecords:
         """
         if seller in self._inviters:
             return
-        node, found = self._node, Inviters()
+        node = self._node
+        found = Inviters()
         if not node.config.network.light:
             found = await trace_inviters(node.ledger, node.main_id, seller, node.key.public)
         put_newest(self._inviters, seller, found, 2 * RECORDS_MAX)
@@ -193,7 +200,8 @@ class SellerRecords:
             except Problem as problem:
                 self._trouble = f"{problem.detail}; {problem.remedy}"
             else:
-                self._is_changed, self._trouble = entries != self._entries, ""
+                self._is_changed = entries != self._entries
+                self._trouble = ""
 
     def _write(self, entries: dict[bytes, _Entry]) -> None:
         write_json(self._path, _File({compute_peer_id(key): x for key, x in entries.items()}))

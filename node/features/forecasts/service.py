@@ -35,11 +35,14 @@ class Forecasts(Woken):
 
     def __init__(self, place: Place) -> None:
         super().__init__()
-        self._place, self._me = place, place.node.key.public
+        self._place = place
+        self._me = place.node.key.public
         self._history = History(self._me)
 
     async def load(self) -> None:
-        ledger, history, rows = self._place.node.ledger, History(self._me), []
+        ledger = self._place.node.ledger
+        history = History(self._me)
+        rows = []
         for kind in KINDS:
             tag = str(kind.__struct_config__.tag)
             rows += await ledger.read_facts(
@@ -61,7 +64,8 @@ class Forecasts(Woken):
         while place.id == place.node.main_id:
             await await_beat(_LOOK_SECONDS)
             self._history.pass_time(place.estimate_agreed_ms())
-            books, busy = place.chain.state.books, 0.0
+            books = place.chain.state.books
+            busy = 0.0
             for each in place.chain.state.get_offer(self._me) or ():
                 if known := self._history.known.get(each.id):
                     busy += _count_busy(known) / max(
@@ -97,7 +101,8 @@ class Forecasts(Woken):
         """
         if terms.votes or not supply.has_time_prices():
             return terms
-        run_us, agents = named_us, self._place.chain.state.books.agents
+        run_us = named_us
+        agents = self._place.chain.state.books.agents
         if not run_us and (known := self.find(capability)):
             agent = agents.get(supply.sellers[0].key)
             names = {x.name for x in agent.capabilities if x.id == capability} if agent else set()
@@ -109,10 +114,12 @@ class Forecasts(Woken):
 
         They cover the capabilities that this node offers, or that had tasks lately.
         """
-        place, known = self._place, self._history.known
+        place = self._place
+        known = self._history.known
         if place.light:
             return
-        state, inputs = place.chain.state, Counter[tuple[bytes, int, int]]()
+        state = place.chain.state
+        inputs = Counter[tuple[bytes, int, int]]()
         self._history.pass_time(place.estimate_agreed_ms())
         names = {x.id: x.name for agent in state.books.agents.values() for x in agent.capabilities}
         shown = {*known, *(x.id for x in state.get_offer(self._me) or ())} & names.keys()

@@ -73,9 +73,13 @@ async def serve_packs(shop: Shop, run: str, native: bytes, receive: Receive, sen
 
 class _Line:
     def __init__(self, purchases: Shop, run: str, native: bytes, send: Send) -> None:
-        self._purchases, self._run, self._native, self._send = purchases, run, native, send
+        self._purchases = purchases
+        self._run = run
+        self._native = native
+        self._send = send
         self._packs: dict[int, tuple[Purchase, trio.CancelScope]] = {}
-        self._held_bytes, self._sending = 0, trio.StrictFIFOLock()
+        self._held_bytes = 0
+        self._sending = trio.StrictFIFOLock()
 
     async def read(self, receive: Receive, nursery: trio.Nursery) -> None:
         """Start and cancel packs, until the program hangs up or breaks the format."""
@@ -131,7 +135,8 @@ class _Line:
     async def _buy(self, number: int, peer: bytes) -> int:
         """Buy a pack and send the response. Returns the response's size."""
         purchase, scope = self._packs[number]
-        kind, pieces = FAILED, [b'{"type": "cancelled", "detail": "the pack was cancelled"}']
+        kind = FAILED
+        pieces = [b'{"type": "cancelled", "detail": "the pack was cancelled"}']
         try:
             with scope:
                 purchase.seller = _read_seller(peer)
@@ -159,7 +164,8 @@ class _Line:
                     await self._send(
                         {"type": "websocket.send", "bytes": b"".join(pieces[start:end])}
                     )
-                    start, size = end, 0
+                    start = end
+                    size = 0
         finally:
             self._sending.release()
 

@@ -81,7 +81,9 @@ class Purchase:
         """The price and the milliseconds that were paid."""
         if self.paid is not None:
             return self.paid.price, self.paid.outputs
-        return (self.bought.paid, self.bought.paid_ms) if self.bought else (0, 0)
+        if self.bought:
+            return (self.bought.paid, self.bought.paid_ms)
+        return (0, 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +110,9 @@ class Purchases:
     """Buys packs within their jobs' budgets. Async methods raise Problem."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._buyer, self._jobs = node, node.services[Buyer], node.services[Jobs]
+        self._node = node
+        self._buyer = node.services[Buyer]
+        self._jobs = node.services[Jobs]
         self._sellers = node.services[Sellers]
         self._files = node.services[Files]
         self._prepayments = node.services[Prepayments]
@@ -211,7 +215,9 @@ class Purchases:
     def _judge(self, purchase: Purchase, rates: Rates, seller: bytes, quoted: Rates) -> str:
         if not quoted.is_within(rates):
             return "it has raised its rates"
-        return "" if purchase.market else self._sellers.judge(purchase.native, seller, quoted)
+        if purchase.market:
+            return ""
+        return self._sellers.judge(purchase.native, seller, quoted)
 
     def _count_slots(self, market: Market, record: Record, needs: Needs) -> tuple[int, int]:
         """The packs with these needs that run at once at one seller, and at all quoting sellers."""
@@ -256,7 +262,8 @@ class Purchases:
 
         Returns None if the pack must wait, because other work holds those credits. Raises Problem.
         """
-        job, asker = claim.job, ASKER.get()
+        job = claim.job
+        asker = ASKER.get()
         if problem := claim.payer.find_objection():
             raise problem
         least = claim.price(claim.least_ms)

@@ -69,8 +69,11 @@ class Sellers:
     """Lists sellers of functions, and judges their quotes. Async methods raise Problem."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._buyer, self._wire = node, node.services[Buyer], node.services[Wire]
-        self._calls, self._records = node.services[CallService], node.services[SellerRecords]
+        self._node = node
+        self._buyer = node.services[Buyer]
+        self._wire = node.services[Wire]
+        self._calls = node.services[CallService]
+        self._records = node.services[SellerRecords]
         self._listings = node.services[Listings]
         self._ratings = node.services[Ratings]
         self._rates_max: dict[bytes, int] = {}
@@ -154,7 +157,8 @@ class Sellers:
             self._ratings.note_wrong(seller)
 
     async def describe(self, wanted: SellersRequest) -> FunctionSellers:
-        needs, main = read_needs(wanted.needs), self._node.main
+        needs = read_needs(wanted.needs)
+        main = self._node.main
         require_tabs(main, "calls can be paid")
         await self._buyer.look_at_market(is_known=bool(self._rates_max))
         amounts = (needs.cores, needs.memory_bytes) if needs else (0, 0)
@@ -207,7 +211,8 @@ class Sellers:
         needs: Needs | None,
         is_trading: bool,
     ) -> FunctionSeller:
-        record, note = market.records.get(seller), ""
+        record = market.records.get(seller)
+        note = ""
         rates = record.rates if record else None
         if not price:
             note = "it has flat prices"

@@ -28,7 +28,8 @@ class Turns:
         the wait is cancelled. A pack that has had a turn before (`has_begun`) goes ahead of its
         buyer's other packs.
         """
-        turn.must_end, granted = trio.Event(), trio.Event()
+        turn.must_end = trio.Event()
+        granted = trio.Event()
         queue = self._waiting.setdefault(buyer, deque())
         queue.insert(0 if has_begun else len(queue), (turn, granted))
         self._grant()

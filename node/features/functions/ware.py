@@ -72,7 +72,9 @@ class FunctionSales:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._offers, self._turns = node, node.services[Offers], Turns(1)
+        self._node = node
+        self._offers = node.services[Offers]
+        self._turns = Turns(1)
         node.services[Wares].make_timed = self._make_wares
 
     def _make_wares(self, offered: OfferedCapability) -> dict[bytes, Ware]:
@@ -96,8 +98,11 @@ class _Functions:
     name = "functions"
 
     def __init__(self, node: NodeContext, native: bytes, rates: Rates, turns: Turns) -> None:
-        self._node, self._native, self._turns = node, native, turns
-        self.rates, self.jobs = rates, turns.slots
+        self._node = node
+        self._native = native
+        self._turns = turns
+        self.rates = rates
+        self.jobs = turns.slots
 
     def serves(self, buyer: bytes) -> bool:
         return self._node.services[Offers].serves(self._native, buyer)
@@ -134,10 +139,13 @@ class _Functions:
     async def _run_turns(
         self, context: RunContext, head: Head, items: Sequence[bytes], results: "_Results"
     ) -> None:
-        turn, buyer, patience_s = context.turn, context.buyer, head.patience_ms / 1_000
+        turn = context.turn
+        buyer = context.buyer
+        patience_s = head.patience_ms / 1_000
         assert turn is not None
         while not (results.is_full or turn.is_over or turn.used_s > PACK_SECONDS_MAX):
-            done, used_s = len(results.found), turn.used_s
+            done = len(results.found)
+            used_s = turn.used_s
             with trio.move_on_after(patience_s) as waiting:
                 turn.on_worker = lambda: setattr(waiting, "deadline", math.inf)
                 if done and turn.must_end.is_set():
@@ -166,7 +174,9 @@ class _Results:
     def __init__(self, count: int) -> None:
         self.found: list[ItemResult] = []
         self.is_full = False
-        self._count, self._size, self._failures = count, count_result_overhead(count), 0
+        self._count = count
+        self._size = count_result_overhead(count)
+        self._failures = 0
 
     def add(self, outcomes: Sequence[Ran]) -> None:
         for ran in outcomes:
@@ -194,9 +204,9 @@ class _Results:
         """
         left_out = [(LEFT_OUT, b"")] * (self._count - len(self.found))
         *parts, last = filter(None, split_results(self.found + left_out))
-        return (
-            [b"".join(parts), last] if len(last) > OUTPUT_BYTES_MAX else [b"".join([*parts, last])]
-        )
+        if len(last) > OUTPUT_BYTES_MAX:
+            return [b"".join(parts), last]
+        return [b"".join([*parts, last])]
 
 
 def _make_context(files: Files, work: Work, head: Head, pins: ExitStack) -> RunContext:

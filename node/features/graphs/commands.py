@@ -81,7 +81,8 @@ def submit_graph(
     _check_alone(context)
     folder = None if out is None else OutputFolder(out, replaces=force)
     with _explained(path) as graph:
-        last, saved = (parsed := read_graph(graph)).list_final(), {}
+        last = (parsed := read_graph(graph)).list_final()
+        saved = {}
         named = list(list_files(graph, path.parent))
         for name in last:
             if out is not None and parsed.step[name].as_files:
@@ -216,8 +217,13 @@ def list_graphs(
     head = ("graph", "name", "state", "tasks", "paid", "budget", "begun")
     rows = [
         (
-            *(shorten(each.id), each.name, each.state, f"{each.done} of {each.tasks}"),
-            *(each.paid, each.budget, tell_day(each.created_ms)),
+            shorten(each.id),
+            each.name,
+            each.state,
+            f"{each.done} of {each.tasks}",
+            each.paid,
+            each.budget,
+            tell_day(each.created_ms),
         )
         for each in page.graphs
     ]
@@ -337,7 +343,8 @@ def cancel(
 
 def _follow(client: "NodeClient", begun: "GraphShown", json: bool) -> "GraphShown":
     """Poll a graph until it has ended, and show its progress meanwhile."""
-    found, told = begun, ""
+    found = begun
+    told = ""
     try:
         with Progress("walking", 0) as progress:
             while (found := client.graphs.show(begun.id)).state not in ENDED:

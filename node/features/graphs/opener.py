@@ -72,7 +72,9 @@ class TaskOpener:
     """
 
     def __init__(self, node: NodeContext, grants: GrantBook, wake: Callable[[], None]) -> None:
-        self._node, self._grants, self._wake = node, grants, wake
+        self._node = node
+        self._grants = grants
+        self._wake = wake
 
     def take_operations(self, run: Run, place: Place) -> list[tuple[list[At], Room]]:
         """Take the inputs that can be submitted now, and group them into operations. Each operation
@@ -82,7 +84,8 @@ class TaskOpener:
         taken = self.take(run, place, {name: x.tasks * x.items for name, x in rooms.items()})
         found = []
         for name, group in groupby(taken, key=lambda at: at[0]):
-            places, room = list(group), rooms[name]
+            places = list(group)
+            room = rooms[name]
             singles = [at for at in places if run.walk.get(at).is_alone]
             for part in _cut([at for at in places if not run.walk.get(at).is_alone], room.items):
                 if len(part) < PACK_ITEMS_MIN:
@@ -99,7 +102,8 @@ class TaskOpener:
         """
         if trio.current_time() < run.paused_until:
             return []
-        state, me = place.chain.state, self._node.key.public
+        state = place.chain.state
+        me = self._node.key.public
         free = state.stake.get(me, "free") - sum_key_fees(state, me)
         free -= sum(item.held for _, item in run.walk.list_items() if item.state == "taken")
         costs = {name: self._estimate(run, place, name) for name in run.order.works}
@@ -114,7 +118,8 @@ class TaskOpener:
         """Estimate the credits that the committee will hold in escrow for the step's next task. The
         estimate is never below the cost found for the step's earlier tasks.
         """
-        work, state = run.order.works[name], place.chain.state
+        work = run.order.works[name]
+        state = place.chain.state
         step = run.order.job.graph.step[name]
         if name not in run.supplies:
             asked = (self._node.key.public, work.capability, work.verification)
@@ -131,7 +136,8 @@ class TaskOpener:
 
         If `room` allows several items per task, all inputs go into one task.
         """
-        taken, is_pack = list(pack), room is not None and room.items > 1
+        taken = list(pack)
+        is_pack = room is not None and room.items > 1
         try:
             grant = run.order.grant
             asker = None if grant is None else Asker(self._grants, self._grants.get(grant))
@@ -214,8 +220,11 @@ class TaskOpener:
         The list is empty if a task needs more credits than were reserved for it; the next estimate
         then uses the higher cost. Raises GraphError, or Problem for a temporary failure.
         """
-        name, items, chooser = tasks[0][0][0], len(tasks[0]), place.services[Chooser]
-        step, work = run.order.job.graph.step[name], run.order.works[name]
+        name = tasks[0][0][0]
+        items = len(tasks[0])
+        chooser = place.services[Chooser]
+        step = run.order.job.graph.step[name]
+        work = run.order.works[name]
         stated = items if items > 1 else UNSET, run_us or UNSET
         requests = [TaskRequest(work.capability.hex(), x.hex(), *stated) for x, _ in inputs]
         count = next((n for n, each in enumerate(tasks) if each[0][0] != name), len(tasks))
@@ -282,7 +291,8 @@ class TaskOpener:
 
     def _note_opened(self, run: Run, place: Place, opening: Opening) -> None:
         nonce = parse_request(opening.statement, place.committee)[0].operation.nonce
-        network, me = self._node.network, self._node.key.public
+        network = self._node.network
+        me = self._node.key.public
         tasks = [
             compute_task_id(network, place.id, me, nonce, index)
             for index in range(len(opening.list_tasks()))
@@ -298,7 +308,9 @@ class TaskOpener:
         """Build the bytes of the inputs in `taken`, in order, until their total size would exceed
         `bytes_max`. The first input is always built. Raises GraphError and BlobError.
         """
-        contents, made, size = dict[bytes, bytes](), list[bytes](), 0
+        contents = dict[bytes, bytes]()
+        made = list[bytes]()
+        size = 0
         most = FILES_MAX if run.order.job.graph.step[taken[0][0]].as_files else None
         for at in taken:
             await trio.lowlevel.checkpoint()
@@ -366,7 +378,8 @@ def compute_cost(
     It depends on the committee's size, since more members mean more checkers. Without a `quote`,
     sellers' prices are not considered.
     """
-    state, work = place.chain.state, Work(b"", verification)
+    state = place.chain.state
+    work = Work(b"", verification)
     quote = quote or make_quote(state, Supply(()), make_wanted(step, work, 0))
     return compute_escrow(state.parameters, place.committee.n, quote.budget, quote.terms)
 

@@ -21,14 +21,18 @@ def find_room(run: Run, place: Place, name: str) -> Room:
     A step is throttled and packed only if it has many inputs and checkers can verify its results by
     running them again.
     """
-    items, step = run.state.progress.items[name], run.order.job.graph.step[name]
+    items = run.state.progress.items[name]
+    step = run.order.job.graph.step[name]
     left = sum(item.state == "waiting" for item in items)
     work = run.order.works[name]
     is_packable = step.capability and (WAYS[work.verification].reruns or work.tolerance is not None)
     if not (is_packable and left and len(items) > AHEAD) or not place.committee.rules.packs:
         return Room(TASKS_MAX)
-    tasks, places = [*dict.fromkeys(item.task for item in items)], place.node.places.values()
-    busy, advice, is_young = sum(item.state == "taken" for item in items), None, True
+    tasks = [*dict.fromkeys(item.task for item in items)]
+    places = place.node.places.values()
+    busy = sum(item.state == "taken" for item in items)
+    advice = None
+    is_young = True
     # Open tasks count as load only once a run time has been measured. After a restart there is
     # none, so the tasks that were opened before it do not hold back new ones.
     if any(each.services[RunTimes].recall(tasks) for each in places):
@@ -36,10 +40,8 @@ def find_room(run: Run, place: Place, name: str) -> Room:
             size = place.services[Chooser].choose_pack_size(tasks, left)
         else:
             size = place.services[RunTimes].choose_size(tasks, left)
-        advice, now = (
-            Advice(size.items, size.slots, size.measuring, size.run_us),
-            trio.current_time(),
-        )
+        advice = Advice(size.items, size.slots, size.measuring, size.run_us)
+        now = trio.current_time()
         busy += sum(item.state == "open" and item.speaks_for_task for item in items)
         is_young = now < run.began.setdefault(name, now) + MEASURE_S_MAX
     load = Load(busy, committees=len({item.committee for item in items}), is_young=is_young)

@@ -104,7 +104,9 @@ def read_receipt(path: Path) -> Receipt | None:
     text = read_text(path, DOCUMENT_BYTES_MAX)
     try:
         about = msgspec.json.decode(text, type=_Subject).about
-        return msgspec.json.decode(text, type=Receipt) if about == "graph" else None
+        if about == "graph":
+            return msgspec.json.decode(text, type=Receipt)
+        return None
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         if '"graph"' not in text[:100]:
             return None

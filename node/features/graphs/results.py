@@ -46,7 +46,9 @@ class ResultTaker:
     def __init__(
         self, node: NodeContext, wake: Callable[[], None], grants: GrantBook | None = None
     ) -> None:
-        self._node, self._wake, self._grants = node, wake, grants
+        self._node = node
+        self._wake = wake
+        self._grants = grants
 
     def has_ended(self, place: Place, item: Item) -> bool:
         chain = place.chain
@@ -152,12 +154,14 @@ async def _take_pack(
     run: Run, place: Place, row: TaskRow, paid: int, data: bytes | None, fault: str | None
 ) -> None:
     """Give each item of a pack that has ended its own result or error, and its part of the cost."""
-    walk, pack = run.walk, run.state.progress.packs[row.task]
+    walk = run.walk
+    pack = run.state.progress.packs[row.task]
     count = len(pack.places)
     try:
         results = [] if data is None else decode_results(data, count)
     except InvalidPack as error:
-        results, fault = [], f"the result of its pack is invalid: {error}"
+        results = []
+        fault = f"the result of its pack is invalid: {error}"
     if not results:
         for number, at in enumerate(pack.places):
             part = share_price(paid, count, number)

@@ -29,7 +29,8 @@ FETCH_SECONDS = 60.0
 
 class Run:
     def __init__(self, node: NodeContext, store: GraphStore, order: Order, state: State) -> None:
-        self.order, self.state = order, state
+        self.order = order
+        self.state = state
         graph = order.job.graph
         self.walk = Walk(graph, count_most(graph, order.job.files), state.progress)
         self.inputs = Inputs(order.job, self.walk.list_outputs)
@@ -49,7 +50,8 @@ class Run:
         """By step, the cached sellers and prices of its capability."""
         self.began: dict[str, float] = {}
         """By step, when this node first saw one of its tasks opened, by trio's clock."""
-        self._node, self._store = node, store
+        self._node = node
+        self._store = store
         self._packed = {
             item.output: (item.task, item.number)
             for _, item in self.walk.list_items()
@@ -141,7 +143,8 @@ class Run:
         items = (item for _, item in self.walk.list_items() if item.number is not None)
         leaves = {}
         for task in dict.fromkeys(item.task for item in items):
-            places, results = self.state.progress.packs[task].places, await self._read_pack(task)
+            places = self.state.progress.packs[task].places
+            results = await self._read_pack(task)
             leaves[task] = [
                 status.to_bytes() + self.walk.get(at).input + hashlib.sha256(payload).digest()
                 for at, (status, payload) in zip(places, results, strict=True)

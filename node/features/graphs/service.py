@@ -58,7 +58,8 @@ class GraphService:
     """
 
     def __init__(self, place: Place, walker: Walker) -> None:
-        self._place, self._walker = place, walker
+        self._place = place
+        self._walker = walker
 
     async def submit(self, wanted: GraphOrder) -> GraphShown:
         """Check and store a graph; the node then runs it, even after a restart.
@@ -68,7 +69,8 @@ class GraphService:
         """
         try:
             graph = read_graph(wanted.graph)
-            job, id_ = Job(graph, dict(wanted.files)), once.name_request(b"econode/graph")
+            job = Job(graph, dict(wanted.files))
+            id_ = once.name_request(b"econode/graph")
             # Look for a repeated request first. If one of the checks below refused the repetition,
             # the client would wrongly believe that no graph is running and spending its credits.
             for order, state in await self._walker.store.find(id_.hex()):
@@ -112,8 +114,10 @@ class GraphService:
 
         Raises Problem if its tasks would be refused.
         """
-        place, where = self._place, f"step.{name}"
-        state, me = place.chain.state, place.node.key.public
+        place = self._place
+        where = f"step.{name}"
+        state = place.chain.state
+        me = place.node.key.public
         try:
             chosen = choose_capability(state, step.name_work(), step.verification, me)
             work = Work(chosen.id, chosen.verification, chosen.tolerance)
@@ -147,7 +151,8 @@ class GraphService:
         The account needs only the escrow of the `dearest` task, since tasks are opened as credits
         become free. The token's limit must cover all `needed` credits.
         """
-        place, asker = self._place, ASKER.get()
+        place = self._place
+        asker = ASKER.get()
         owned = place.chain.state.books.count_task_credits(place.node.key.public)
         if dearest > owned:
             raise Problem(
@@ -191,7 +196,8 @@ class GraphService:
         Problems: not-found, ambiguous, no-result.
         """
         order, state = await self._find(prefix)
-        graph, walk = order.job.graph, _open_walk(order, state)
+        graph = order.job.graph
+        walk = _open_walk(order, state)
         final = graph.list_final()
         if step is None and len(final) != 1:
             detail = (
@@ -223,7 +229,8 @@ class GraphService:
         Problems: not-found, ambiguous, no-result, not-certified, not-held, not-provable, too-large.
         """
         order, state = await self._find(prefix)
-        walk, place = _open_walk(order, state), self._place
+        walk = _open_walk(order, state)
+        place = self._place
         if walk.state != "done":
             detail = f"the graph of tasks has no results: it is {walk.state}"
             raise Problem("no-result", detail, status=409)
@@ -291,7 +298,8 @@ class GraphService:
         return found[0] if run is None else (run.order, run.state)
 
     def _describe(self, order: Order, state: State) -> GraphShown:
-        run, walk = self._walker.get(order.id), _open_walk(order, state)
+        run = self._walker.get(order.id)
+        walk = _open_walk(order, state)
         items = [item for _, item in walk.list_items()]
         progress = state.progress
         is_left = run is None and state.ended_ms is None

@@ -102,7 +102,8 @@ class Walker:
 
         The graph runs even if the record of jobs is damaged.
         """
-        order, jobs = run.order, self._node.services[Jobs]
+        order = run.order
+        jobs = self._node.services[Jobs]
         self._runs[order.id], graph = run, order.job.graph
         name = graph.name or ", ".join(graph.step)[:NAME_CHARS_MAX]
         with suppress(Problem):
@@ -112,7 +113,8 @@ class Walker:
 
     def _report(self, run: Run) -> None:
         if run.job is not None:
-            record, progress = run.job.record, run.state.progress
+            record = run.job.record
+            progress = run.state.progress
             record.is_cancelled = progress.is_cancelled
             record.reason = progress.failure or record.reason
             states = Counter(item.state for _, item in run.walk.list_items())

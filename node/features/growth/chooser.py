@@ -77,7 +77,8 @@ class Chooser:
         `like` names earlier tasks whose run times guide the choice, and `left` counts the job's
         remaining inputs. `RunTimes.choose_size` makes this choice for one committee.
         """
-        main, me = self._node.main, self._node.key.public
+        main = self._node.main
+        me = self._node.key.public
         places = self._list_places() if self._node.config.growth.buy else []
         earlier = [x for each in (*places, main) for x in each.services[RunTimes].recall(like)]
         slots = []
@@ -86,7 +87,9 @@ class Chooser:
             slots = [buying.read_queue(each.chain.state, me, *offered).slots for each in places]
         part = None if left is None else -(-left // (1 + sum(map(bool, slots))))
         size = main.services[RunTimes].fit(earlier, part)
-        return replace(size, slots=size.slots + sum(slots)) if size.slots else size
+        if size.slots:
+            return replace(size, slots=size.slots + sum(slots))
+        return size
 
     def _list_places(self) -> list[Place]:
         now = trio.current_time()
@@ -104,8 +107,11 @@ class Chooser:
         `most` is the highest possible cost of one task.
         """
         self._note_refused_sums()
-        places, consent, count = self._node.places, self._grown.consent, len(wanted.tasks)
-        home, queues = self._read_queue(self._node.main, chosen), self._list_queues(wanted, chosen)
+        places = self._node.places
+        consent = self._grown.consent
+        count = len(wanted.tasks)
+        home = self._read_queue(self._node.main, chosen)
+        queues = self._list_queues(wanted, chosen)
         best, _ = buying.choose_queue(consent, home, queues, count)
         if best is not home:
             await self._fill(places[best.committee], best, most, len(queues))
@@ -146,7 +152,8 @@ class Chooser:
         """
         if not wanted.budget:
             return True
-        node, store = self._node, self._node.blobs.store.store
+        node = self._node
+        store = self._node.blobs.store.store
         inputs = ((bytes.fromhex(task.input), task.items or 1) for task in wanted.tasks)
         sizes = (compute_item_bytes(store.size(x), items) for x, items in inputs if store.has(x))
         offered = node.key.public, chosen.id, chosen.verification
@@ -160,7 +167,9 @@ class Chooser:
 
         Waits for them to arrive if the balance there cannot pay for even one task.
         """
-        grown, main, state = self._grown, self._node.main, place.chain.state
+        grown = self._grown
+        main = self._node.main
+        state = place.chain.state
         if grown.moving.locked() or not buying.is_low(grown.consent, state, queue, most):
             return
         async with grown.moving:

@@ -49,10 +49,13 @@ class Grower:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._settings = node, node.config.growth
+        self._node = node
+        self._settings = node.config.growth
         self._grown = node.services[GrownCommittees]
         self._consent = consent = self._grown.consent
-        self._founder, self._mover, self._gauge = Founder(consent), Mover(consent), Gauge(consent)
+        self._founder = Founder(consent)
+        self._mover = Mover(consent)
+        self._gauge = Gauge(consent)
         self._chosen: set[bytes] = set()
         """The committees in which this node sells work, or is about to."""
         self._paused_until: dict[str, float] = {}
@@ -61,7 +64,8 @@ class Grower:
 
     async def run(self) -> None:
         """Take steps until cancelled; return at once if no role is enabled. Raises LedgerError."""
-        settings, grown = self._settings, self._grown
+        settings = self._settings
+        grown = self._grown
         while settings.serve or settings.work or settings.buy:
             await trio.sleep(_LOOK_MS / 1_000)
             if not grown.is_ready(self._node.main):
@@ -101,7 +105,9 @@ class Grower:
 
     def _report(self) -> None:
         """Publish the load of the grown committee of which this node is a member, if it changed."""
-        logs, me, places = self._node.logs, self._consent.me, self._grown.list_followed()
+        logs = self._node.logs
+        me = self._consent.me
+        places = self._grown.list_followed()
         place = next((each for each in places if each.committee.is_member(me)), None)
         if place is None or not self._grown.is_ready(place):
             return
@@ -116,7 +122,9 @@ class Grower:
     # --- as a seller --------------------------------------------------------------------------
 
     async def _work(self, reports: dict[bytes, Report], funds: Funds) -> bool:
-        node, me, main = self._node, self._consent.me, self._node.main
+        node = self._node
+        me = self._consent.me
+        main = self._node.main
         followed = self._grown.list_followed()
         settled = {place.id for place in followed if has_settled(me, place.chain.state)}
         self._chosen |= settled
@@ -129,14 +137,16 @@ class Grower:
             if place.id in self._chosen and await self._move_to(place, funds):
                 return True
         if self._chosen <= settled:
-            state, open_ = main.chain.state, {k: x for k, x in reports.items() if k not in shunned}
+            state = main.chain.state
+            open_ = {k: x for k, x in reports.items() if k not in shunned}
             self._choose(self._mover.look(state, open_, settled, funds.allowance, _LOOK_MS))
         elif node.sought_peers and all(id_ in node.places for id_ in self._chosen):
             self._seek([])
         return False
 
     async def _move_to(self, place: Place, funds: Funds) -> bool:
-        main, coming = self._node.main, funds.on_the_way[place.id]
+        main = self._node.main
+        coming = funds.on_the_way[place.id]
         if any(isinstance(each.body, Bond) for each in place.account.get_pending()):
             return False
         states = main.chain.state, place.chain.state
@@ -174,11 +184,14 @@ class Grower:
 
     async def _tend_sums(self, funds: Funds) -> None:
         """Follow all grown committees, and return to `main` the credits that lie idle in one."""
-        node, me, used_at = self._node, self._consent.me, self._grown.used_at
+        node = self._node
+        me = self._consent.me
+        used_at = self._grown.used_at
         for formed in self._grown.list_formed():
             node.follow(formed.committee)
         for place in self._grown.list_reachable():
-            state, now = place.chain.state, trio.current_time()
+            state = place.chain.state
+            now = trio.current_time()
             states = node.main.chain.state, state
             is_joining = place.id in self._chosen and plan_move(
                 self._consent, *states, funds.allowance, 0
@@ -198,7 +211,8 @@ class Grower:
         """Whether this node needs its free credits in a grown committee for tasks or for a bond, so
         that `Homing` must not send them to the owner's home committee.
         """
-        settings, consent = self._settings, self._consent
+        settings = self._settings
+        consent = self._consent
         place = next((x for x in self._grown.list_followed() if x.id == committee), None)
         if place is None:
             return False
@@ -229,7 +243,8 @@ class Grower:
         return True
 
     def list_warnings(self) -> Iterator[str]:
-        settings, main = self._settings, self._node.main.committee
+        settings = self._settings
+        main = self._node.main.committee
         if (settings.serve or settings.work or settings.buy) and not can_export(main):
             yield (
                 "[growth] has no effect, because credits can leave main only if it has at least"
@@ -237,7 +252,8 @@ class Grower:
             )
 
     def list_samples(self) -> Iterator[Sample]:
-        me, places = self._consent.me, self._grown.list_followed()
+        me = self._consent.me
+        places = self._grown.list_followed()
         yield "econode_growth_pressure_seconds", (), self._founder.pressure_ms / 1_000
         yield "econode_growth_held_credits", (), sum(count_held(me, x.chain.state) for x in places)
         for step, count in self._grown.steps.items():

@@ -41,7 +41,9 @@ class GrownCommittees:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, settings, me = node, node.config.growth, node.key.public
+        self._node = node
+        settings = node.config.growth
+        me = node.key.public
         self.consent = Consent(
             me=me,
             peers=frozenset([me, *map(parse_peer_id, settings.peers)]),
@@ -99,7 +101,8 @@ class GrownCommittees:
         It is enough to have caught up once since startup, because under load a node that follows
         the log is often a batch behind. A halted committee is not ready.
         """
-        catch_up, node = place.seat.catch_up, self._node
+        catch_up = place.seat.catch_up
+        node = self._node
         if catch_up.has_heard() and not catch_up.is_behind():
             self._caught_up.add(place.id)
         near = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
@@ -111,7 +114,8 @@ class GrownCommittees:
 
         None while a pending operation of this node may move credits. Raises LedgerError.
         """
-        main, me = self._node.main, self.consent.me
+        main = self._node.main
+        me = self.consent.me
         bodies = (operation.body for operation in main.account.get_pending())
         if any(isinstance(body, Export | ConsentCommittee) for body in bodies):
             return None

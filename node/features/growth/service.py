@@ -37,8 +37,10 @@ class SpreadService:
     """
 
     def __init__(self, node: NodeContext, at: Callable[[str], TaskService]) -> None:
-        self._node, self._at = node, at
-        self._grown, self._chooser = node.services[GrownCommittees], node.services[Chooser]
+        self._node = node
+        self._at = at
+        self._grown = node.services[GrownCommittees]
+        self._chooser = node.services[Chooser]
         self.choose_pack_size = self._chooser.choose_pack_size
 
     async def submit(self, wanted: TaskBatch) -> TasksSubmitted:
@@ -46,7 +48,8 @@ class SpreadService:
 
         The response may cover only part of the batch. Raises the Problems of `submit_tasks`.
         """
-        main, begun = self._node.main, once.get_begun_committee()
+        main = self._node.main
+        begun = once.get_begun_committee()
         if begun is not None and begun != main.id:  # a retry: elsewhere they would open twice
             chosen = self._chooser.choose_capability(wanted)
             return await self._open(self._node.places[begun], wanted, chosen)
@@ -84,7 +87,8 @@ class SpreadService:
         if committee != MAIN_COMMITTEE or not grown:
             return committee
         await node.ledger.flush()
-        prefix, found = split_id(name)[0].lower(), []
+        prefix = split_id(name)[0].lower()
+        found = []
         for place in (node.main, *grown):
             if await node.ledger.find_tasks(place.id, prefix):
                 found.append(place.name)
@@ -106,7 +110,8 @@ class SpreadService:
         """Whether this node will be able to pay `most` credits for a task in `main` once its
         credits have returned from grown committees. Also True while any transfer is in transit.
         """
-        node, consent = self._node, self._grown.consent
+        node = self._node
+        consent = self._grown.consent
         total = node.main.chain.state.stake.get(consent.me, "free")
         for place in self._grown.list_reachable():
             if count_crossing(place, node.main) or count_crossing(node.main, place):
@@ -143,4 +148,6 @@ def add_load(node: NodeContext, committee: Committee) -> Committee:
         return replace(committee, **load, own_credits=count_held(node.key.public, state))
     formed = node.main.chain.state.books.formed.get(id_)
     report = None if formed is None else read_report(node, formed)
-    return committee if report is None else replace(committee, workers=report.workers)
+    if report is None:
+        return committee
+    return replace(committee, workers=report.workers)

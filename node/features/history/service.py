@@ -35,7 +35,10 @@ class HistoryService:
     """
 
     def __init__(self, place: Place, waits: Waits, proofs: ProofService) -> None:
-        self._place, self._node, self._waits, self._proofs = place, place.node, waits, proofs
+        self._place = place
+        self._node = place.node
+        self._waits = waits
+        self._proofs = proofs
 
     async def tasks(
         self, states: Collection[TaskState], limit: int, cursor: str | None, mine: bool = False
@@ -78,7 +81,8 @@ class HistoryService:
         mine: bool,
     ) -> Newest[Row]:
         await self._node.ledger.flush()
-        path, committee = self._node.home.ledger_path, self._place.id
+        path = self._node.home.ledger_path
+        committee = self._place.id
         opener = self._node.key.public if mine else None
         read = partial(read_newest, path, committee, kind, states=states, opener=opener)
         return await trio.to_thread.run_sync(partial(read, limit=limit, before=cursor))

@@ -42,10 +42,12 @@ class HookBook:
 
     def __init__(self, store: HookStore, path: Path) -> None:
         """Load the stored webhooks. Raises Problem."""
-        self._store, self._path = store, path
+        self._store = store
+        self._path = path
         self._couriers = {each.name: Courier(each, self._note) for each in store.read()}
         self._start: Callable[[Courier], None] = lambda _: None
-        self._changing, self._writing = trio.Lock(), trio.Lock()
+        self._changing = trio.Lock()
+        self._writing = trio.Lock()
         self._is_failing = False
 
     def list(self) -> builtins.list[Hook]:

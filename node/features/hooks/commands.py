@@ -86,7 +86,11 @@ def list_hooks(home: HomeOption = None, json: JsonOption = False) -> None:
     head = ("name", "url", "topics", "committee", "position", "last success", "last failure")
     rows = [
         (
-            *(each.name, each.url, ",".join(each.topics), each.committee, each.position),
+            each.name,
+            each.url,
+            ",".join(each.topics),
+            each.committee,
+            each.position,
             tell_day(each.taken_ms),
             f"{tell_day(each.failed_ms)} {each.failure}".strip(),
         )

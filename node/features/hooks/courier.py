@@ -109,7 +109,8 @@ class Courier:
             start = Start(target.position, target.item)
             for event in list_events(entry, target.topics, start):
                 await self._send(post, event, log.get_id())
-            target.position, target.item = entry.position + 1, 0
+            target.position = entry.position + 1
+            target.item = 0
         if trio.current_time() - self._noted_at > NOTED_S:
             await self._write()
 
@@ -129,7 +130,8 @@ class Courier:
 
     def _tell_taken(self, following: Start) -> None:
         target = self.target
-        target.position, target.item = following.position, following.item
+        target.position = following.position
+        target.item = following.item
         target.taken_ms = read_clock_ms()
         if self.is_failing:
             logger.info(
@@ -140,12 +142,15 @@ class Courier:
         self._failures = 0
 
     def _tell_failure(self, failure: NotTaken) -> None:
-        target, reason, was_failing = self.target, str(failure), self.is_failing
+        target = self.target
+        reason = str(failure)
+        was_failing = self.is_failing
         self._failures += 1
         if failure.status == GONE:
             reason += " (gone), so nothing is sent until the node restarts"
             self._failures = max(self._failures, FAILURES_MAX)
-        target.failed_ms, target.failure = read_clock_ms(), reason
+        target.failed_ms = read_clock_ms()
+        target.failure = reason
         if self.is_failing and not was_failing:
             logger.warning(
                 "webhook %s takes no events: %s",
@@ -167,4 +172,5 @@ class Courier:
             target.failure,
             extra=about("hook_gap", hook=target.name, first=target.position, last=position - 1),
         )
-        target.position, target.item = position, 0
+        target.position = position
+        target.item = 0

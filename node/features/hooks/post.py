@@ -42,14 +42,16 @@ class NotTaken(EconodeError):
 
     def __init__(self, reason: str, status: int = 0, wait_s: float = 0.0) -> None:
         super().__init__(reason)
-        self.status, self.wait_s = status, wait_s
+        self.status = status
+        self.wait_s = wait_s
 
 
 class Post:
     """A context manager that posts events to exactly one URL, over one connection."""
 
     def __init__(self, url: str, secret: bytes) -> None:
-        self._url, self._secret = httpx.URL(url), secret
+        self._url = httpx.URL(url)
+        self._secret = secret
         self._fault = ""
         trust: ssl.SSLContext | bool = False  # loading certificates takes 30 ms: https only
         try:
@@ -79,7 +81,9 @@ class Post:
         """Post one event, and return once the receiver has accepted it. Raises NotTaken."""
         if self._fault:
             raise NotTaken(self._fault)
-        status, wait_s, reason = 0, 0.0, f"no answer within {ANSWER_S_MAX:.0f} s"
+        status = 0
+        wait_s = 0.0
+        reason = f"no answer within {ANSWER_S_MAX:.0f} s"
         with trio.move_on_after(ANSWER_S_MAX):
             await open_files.wait_for_room()
             try:
@@ -99,7 +103,8 @@ class Post:
             )
 
     def _make(self, event: LogEvent, id_: str) -> httpx.Request:
-        body, timestamp = msgspec.json.encode(event.document), read_clock_ms() // 1000
+        body = msgspec.json.encode(event.document)
+        timestamp = read_clock_ms() // 1000
         headers = {
             "content-type": "application/json",
             "user-agent": f"econode/{get_version()}",

@@ -57,7 +57,8 @@ class InvitationBook:
         self._admission = node.services[Admission]
         self._path = node.home.invitations_path
         self._read: dict[str, Kept] | None = None
-        self._writing, self._returning = trio.Lock(), trio.Lock()
+        self._writing = trio.Lock()
+        self._returning = trio.Lock()
 
     def list(self) -> builtins.list[Invitation]:
         """All invitations, the oldest first. Raises Problem."""
@@ -108,7 +109,8 @@ class InvitationBook:
     async def take_back(self, id_: str) -> Invitation:
         """End an invitation now, and return it once its remaining credits are back. Raises
         Problem."""
-        kept, now_ms = self._find(id_), self._node.main.estimate_agreed_ms()
+        kept = self._find(id_)
+        now_ms = self._node.main.estimate_agreed_ms()
         self._admission.close(id_)
         if now_ms < kept.expires_ms:
             await self._keep(replace(kept, expires_ms=now_ms))
@@ -171,7 +173,8 @@ class InvitationBook:
         key, has claimed the credits first. Repeating is safe: until one of the two transfers is
         executed, each attempt signs the identical operation.
         """
-        node, place = self._node, self._node.main
+        node = self._node
+        place = self._node.main
         submitter = Submitter(place.committee, key, place.chain.get_next_nonce(key.public))
         account = Account(node.driver, place.seat, submitter)
         node.driver.add_listener(place.id, account)
@@ -213,7 +216,9 @@ class InvitationBook:
             return "expired" if self._has_expired(kept.expires_ms) else "open"
         if kept.returned:
             return "returned"
-        return "used" if self._node.main.chain.state.stake.has(account) else "unpaid"
+        if self._node.main.chain.state.stake.has(account):
+            return "used"
+        return "unpaid"
 
     def _has_expired(self, expires_ms: int) -> bool:
         left_ms = expires_ms - self._node.main.estimate_agreed_ms()

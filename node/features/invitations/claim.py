@@ -59,7 +59,8 @@ async def claim(
 async def _claim(
     invitation: Invitation, genesis: Genesis, to: bytes, home: Home, listen: Sequence[str]
 ) -> int:
-    key, network = PrivateKey(invitation.seed), invitation.network
+    key = PrivateKey(invitation.seed)
+    network = invitation.network
     config = Config(network=Network(listen=tuple(listen), ipv6=False, light=invitation.light))
     executor = Executor([], read_limits(config), 1, home.path)
     async with Ledger.open(home.ledger_path, network) as ledger:
@@ -95,11 +96,13 @@ async def _claim(
 async def _move(place: Place, source: bytes, to: bytes, share: int | None) -> int:
     """Transfer all credits of `source` to `to`, or one `share` of them, and return the latter's
     balance. Raises Problem."""
-    position, deadline = -1, 0.0
+    position = -1
+    deadline = 0.0
     while True:
         state = place.chain.state
         if place.chain.get_position() != position:
-            position, deadline = place.chain.get_position(), trio.current_time() + STUCK_SECONDS_MAX
+            position = place.chain.get_position()
+            deadline = trio.current_time() + STUCK_SECONDS_MAX
         if state.stake.has(source) and not place.seat.catch_up.is_behind():
             free = state.stake.get(source, "free")
             amount = min(free, share or free) - state.parameters.operation_fee

@@ -23,7 +23,8 @@ from node.problem import Problem
 from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Genesis, InvalidGenesis, Member, dump_genesis, parse_genesis
 
-BOND, FREE = FOUNDER_BOND, FOUNDER_FREE
+BOND = FOUNDER_BOND
+FREE = FOUNDER_FREE
 ASK_SECONDS_MAX = 2.0
 LOOK_SECONDS = 0.2
 HELLO = b"\x13/multistream/1.0.0\n"
@@ -80,7 +81,10 @@ class Meeting:
     def __init__(
         self, home: Home, founders: Founders, own: str, tell: Callable[[str], None]
     ) -> None:
-        self._home, self._founders, self._own, self._tell = home, founders, own, tell
+        self._home = home
+        self._founders = founders
+        self._own = own
+        self._tell = tell
         # The genesis's creation time comes from the key files' modification times, and not from the
         # clock, so that an attempt after an interruption computes the same genesis.
         made_ms = home.key_path.stat().st_mtime_ns // 1_000_000

@@ -37,7 +37,8 @@ class InvitationService:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._book = node, node.services[InvitationBook]
+        self._node = node
+        self._book = node.services[InvitationBook]
 
     def list(self) -> builtins.list[Invitation]:
         return self._book.list()
@@ -83,7 +84,8 @@ class InvitationService:
 
     def show(self, id_: str) -> InvitationLine:
         """An invitation with its secret line. Problems: not-found, no-contact."""
-        node, found = self._node, self._book.get(id_)
+        node = self._node
+        found = self._book.get(id_)
         line = invitation.write_line(
             invitation.Invitation(
                 network=node.network,
@@ -144,7 +146,8 @@ def _rank_nodes(node: NodeContext) -> list[bytes]:
     newcomer elsewhere. So after the best node, those with a public address move to the front,
     unless they are known not to be dialable.
     """
-    me, connected = node.key.public, node.transport.list_connected()
+    me = node.key.public
+    connected = node.transport.list_connected()
     is_member = node.main.committee.is_member
     found = {peer: x.record.reachable for _, peer, x in node.addresses.list_confirmed()}
     dialable: dict[bytes, bool | None] = {me: node.transport.reach.is_dialable}
@@ -172,7 +175,8 @@ def _list_addresses(node: NodeContext, peer: bytes) -> list[str]:
     if peer == node.key.public:
         found = list(node.list_own_addresses())
     else:
-        entry, card = node.addresses.get(peer), node.logs.directory.get_card(peer)
+        entry = node.addresses.get(peer)
+        card = node.logs.directory.get_card(peer)
         found = list(entry.addresses if entry else card.addresses if card else ())
         found += [each.multiaddr for each in node.list_peers() if each.public_key == peer][:1]
     return [x for x in found if len(x) <= ADDRESS_CHARS_MAX and is_usable(x) and not is_circuit(x)]

@@ -32,7 +32,8 @@ class JobHandlers(Handlers):
     @handles(routes.REPORT)
     async def _report(self, request: Request) -> Response:
         """Report a job's progress, as its program counts it."""
-        told, jobs = parse(await request.body(), JobReport), self._node.services[Jobs]
+        told = parse(await request.body(), JobReport)
+        jobs = self._node.services[Jobs]
         shown = jobs.report(told)
         return answer(await jobs.show(shown.id) if told.closed else shown)
 

@@ -7,7 +7,8 @@ import msgspec
 from node.schemas.answer import Answer
 from node.schemas.service import RunId
 
-NAME_CHARS_MAX, REASON_CHARS_MAX = 100, 500
+NAME_CHARS_MAX = 100
+REASON_CHARS_MAX = 500
 NOTES_MAX = 16
 Kind = Literal["map", "submit", "graph", "executor", "exec"]
 State = Literal["running", "stopped", "done", "failed", "cancelled"]

@@ -44,7 +44,8 @@ tasks."""
 KEPT_MS = 30 * 24 * 3_600_000
 TAKEN_BACK_UNTIL = ("queued", "bid_commit", "bid_reveal", "lease")
 """Stages in which the committee lets a buyer cancel its task."""
-_LOOK_SECONDS, _DECIDE_SECONDS = 1.0, 20.0
+_LOOK_SECONDS = 1.0
+_DECIDE_SECONDS = 20.0
 _PAGE_TASKS = 1_000
 
 
@@ -52,7 +53,8 @@ class Jobs:
     """This node's jobs in all committees. Awaitable methods raise Problem."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._store = node, JobStore(node.home.path / FILE)
+        self._node = node
+        self._store = JobStore(node.home.path / FILE)
         self.settling = Settling(node, self._store)
         self.cancellers: dict[bytes, Callable[[], Awaitable[None]]] = {}
         """By job id: the function that cancels a job which the node itself runs, such as a graph.
@@ -67,7 +69,8 @@ class Jobs:
         try:
             self._jobs = await self._store.read_all()
         except Problem as problem:
-            self._damage, problem.status = problem, 409
+            self._damage = problem
+            problem.status = 409
         for job in self._jobs.values():
             self._runs[job.record.order.run] = job
             for entry in job.open.values():
@@ -79,7 +82,9 @@ class Jobs:
         await self._store.flush()
 
     def list_alarms(self) -> list[str]:
-        return [f"{self._damage.detail}; {self._damage.remedy}"] if self._damage else []
+        if self._damage:
+            return [f"{self._damage.detail}; {self._damage.remedy}"]
+        return []
 
     async def run(self) -> None:
         try:
@@ -121,7 +126,8 @@ class Jobs:
         for key, known in list(record.meanings.items()):
             present = await self._node.services[CapabilityLookup].find(known.named)
             record.meanings[key] = Meaning(known.named, present or known.id)
-        after, has_more = 0, bool(record.tasks and not record.meanings)
+        after = 0
+        has_more = bool(record.tasks and not record.meanings)
         while has_more:
             page, has_more = await self._store.read_tasks(record.id, after, _PAGE_TASKS)
             for entry in reversed(page):
@@ -152,7 +158,8 @@ class Jobs:
         """Create the job if it is new, and make `order` its current attempt. Raises Problem."""
         if self._damage:
             raise self._damage
-        now_ms, report = read_clock_ms(), JobReport(order.run)
+        now_ms = read_clock_ms()
+        report = JobReport(order.run)
         if self._runs.get(order.run) not in (None, job := self._jobs.get(id_)):
             raise Problem("key-reused", "another job has this `run`", where="run", status=422)
         if job is None:
@@ -164,8 +171,11 @@ class Jobs:
             del self._runs[record.order.run]
             if order.budget is None:
                 order = replace(order, budget=record.order.budget)
-            record.order, record.report, record.changed_ms = order, report, now_ms
-            record.is_cancelled, record.failed = False, 0
+            record.order = order
+            record.report = report
+            record.changed_ms = now_ms
+            record.is_cancelled = False
+            record.failed = 0
             record.notes = ()
         self._runs[order.run] = job
         self._store.put(id_, record)
@@ -190,7 +200,8 @@ class Jobs:
         job = self.get_run(told.run)
         if job.record.is_cancelled:  # cancelled inputs must not count as failed
             told = replace(told, failed=job.record.report.failed, reason=job.record.report.reason)
-        before, now_ms = job.record.report, read_clock_ms()
+        before = job.record.report
+        now_ms = read_clock_ms()
         if told.own_calls > before.own_calls:
             use = job.record.machines.setdefault(OWN, Use())
             use.calls += told.own_calls - before.own_calls
@@ -208,12 +219,15 @@ class Jobs:
         """Add direct calls at `seller` to a job's record: their number, their run time, and their
         `price` in millionths of a credit.
         """
-        record, now_ms, before = job.record, read_clock_ms(), round_up(job.direct_price)
+        record = job.record
+        now_ms = read_clock_ms()
+        before = round_up(job.direct_price)
         use = record.machines.get(seller) or record.machines.setdefault(seller, Use())
         use.calls, use.run_ms, use.price = use.calls + calls, use.run_ms + run_ms, use.price + price
         if run_ms:
             use.note_busy(now_ms - run_ms, now_ms)
-        record.paid, record.changed_ms = record.paid + round_up(job.direct_price) - before, now_ms
+        record.paid = record.paid + round_up(job.direct_price) - before
+        record.changed_ms = now_ms
         if record.id in self._jobs:
             self._store.put(record.id, record)
 
@@ -272,7 +286,8 @@ class Jobs:
         following = str(page[-1].number) if has_more else None
         if not is_resumed:
             return JobTasks(tuple(map(self._describe_task, page)), following)
-        tasks, outdated = list[JobTask](), list[JobTask]()
+        tasks = list[JobTask]()
+        outdated = list[JobTask]()
         for each in page:
             if await self._is_of_use(each):
                 (tasks if await self._is_current(job.record, each) else outdated).append(each.shown)
@@ -299,7 +314,8 @@ class Jobs:
         return row.capability if row else None
 
     def _describe_task(self, entry: Entry) -> JobTask:
-        shown, place = replace(entry.shown, marks=b""), self._node.places.get(entry.committee)
+        shown = replace(entry.shown, marks=b"")
+        place = self._node.places.get(entry.committee)
         task = place and place.chain.state.books.tasks.get(bytes.fromhex(shown.id))
         if task and task.executor:
             return replace(shown, seller=compute_peer_id(task.executor), awarded_ms=task.awarded_ms)
@@ -334,7 +350,8 @@ class Jobs:
             return
         grants = self._node.services[GrantBook]
         for each in [x for x in job.open.values() if x.request not in job.record.undecided]:
-            place, id_ = self._node.places.get(each.committee), each.shown.id
+            place = self._node.places.get(each.committee)
+            id_ = each.shown.id
             task = place and place.chain.state.books.tasks.get(bytes.fromhex(id_))
             if not (place and task and job.record.is_cancelled):
                 continue

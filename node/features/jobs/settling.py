@@ -39,7 +39,9 @@ class Settling:
     `tasks` those tasks by id."""
 
     def __init__(self, node: NodeContext, store: JobStore) -> None:
-        self._node, self._store, self._turn = node, store, trio.Lock()
+        self._node = node
+        self._store = store
+        self._turn = trio.Lock()
         self.busy: set[Job] = set()
         self.tasks: dict[str, tuple[Job, Entry]] = {}
         self._signed: dict[bytes, Ordered] = {}
@@ -63,8 +65,11 @@ class Settling:
         digest by which a resumed job recognises its input. If there are marks, or the job has a
         budget, the record is written to disk before the operation is sent.
         """
-        record, request, node = job.record, ordered.request, self._node
-        body, nonce = request.operation.body, request.operation.nonce
+        record = job.record
+        request = ordered.request
+        node = self._node
+        body = request.operation.body
+        nonce = request.operation.nonce
         assert isinstance(body, OpenTasks)
         record.undecided[request.digest] = once.Begun(
             place.id, place.chain.get_position(), request.data
@@ -190,7 +195,8 @@ class Settling:
                 ordered = await once.recall(place, begun)
             except Problem:  # this node lacks the log: the state will show the tasks
                 ordered = Ordered(request)
-        record, body = job.record, request.operation.body
+        record = job.record
+        body = request.operation.body
         del record.undecided[digest]
         self._signed.pop(digest, None)
         self._store.put(record.id, record)
@@ -207,7 +213,8 @@ class Settling:
     ) -> None:
         """Record a task's end. Without a `row`, the node's ledger lacks that end, and the task
         counts as failed at its highest possible cost."""
-        record, state = job.record, row.state if row else "failed"
+        record = job.record
+        state = row.state if row else "failed"
         record.paid, record.changed_ms = record.paid + paid, read_clock_ms()
         record.done += entry.shown.items * (state == "settled")
         if state == "failed" and not entry.is_copy:

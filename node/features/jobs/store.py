@@ -150,7 +150,9 @@ class Job:
         return record.order.kind == "graph" or (is_heard and record.order.kind != "submit")
 
     def describe(self, now_ms: int) -> JobShown:
-        record, report, order = self.record, self.record.report, self.record.order
+        record = self.record
+        report = self.record.report
+        order = self.record.order
         total = order.total if report.total is None else report.total
         done = max(report.done or 0, record.done if total is None else min(record.done, total))
         done = report.done if report.closed and report.done is not None else done
@@ -162,14 +164,27 @@ class Job:
         elif self.open or (self.runs and state != "done") or not report.closed:
             is_alive = self.open or self.runs or now_ms < record.changed_ms + SILENT_MS
             state = "running" if is_alive else "done" if total and done >= total else "stopped"
-        (began_ms, before), left_ms = record.began, None
+        (began_ms, before) = record.began
+        left_ms = None
         waits = self._explain_wait(now_ms) if state == "running" else ""
         if state == "running" and total is not None and done > before and not waits:
             left_ms = max(0, now_ms - began_ms) * max(0, total - done - failed) // (done - before)
         return JobShown(
-            *(record.id.hex(), order.name, order.kind, state, total, done, failed),
-            *(record.tasks, len(self.open), order.budget, record.paid, self.held),
-            *(record.created_ms, record.changed_ms, left_ms),
+            record.id.hex(),
+            order.name,
+            order.kind,
+            state,
+            total,
+            done,
+            failed,
+            record.tasks,
+            len(self.open),
+            order.budget,
+            record.paid,
+            self.held,
+            record.created_ms,
+            record.changed_ms,
+            left_ms,
             reason="" if state == "done" else report.reason or record.reason,
             waits=waits,
             machines=tuple(use.describe(name) for name, use in record.machines.items()),
@@ -191,7 +206,8 @@ class JobStore:
     written. Async methods raise Problem."""
 
     def __init__(self, path: Path) -> None:
-        self.path, self._turn = path, trio.Lock()
+        self.path = path
+        self._turn = trio.Lock()
         self._db: sqlite3.Connection | None = None
         self._jobs: dict[bytes, Record | None] = {}
         self._tasks: dict[tuple[bytes, int], Entry | None] = {}
@@ -200,7 +216,8 @@ class JobStore:
         self._jobs[id_] = record
 
     def put_task(self, record: Record, number: int, entry: Entry | None) -> None:
-        self._jobs[record.id], self._tasks[record.id, number] = record, entry
+        self._jobs[record.id] = record
+        self._tasks[record.id, number] = entry
 
     async def read_all(self) -> dict[bytes, Job]:
         def read(db: sqlite3.Connection) -> dict[bytes, Job]:
@@ -220,7 +237,8 @@ class JobStore:
         """A page of a job's tasks after the number `after`, and whether more follow."""
 
         def read(db: sqlite3.Connection) -> tuple[list[Entry], bool]:
-            found, size = list[Entry](), 0
+            found = list[Entry]()
+            size = 0
             query = "SELECT data FROM tasks WHERE job = ? AND number > ? ORDER BY number"
             for (data,) in db.execute(query, (job, after)):
                 if len(found) == limit or size > _PAGE_BYTES:
@@ -245,7 +263,10 @@ class JobStore:
     async def flush(self) -> None:
         with trio.CancelScope(shield=True):
             async with self._turn:
-                jobs, tasks, self._jobs, self._tasks = self._jobs, self._tasks, {}, {}
+                jobs = self._jobs
+                tasks = self._tasks
+                self._jobs = {}
+                self._tasks = {}
                 statements = _list_statements(jobs, tasks)
                 try:
                     if jobs:
@@ -270,7 +291,8 @@ class JobStore:
         except (OSError, sqlite3.Error) as error:
             reason, remedy = explain(error, self.path)
         except (msgspec.DecodeError, KeyError) as error:
-            reason, remedy = f"it is damaged: {error}", ""
+            reason = f"it is damaged: {error}"
+            remedy = ""
         remedy = remedy or "move the file away, and restart; interrupted jobs then pay again"
         detail = f"cannot use the record of jobs: {reason}"
         raise Problem("jobs-not-kept", detail, where=str(self.path), remedy=remedy, status=503)

@@ -33,7 +33,8 @@ class Answers:
     """Answers light nodes' questions about one committee, one question at a time."""
 
     def __init__(self, place: Place) -> None:
-        self._place, self._node = place, place.node
+        self._place = place
+        self._node = place.node
         self._market: tuple[int, float, list[bytes]] = (-1, float("-inf"), [])
         self._ends: tuple[tuple[int, int], list[bytes]] = ((0, 0), [])
 
@@ -50,7 +51,9 @@ class Answers:
                 return self._find_market()
             case "account":
                 is_known = books.stake.has(asked.subject)
-                return [schema.encode(cut_account(books, asked.subject))] if is_known else []
+                if is_known:
+                    return [schema.encode(cut_account(books, asked.subject))]
+                return []
             case "checked":
                 return list(map(schema.encode, await list_cases(place, peer, asked.subject)))
             case "history":
@@ -68,7 +71,8 @@ class Answers:
         When an epoch ends, all light nodes ask the same question at once, so the last answer is
         cached.
         """
-        place, wanted = self._place, (epoch, self._place.committee.epoch)
+        place = self._place
+        wanted = (epoch, self._place.committee.epoch)
         if self._ends[0] != wanted or epoch + len(self._ends[1]) < place.committee.epoch:
             bounds = {"bytes_max": PART_BYTES_MAX, "count_max": EPOCHS_OFFERED_MAX}
             await self._node.ledger.flush()
@@ -77,7 +81,8 @@ class Answers:
         return self._ends[1]
 
     def _find_market(self) -> list[bytes]:
-        books, now_s = self._place.chain.state.books, trio.current_time()
+        books = self._place.chain.state.books
+        now_s = trio.current_time()
         position, cut_s, _ = self._market
         if position != books.position and now_s >= cut_s + MARKET_SECONDS:
             self._market = (books.position, now_s, list(map(schema.encode, cut_market(books))))

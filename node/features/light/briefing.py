@@ -107,7 +107,9 @@ class Briefing:
     async def _send_briefs(self) -> None:
         while True:
             await self._has_unsent.wait()
-            sends, self._unsent, self._has_unsent = self._unsent, [], trio.Event()
+            sends = self._unsent
+            self._unsent = []
+            self._has_unsent = trio.Event()
             with self._node.transport.at_once():
                 for send in sends:
                     self._node.driver.send(send)

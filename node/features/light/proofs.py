@@ -28,7 +28,8 @@ class LightProofs(ProofService):
 
     def __init__(self, node: NodeContext, following: Following) -> None:
         super().__init__(node.home.ledger_path, node.genesis)
-        self._ledger, self._following = node.ledger, following
+        self._ledger = node.ledger
+        self._following = following
 
     async def of_task(self, committee: bytes, prefix: str) -> bytes:
         rows = await self._ledger.find_tasks(committee, prefix)

@@ -48,7 +48,9 @@ class MachineBook:
         self._node.own_machines = list_others(self.roster, self._me)
 
     def list_alarms(self) -> list[str]:
-        return [f"{self._damage.detail}; {self._damage.remedy}"] if self._damage else []
+        if self._damage:
+            return [f"{self._damage.detail}; {self._damage.remedy}"]
+        return []
 
     def list_warnings(self) -> list[str]:
         if self.roster and self._me in self.roster.former.keys() - self.roster.removed:
@@ -66,7 +68,9 @@ class MachineBook:
 
     def get_current(self) -> Roster | None:
         """The roster, if this machine is on it."""
-        return self.roster if self.roster and self._me in self.roster.machines else None
+        if self.roster and self._me in self.roster.machines:
+            return self.roster
+        return None
 
     def describe(self) -> OwnMachines:
         removed = tuple(sorted(map(compute_peer_id, self.roster.removed if self.roster else ())))

@@ -45,7 +45,8 @@ class AnomalyDesk:
     def __init__(self, place: Place) -> None:
         self._place = place
         self._lock = trio.Lock()
-        self._watch, self._screening = Watch(), Screening()
+        self._watch = Watch()
+        self._screening = Screening()
         self._told: set[tuple[str, bytes, bytes | None]] = set()
         self.first = self.last = -1
         self.skipped = 0
@@ -71,7 +72,8 @@ class AnomalyDesk:
             last = self._place.chain.get_position()
             start = max(0, last - POSITIONS_MAX + 1)
             if self.first < 0:
-                self.first, self.last = start, start - 1
+                self.first = start
+                self.last = start - 1
             elif start > self.last + 1:
                 self.skipped += start - self.last - 1
                 self.last = start - 1
@@ -83,7 +85,8 @@ class AnomalyDesk:
             self._tell()
 
     async def _take_in(self, last: int) -> None:
-        committee, facts = self._place.committee, 0
+        committee = self._place.committee
+        facts = 0
         members = (committee.epoch, committee.members)
         while self.last < last and facts < FACTS_MAX:
             batches = await self._place.node.ledger.read_batches(

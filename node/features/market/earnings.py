@@ -6,7 +6,8 @@ from node.features.market.schemas import Earnings, OfferEarnings
 
 
 def describe_earnings(offers: Offers, learning: Learning) -> Earnings:
-    idle, found = {id_: Earned(offers.get_name(id_) or "") for id_ in offers.costs}, []
+    idle = {id_: Earned(offers.get_name(id_) or "") for id_ in offers.costs}
+    found = []
     for id_, x in (idle | learning.earned).items():
         price = "it is offered no longer"
         if learner := offers.learners.get(id_):

@@ -92,7 +92,8 @@ class MarketHandlers(Handlers):
                     "capability",
                     "a kind of task whose sale was once halted: the proof is of its last halt",
                 )
-            committee_id, id_ = self._node.at(committee).get_id(), found.halts[0].capability
+            committee_id = self._node.at(committee).get_id()
+            id_ = found.halts[0].capability
             return answer(await self._node.proofs.prove(committee_id, "halt", id_))
         return answer(found)
 
@@ -148,7 +149,8 @@ class MarketHandlers(Handlers):
         """
         found = await self._get_variables(committee).show(name)
         if proof:
-            committee_id, id_ = self._node.at(committee).get_id(), found.summary.id
+            committee_id = self._node.at(committee).get_id()
+            id_ = found.summary.id
             return answer(await self._node.proofs.prove(committee_id, "variable", id_))
         return answer(found)
 

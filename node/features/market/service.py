@@ -38,11 +38,14 @@ class MarketService:
     """
 
     def __init__(self, place: Place, desk: AnomalyDesk) -> None:
-        self._place, self._node, self._desk = place, place.node, desk
+        self._place = place
+        self._node = place.node
+        self._desk = desk
 
     async def prices(self) -> schemas.MarketPrices:
         await trio.lowlevel.checkpoint()
-        state, names = self._place.chain.state, list_names(self._place.chain.state)
+        state = self._place.chain.state
+        names = list_names(self._place.chain.state)
         markets = {market.capability: market for market in state.markets()}
         agents = dict.fromkeys(names, 0)
         for _, offered in state.offers():
@@ -58,7 +61,8 @@ class MarketService:
         return schemas.MarketPrices(agreed_time_ms=state.time_ms, prices=tuple(found))
 
     async def _add_asks(self, id_: bytes, price: schemas.MarketPrice) -> schemas.MarketPrice:
-        node, place = self._node, self._place
+        node = self._node
+        place = self._place
         recent = await node.ledger.read_prices(place.id, id_, RECENT_MAX)
         state = place.chain.state
         try:
@@ -107,7 +111,8 @@ class MarketService:
         rows, following = await read_fact_page(
             self._place, limit, cursor, kind="market_halted", about=id_, newest_first=True
         )
-        names, now_ms = list_names(self._place.chain.state), self._place.chain.state.time_ms
+        names = list_names(self._place.chain.state)
+        now_ms = self._place.chain.state.time_ms
         halts = []
         for row in rows:
             fact = decode_fact(row.data)

@@ -32,7 +32,9 @@ class VariableService:
     """
 
     def __init__(self, place: Place, reporter: Reporter) -> None:
-        self._place, self._node, self._reporter = place, place.node, reporter
+        self._place = place
+        self._node = place.node
+        self._reporter = reporter
         self._me = place.node.key.public
 
     # --- reading --------------------------------------------------------------------------------
@@ -68,7 +70,8 @@ class VariableService:
         terms = opened.terms if under_way is None and opened else None
         id_ = opened.variable if under_way is None and opened else b""
         if under_way is not None:
-            terms, id_ = under_way.terms, under_way.id
+            terms = under_way.terms
+            id_ = under_way.id
         assert terms is not None
         rows, following = await read_fact_page(self._place, limit, cursor, about=id_)
         events = tuple(map(_describe_event, rows))
@@ -79,7 +82,8 @@ class VariableService:
     async def open(self, terms: VariableTerms) -> schemas.VariableDone:
         self._check_opening(terms)
         ordered = await order(self._place, OpenVariable(terms))
-        nonce, place = ordered.request.operation.nonce, self._place
+        nonce = ordered.request.operation.nonce
+        place = self._place
         id_ = model.compute_variable_id(self._node.network, place.id, self._me, nonce)
         return schemas.VariableDone(
             id=id_.hex(),
@@ -128,7 +132,8 @@ class VariableService:
             if not self._place.committee.is_member(self._me) or found.holder == self._me:
                 raise explain_reason("not_asked")
         await reporter.keep(found, objective_ppm)
-        position, said = self._place.chain.get_position(), "sealed"
+        position = self._place.chain.get_position()
+        said = "sealed"
         if mine is None:
             seal = reporter.compute_seal(found, objective_ppm)
             sealed = await order(self._place, CommitReport(found.id, found.round, seal))

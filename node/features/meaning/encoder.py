@@ -27,8 +27,10 @@ class Encoder:
         found = config.get("model_type"), config.get("hidden_act")
         if found != ("bert", "gelu"):
             raise ValueError(f"expected a model of the type bert with gelu, got {found}")
-        self._layers, self._heads = config["num_hidden_layers"], config["num_attention_heads"]
-        self._epsilon, self._pools_first = config["layer_norm_eps"], pools_first
+        self._layers = config["num_hidden_layers"]
+        self._heads = config["num_attention_heads"]
+        self._epsilon = config["layer_norm_eps"]
+        self._pools_first = pools_first
         self._weights = {
             name.removeprefix("bert."): numpy.asarray(values, numpy.float32)
             for name, values in load_file(folder / "model.safetensors").items()

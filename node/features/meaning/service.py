@@ -28,7 +28,8 @@ from node.service_set import Sample
 from node.work.worker_process import WorkerEnded, WorkerProcess
 
 CALL_S_MAX = 60.0
-_RETRY_S, _RETRY_S_MAX = 1.0, 300.0
+_RETRY_S = 1.0
+_RETRY_S_MAX = 300.0
 _RECOUNT_S = 5.0
 _MESSAGE_BYTES = 64 * 1024 * 1024
 _TARGET = "node.features.meaning.job:serve"
@@ -53,7 +54,8 @@ class _Embedder:
     """
 
     def __init__(self, process: WorkerProcess, card: model.Card) -> None:
-        self._process, self.card = process, card
+        self._process = process
+        self.card = card
         self._turn = trio.Lock()
         self.failure: str | None = None
         self.held = 0
@@ -98,7 +100,8 @@ class Meaning:
     """Runs the owner's embedding model, if one is installed."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._home, self._store = node.home.path, node.services[Memory].store
+        self._home = node.home.path
+        self._store = node.services[Memory].store
         self._card: model.Card | None = None
         self._embedder: _Embedder | None = None
         """The worker, once it holds all stored vectors; otherwise None."""
@@ -187,7 +190,8 @@ class Meaning:
             while page := await self._store.run(vectors.read_page, after):
                 await embedder.hold(page)
                 after = page[-1][0]
-            self._embedder, self._failure = embedder, None
+            self._embedder = embedder
+            self._failure = None
             await self._keep_up(embedder)
         finally:
             self._embedder = None
@@ -195,11 +199,13 @@ class Meaning:
 
     async def _keep_up(self, embedder: _Embedder) -> None:
         """Embed new notes, and drop the vectors of those that are gone."""
-        counted, recount_at = None, 0.0
+        counted = None
+        recount_at = 0.0
         while True:
             news = self._store.news
             if news is not counted and trio.current_time() >= recount_at:
-                counted, recount_at = news, trio.current_time() + _RECOUNT_S
+                counted = news
+                recount_at = trio.current_time() + _RECOUNT_S
                 self._embedded, self._waiting = await self._store.run(vectors.count)
                 if embedder.held != self._embedded:
                     live = await self._store.run(vectors.list_ids)

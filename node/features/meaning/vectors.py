@@ -91,7 +91,8 @@ def list_among(tables: Tables, space: HeldSpace, wanted: Filter) -> list[int] | 
     return tables.column(
         f"SELECT v.id FROM {NOTES} CROSS JOIN search_vectors v ON v.row = n.row"
         f" WHERE n.space = ? AND {condition}",
-        *(space.number, *values),
+        space.number,
+        *values,
     )
 
 

@@ -41,7 +41,8 @@ class Episodes:
     """
 
     def __init__(self, place: Place) -> None:
-        self._place, self._memory = place, place.services[Memory]
+        self._place = place
+        self._memory = place.services[Memory]
         self._waits = Waits(place.chain, place.node.logs.directory)
         self._setting = f"episodes_until_{place.id.hex()}"
         self._ended: list[bytes] | None = None
@@ -70,7 +71,8 @@ class Episodes:
                     trim_at = trio.current_time() + _TRIM_SECONDS
                     await self._memory.store.run(_trim, private, read_clock_ms())
                 if self._ended != [] and not await self._memory.store.run(Tables.is_full):
-                    ended, self._ended = self._ended, []
+                    ended = self._ended
+                    self._ended = []
                     try:
                         await self._note(private, ended)
                     except Exception:  # whatever failed, read the rest from the ledger later
@@ -78,7 +80,8 @@ class Episodes:
                         raise
 
     async def _note(self, private: HeldSpace, ended: list[bytes] | None) -> None:
-        place, run = self._place, self._memory.store.run
+        place = self._place
+        run = self._memory.store.run
         await place.flush()
         noted_ms = await run(Tables.get_setting, self._setting)
         since_ms = max(noted_ms or 0, read_clock_ms() - KEEP_MS)
@@ -110,7 +113,8 @@ def _read_ended(
 
 def _tell(row: TaskRow, capability: str) -> Note:
     assert row.ended_ms is not None
-    executor, took_ms = row.winner and compute_peer_id(row.winner), row.ended_ms - row.opened_ms
+    executor = row.winner and compute_peer_id(row.winner)
+    took_ms = row.ended_ms - row.opened_ms
     parts = [f"Task {row.task.hex()[:12]} of {capability} {row.state} after {took_ms} ms"]
     parts += [f"run by {executor} for {row.price} credits"] if executor else []
     parts += [f"graded {grade}"] if (grade := find_grade(row)) else []
@@ -137,7 +141,8 @@ def _trim(tables: Tables, private: HeldSpace, now_ms: int) -> None:
     found = tables.all(
         "SELECT row, written_ms FROM notes n WHERE space = ? AND key GLOB ?"
         f" AND NOT EXISTS (SELECT 1 FROM {fold.USEFUL}) ORDER BY written_ms DESC",
-        *(private.number, _PREFIX + "[0-9a-f]" * 64),
+        private.number,
+        _PREFIX + "[0-9a-f]" * 64,
     )
     old = [row for i, (row, ms) in enumerate(found) if i >= EPISODES_MAX or ms < now_ms - KEEP_MS]
     if old:

@@ -94,7 +94,9 @@ class Exchange:
     """
 
     def __init__(self, tables: Tables, cite: Cite) -> None:
-        self._tables, self._cite, self._me = tables, cite, tables.key.public
+        self._tables = tables
+        self._cite = cite
+        self._me = tables.key.public
         self._talks: dict[int, _Talks] = {}
         self.received = 0
         """The number of bodies received since the start."""
@@ -181,7 +183,8 @@ class Exchange:
         if (proposed := self._tables.one(select, space.number, space.recorded)) is not None:
             self._take_roster(space, proposed)
             return []
-        told, out = self._get_talks(space).told, []
+        told = self._get_talks(space).told
+        out = []
         for peer in dict.fromkeys([space.keeper, *self._list_members(space)]):
             version, at = told.get(peer, (0, now))
             if peer in reachable and (version != -1 or now - at >= STALLED_SECONDS / 2):
@@ -280,7 +283,8 @@ class Exchange:
     ) -> m.SpaceMessage | None:
         """A pull's next request: for entries if `after` is None, otherwise for the missing bodies
         after that row. Returns None, and ends the pull, if there is nothing to ask for."""
-        talks, tables = self._get_talks(space), self._tables
+        talks = self._get_talks(space)
+        tables = self._tables
         pull = talks.pulls[peer]
         pull.asked_at = now
         if after is None:
@@ -289,7 +293,9 @@ class Exchange:
         missing = tables.all(
             f"SELECT row, id FROM notes INDEXED BY notes_missing WHERE space = ? AND {MISSING}"
             " AND row > ? ORDER BY row LIMIT ?",
-            *(space.number, max(after, talks.get_lacked(peer, now)[0]), m.BATCH_MAX),
+            space.number,
+            max(after, talks.get_lacked(peer, now)[0]),
+            m.BATCH_MAX,
         )
         is_full = tables.is_full()
         if missing and not is_full:
@@ -304,7 +310,8 @@ class Exchange:
         return None
 
     def _give_entries(self, space: HeldSpace, asked: m.SpaceWantEntries) -> m.SpaceEntries:
-        heads, at_limit = m.unpack_heads(asked.heads), set(asked.at_limit)
+        heads = m.unpack_heads(asked.heads)
+        at_limit = set(asked.at_limit)
         lacking = logs.list_lacking(self._tables, space, heads, at_limit)
         return m.SpaceEntries(space.id, *_cut_batch(lacking))
 
@@ -332,7 +339,8 @@ class Exchange:
 
     def _take_bodies(self, space: HeldSpace, bodies: dict[int, bytes]) -> bool:
         select = f"SELECT row, n.id, l.id, size FROM {fold.NOTES} WHERE row {IN_LIST} AND {MISSING}"
-        arrived, invalid = [], []
+        arrived = []
+        invalid = []
         for row, id_, log, size in self._tables.all(select, json.dumps(list(bodies))):
             data = bodies[row]
             if not data or compute_id(log, hashlib.sha256(data).digest()) != id_:
@@ -365,7 +373,9 @@ class Exchange:
         return not self._tables.one(
             f"SELECT 1 FROM notes INDEXED BY notes_missing WHERE space = ? AND {MISSING}"
             " AND log = ? AND position < ? LIMIT 1",
-            *(space.number, log.number, length),
+            space.number,
+            log.number,
+            length,
         )
 
 

@@ -122,7 +122,8 @@ def _list_former(tables: Tables, space: HeldSpace, at_ms: int) -> list[int]:
         " JOIN logs l ON l.number = n.log JOIN logs w ON w.number = m.log"
         f" WHERE s.misses AND {fold.VALID_MARK} AND {_READABLE})"
         " SELECT row FROM s WHERE NOT misses",
-        *(space.number, at_ms),
+        space.number,
+        at_ms,
     )
 
 
@@ -177,7 +178,8 @@ def lacks_successor(tables: Tables, space: HeldSpace, key: str) -> bool:
             " JOIN logs w ON w.number = m.log WHERE n.space = ?1 AND key = ?2"
             f" AND {fold.VALID_MARK} AND EXISTS"
             f" (SELECT 1 FROM notes WHERE space = ?1 AND id = m.successor AND {MISSING}) LIMIT 1",
-            *(space.number, key),
+            space.number,
+            key,
         )
     )
 
@@ -217,7 +219,8 @@ def search(
     """
     condition, values = render_filter(tables, space, wanted)
     if wanted.at_ms is None:
-        condition, values = f"{condition} AND coalesce(until_ms > ?, 1)", [*values, wanted.now_ms]
+        condition = f"{condition} AND coalesce(until_ms > ?, 1)"
+        values = [*values, wanted.now_ms]
 
     def keep(rows: list[int]) -> list[int]:
         select = f"SELECT row FROM {NOTES} WHERE row {IN_LIST} AND {condition}"
@@ -267,7 +270,8 @@ def list_related(
 
     first = _find_start(tables, space, start)
     reached = dict.fromkeys(first or resolve(start), 0)
-    edge, names = list(reached), set() if first else {start}
+    edge = list(reached)
+    names = set() if first else {start}
     of_kind = "coalesce(kind = ?, 1)"
     for step in range(1, steps + 1):
         chosen = json.dumps(edge)
@@ -281,7 +285,8 @@ def list_related(
         found += select(inward, json.dumps(sorted(names)), kind)
         new = [row for row in found if row not in reached]
         edge = select("SELECT value FROM json_each(?)", json.dumps(new))
-        edge, names = edge[: WALKED_MAX + len(first) - len(reached)], set()
+        edge = edge[: WALKED_MAX + len(first) - len(reached)]
+        names = set()
         reached |= dict.fromkeys(edge, step)
     rows = [row for row in reached if row not in first]
     notes = describe(tables, space, rows)
@@ -409,7 +414,8 @@ def _read_value(text: str | None) -> Any:
 
 
 def measure_depth(value: Any) -> int:
-    depth, level = 0, [value]
+    depth = 0
+    level = [value]
     while nested := [x for x in level if isinstance(x, dict | list)]:
         depth += 1
         level = [y for x in nested for y in (x.values() if isinstance(x, dict) else x)]

@@ -80,7 +80,8 @@ def load_body(data: bytes) -> Body:
 
 
 def keep_bodies(tables: Tables, space: HeldSpace, arrived: Collection[Arrived]) -> None:
-    db, notes = tables.db, {x.row: x.body for x in arrived if isinstance(x.body, Note)}
+    db = tables.db
+    notes = {x.row: x.body for x in arrived if isinstance(x.body, Note)}
     db.executemany(
         "INSERT INTO bodies VALUES (?, ?, ?)",
         [(x.row, x.data, x.citation and msgspec.json.encode(x.citation)) for x in arrived],
@@ -137,7 +138,10 @@ def _settle_some(tables: Tables, space: HeldSpace, rows: list[int], known: dict[
         f" FROM {NOTES} WHERE row {IN_LIST} AND NOT is_erased",
         json.dumps(rows),
     )
-    changed, forgotten, shown, hidden = [], [], list[int](), list[int]()
+    changed = []
+    forgotten = []
+    shown = list[int]()
+    hidden = list[int]()
     for row, was_counted, was_replaced, was_live, is_held, is_change, is_counted, mark in found:
         is_replaced = mark == 0
         is_live = bool(is_counted and is_held and not is_change and not is_replaced)
@@ -219,7 +223,9 @@ def erase(tables: Tables, space: HeldSpace, rows: list[int], *, is_urgent: bool 
     ):
         tables.all(
             "UPDATE logs SET notes = notes - ?, bytes = bytes - ?, is_changed = 1 WHERE number = ?",
-            *(count, size, log),
+            count,
+            size,
+            log,
         )
         if changes:
             space.touch(rows)
@@ -263,13 +269,16 @@ def apply_quotas(tables: Tables, space: HeldSpace) -> None:
         "SELECT author FROM logs l WHERE space = ? GROUP BY author HAVING max(is_changed)"
         " AND (sum(notes) > ? OR sum(bytes) > ?"
         " OR max(EXISTS (SELECT 1 FROM notes WHERE log = l.number AND is_over)))",
-        *(space.number, space.roster.notes_max, space.roster.bytes_max),
+        space.number,
+        space.roster.notes_max,
+        space.roster.bytes_max,
     ):
         taken = tables.column(
             "SELECT row FROM logs l CROSS JOIN notes n INDEXED BY notes_within ON n.log = l.number"
             " WHERE l.space = ? AND author = ? AND NOT is_over AND NOT is_erased"
             " AND position < min(writes, length)",
-            *(space.number, author),
+            space.number,
+            author,
         )
         if changed := set(taken) ^ set(_list_within(tables, space, author)):
             flip = f"UPDATE notes SET is_over = NOT is_over WHERE row {IN_LIST}"
@@ -281,15 +290,19 @@ def apply_quotas(tables: Tables, space: HeldSpace) -> None:
 def _list_within(tables: Tables, space: HeldSpace, author: bytes) -> Iterator[int]:
     """The rows of an account's bodies in log order, until its quota is used up."""
     assert space.roster is not None
-    notes, size = space.roster.notes_max, space.roster.bytes_max
+    notes = space.roster.notes_max
+    size = space.roster.bytes_max
     logs = "SELECT number, min(writes, length) FROM logs WHERE space = ? AND author = ?"
     for log, length in tables.all(f"{logs} ORDER BY nonce", space.number, author):
         for row, more in tables.all(
             "SELECT row, size FROM notes WHERE log = ? AND position < ? AND NOT is_erased"
             " ORDER BY position, row LIMIT ?",
-            *(log, length, notes),
+            log,
+            length,
+            notes,
         ):
-            notes, size = notes - 1, size - more
+            notes = notes - 1
+            size = size - more
             if size < 0:
                 return
             yield row
@@ -302,7 +315,9 @@ def settle_entries(tables: Tables, space: HeldSpace, log: int, start: int, end: 
     rows = tables.column(
         f"SELECT row FROM notes m WHERE {among} UNION SELECT row FROM marks m CROSS JOIN"
         f" notes n ON n.space = m.space AND n.id = m.target WHERE {among}",
-        *(log, start, end),
+        log,
+        start,
+        end,
     )
     settle(tables, space, rows)
 
@@ -372,6 +387,8 @@ def list_expired(
         found += tables.all(
             f"{select} written_ms <= ? AND expires_ms IS NULL"
             f" AND NOT EXISTS (SELECT 1 FROM {USEFUL}) LIMIT ?",
-            *(space.number, now_ms - space.roster.keep_ms, EXPIRED_MAX),
+            space.number,
+            now_ms - space.roster.keep_ms,
+            EXPIRED_MAX,
         )
     return found

@@ -108,7 +108,8 @@ class MemoryHandlers(Handlers):
     @handles(routes.ADD)
     async def _add(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
         """Write notes to a space. They are on this node's disk when the response comes."""
-        held, sent = self._memory.find(space), await request.body()
+        held = self._memory.find(space)
+        sent = await request.body()
         wanted = parse(sent, schemas.NoteDrafts)
         tasks = dict.fromkeys(each.task for each in wanted.notes if each.task)
         proofs = {task: await self._prove(task) for task in tasks}
@@ -140,14 +141,16 @@ class MemoryHandlers(Handlers):
     @handles(routes.FORGET)
     async def _forget(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
         """Have every member erase notes, with their earlier versions."""
-        held, wanted = self._memory.find(space), parse(await request.body(), schemas.NoteChoice)
+        held = self._memory.find(space)
+        wanted = parse(await request.body(), schemas.NoteChoice)
         waiting = (wanted.copies, wanted.wait_ms)
         return answer(await self._memory.change(held, *waiting, writer.forget, wanted))
 
     @handles(routes.MARK)
     async def _mark(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
         """Mark notes as useful, which exempts them from the space's default expiry."""
-        held, wanted = self._memory.find(space), parse(await request.body(), schemas.NoteChoice)
+        held = self._memory.find(space)
+        wanted = parse(await request.body(), schemas.NoteChoice)
         waiting = (wanted.copies, wanted.wait_ms)
         return answer(await self._memory.change(held, *waiting, writer.mark_useful, wanted))
 
@@ -222,7 +225,8 @@ class MemoryHandlers(Handlers):
     async def _find(
         self, question: str, wanted: finder.Filter, held: HeldSpace, limit: int
     ) -> Response:
-        scores, run = self._memory.list_scores(held), self._memory.store.run
+        scores = self._memory.list_scores(held)
+        run = self._memory.store.run
         near = await self._node.services[Meaning].find(held, question[:_MEANT_CHARS_MAX], wanted)
         return answer(await run(finder.search, held, question, limit, wanted, scores, near))
 
@@ -309,14 +313,16 @@ class MemoryHandlers(Handlers):
     @handles(routes.SET_ROLE)
     async def _set_role(self, request: Request, space: SpaceQuery) -> Response:
         """Change an account's role in a space. Only the keeper can."""
-        held, wanted = self._memory.find(space), parse(await request.body(), schemas.RoleOrder)
+        held = self._memory.find(space)
+        wanted = parse(await request.body(), schemas.RoleOrder)
         await self._keeper.set_role(held, _read_account("account", wanted.account), wanted.role)
         return await self._describe(held)
 
     @handles(routes.SET_REGARD)
     async def _set_regard(self, request: Request, space: SpaceQuery) -> Response:
         """Trust, distrust or mute an author of a space, on this node alone."""
-        held, wanted = self._memory.find(space), parse(await request.body(), schemas.RegardOrder)
+        held = self._memory.find(space)
+        wanted = parse(await request.body(), schemas.RegardOrder)
         await self._keeper.set_regard(held, _read_account("account", wanted.account), wanted.regard)
         return await self._describe(held)
 

@@ -196,8 +196,11 @@ class Index:
         authors = "author IN (SELECT id FROM search_authors WHERE space = ?)"
         rows = f"row IN (SELECT row FROM search_rows WHERE {authors})"
         for name, which in (
-            *(("search_vectors", rows), ("search_notes", rows), ("search_rows", authors)),
-            *(("search_authors", "space = ?"), ("search_tables", "space = ?")),
+            ("search_vectors", rows),
+            ("search_notes", rows),
+            ("search_rows", authors),
+            ("search_authors", "space = ?"),
+            ("search_tables", "space = ?"),
         ):
             self._db.execute(f"DELETE FROM {name} WHERE {which}", (space,))
 
@@ -227,15 +230,18 @@ class Index:
         `others` are the outsiders whose notes may be returned; they take turns in this order.
         `near` holds rows with the similarity of their embeddings to the question's.
         """
-        asked, said = terms.choose_words(text), set(terms.split_words(text))
+        asked = terms.choose_words(text)
+        said = set(terms.split_words(text))
         numbers = dict(
             self._db.execute(
                 "SELECT author, id FROM search_authors WHERE space = ? AND NOT is_insider", (space,)
             ).fetchall()
         )
         turns = [numbers[author] for author in others if author in numbers]
-        alike, used = self._group_near(space, near), list[str]()
-        insiders, outsiders = list[Candidate](), list[Candidate]()
+        alike = self._group_near(space, near)
+        used = list[str]()
+        insiders = list[Candidate]()
+        outsiders = list[Candidate]()
         tables = self._list_tables(space)
         coverage = Coverage(self._db, tables)
         for table, is_insider, notes in tables:
@@ -314,7 +320,8 @@ class Index:
         all words if that choice would match no note.
         """
         counted = sorted((self._count(table, terms.match_any([word])), word) for word in words)
-        rare, total = list[str](), 0
+        rare = list[str]()
+        total = 0
         for notes, word in counted:
             if total + notes > SCORED_MAX:
                 return rare if total else words
@@ -453,7 +460,8 @@ class Index:
             return {_Indexed(*each) for each in found}
 
         notes, most = sorted(notes), (4 * _REACH + 1) * len(notes)
-        first, last = notes[0][:2], notes[-1][:2]
+        first = notes[0][:2]
+        last = notes[-1][:2]
         between = read(">= (?, ?) AND (position, row) <= (?, ?)", first + last, most)
         if len(between) == most:
             halves = notes[: len(notes) // 2], notes[len(notes) // 2 :]
@@ -464,7 +472,8 @@ class Index:
     def _write(self, table: int, stale: list[_Columns], fresh: list[_Columns]) -> None:
         """Delete the stale entries and insert the fresh ones, in row order: FTS5 begins a new
         segment whenever the rows descend."""
-        name, columns = f"search_words_{table}", "rowid, own, previous, near, labels"
+        name = f"search_words_{table}"
+        columns = "rowid, own, previous, near, labels"
         self._db.executemany(
             f"INSERT INTO {name} ({name}, {columns}) VALUES ('delete', ?, ?, ?, ?, ?)",
             sorted(stale),
@@ -479,7 +488,8 @@ class Index:
 
 
 def _prepare(note: Row) -> _Indexed:
-    speaker, day = " ".join(terms.split_words(note.speaker or "")), _name_day(note.time_ms)
+    speaker = " ".join(terms.split_words(note.speaker or ""))
+    day = _name_day(note.time_ms)
     text, labels = (" ".join(terms.split(each)) for each in (note.text, "\n".join(note.labels)))
     return _Indexed(note.position, note.row, speaker, day, text, labels, note.digest)
 

@@ -44,7 +44,8 @@ class Keeper:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._me = node, node.key.public
+        self._node = node
+        self._me = node.key.public
         self._memory = node.services[Memory]
         self._store = self._memory.store
         self._turn = trio.Lock()
@@ -177,7 +178,8 @@ class Keeper:
         async with self._turn:
             with trio.move_on_after(_CELL_SECONDS):
                 await self._wait_current(space)
-            cell, former = self._find_cell(space.keeper, space.title), space.roster
+            cell = self._find_cell(space.keeper, space.title)
+            former = space.roster
             if cell is None or former is None or cell.value != space.digest:
                 raise Problem(
                     "roster-unknown",
@@ -226,7 +228,8 @@ def _apply(roster: Roster, wanted: schemas.SpaceOrder) -> Roster:
 
 
 def _describe(tables: Tables, space: HeldSpace, connected: set[bytes]) -> schemas.Space:
-    roster, own = space.roster, space.members.get(tables.key.public)
+    roster = space.roster
+    own = space.members.get(tables.key.public)
     members = tuple(
         schemas.SpaceMember(
             compute_peer_id(key),

@@ -29,7 +29,8 @@ def list_notes(
     condition, values = finder.render_filter(tables, space, wanted)
     time_ms, _, row = cursor.rpartition("-")
     if not newest:
-        condition, order = f"{condition} AND row > ?", "row"
+        condition = f"{condition} AND row > ?"
+        order = "row"
         values.append(int(row or 0))
     else:
         order = "written_ms DESC, row DESC"
@@ -40,7 +41,9 @@ def list_notes(
         f"SELECT row, written_ms FROM notes n {_choose_index(tables, space, wanted, newest)}"
         f" CROSS JOIN logs l ON l.number = n.log WHERE n.space = ? AND {condition}"
         f" ORDER BY {order} LIMIT ?",
-        *(space.number, *values, limit + 1),
+        space.number,
+        *values,
+        limit + 1,
     )
     following = None
     if len(found) > limit:
@@ -65,7 +68,9 @@ def _is_sparse(tables: Tables, space: HeldSpace, prefix: str) -> bool:
     return not tables.one(
         "SELECT 1 FROM notes INDEXED BY notes_live_by_key WHERE space = ?1 AND is_live"
         " AND key >= ?2 AND key < ?2 || x'ff' LIMIT 1 OFFSET ?3",
-        *(space.number, prefix, _SORTED_MAX),
+        space.number,
+        prefix,
+        _SORTED_MAX,
     )
 
 
@@ -84,7 +89,8 @@ def list_folders(
         # key.
         f" AND NOT instr(CAST(key AS BLOB), x'00') ORDER BY {FOLDER} LIMIT 1"
     )
-    within, folders = _make_sortable(wanted.key_prefix or ""), list[str]()
+    within = _make_sortable(wanted.key_prefix or "")
+    folders = list[str]()
     start = max(within, _step_over(cursor, depth))
     while len(folders) <= limit and (
         key := tables.one(select, space.number, start, within, *values)
@@ -104,4 +110,6 @@ def _step_over(folder: str, depth: int | None) -> str:
     levels deep, its subfolders are skipped too.
     """
     sortable = _make_sortable(folder)
-    return f"{sortable[:-1]}\x02" if folder.count("/") == depth else f"{sortable}\x01"
+    if folder.count("/") == depth:
+        return f"{sortable[:-1]}\x02"
+    return f"{sortable}\x01"

@@ -59,14 +59,17 @@ def list_heads(tables: Tables, space: HeldSpace) -> list[LogHead]:
         "SELECT id, min(length, writes), coalesce(digest, ?), fork IS NOT NULL AND length < writes"
         " FROM logs l LEFT JOIN entries e ON log = number AND position = min(length, writes) - 1"
         " WHERE space = ?",
-        *(FIRST, space.number),
+        FIRST,
+        space.number,
     )
     return [head for head in map(LogHead._make, found) if head.length or head.is_forked]
 
 
 def _get_digest(tables: Tables, log: Log, position: int) -> bytes:
     select = "SELECT digest FROM entries WHERE log = ? AND position = ?"
-    return FIRST if position < 0 else bytes(tables.one(select, log.number, position))
+    if position < 0:
+        return FIRST
+    return bytes(tables.one(select, log.number, position))
 
 
 def list_at_limit(tables: Tables, space: HeldSpace) -> list[bytes]:
@@ -113,7 +116,8 @@ def take_entry(tables: Tables, space: HeldSpace, signed: Signed) -> bool:
 
     Returns whether anything changed. The caller applies the quotas.
     """
-    member, position = space.members.get(signed.author), signed.entry.position
+    member = space.members.get(signed.author)
+    position = signed.entry.position
     if member is None or position >= member.count_valid(signed.log)[0]:
         return False
     logs, ids = _count_logs(tables, space, signed.author)
@@ -145,7 +149,11 @@ def _open_log(tables: Tables, space: HeldSpace, author: bytes, nonce: bytes) -> 
     id_ = entries.compute_log_id(space.id, author, nonce)
     tables.all(
         "INSERT OR IGNORE INTO logs (space, id, author, nonce, writes, edits) VALUES (?,?,?,?,?,?)",
-        *(space.number, id_, author, nonce, *space.members[author].count_valid(id_)),
+        space.number,
+        id_,
+        author,
+        nonce,
+        *space.members[author].count_valid(id_),
     )
     log = find_log(tables, space, id_)
     assert log is not None
@@ -156,7 +164,9 @@ def _end_at_fork(tables: Tables, space: HeldSpace, log: Log, rival: Signed) -> N
     tables.all(
         "UPDATE logs SET length = ?2, rival = ?3, is_changed = 1,"
         " fork = (SELECT data FROM entries WHERE log = ?1 AND position = ?2) WHERE number = ?1",
-        *(log.number, rival.entry.position, rival.data),
+        log.number,
+        rival.entry.position,
+        rival.data,
     )
     tables.all(
         "DELETE FROM entries WHERE log = ? AND position >= ?", log.number, rival.entry.position
@@ -165,7 +175,8 @@ def _end_at_fork(tables: Tables, space: HeldSpace, log: Log, rival: Signed) -> N
 
 
 def _append(tables: Tables, space: HeldSpace, log: Log, signed: Signed) -> None:
-    position, at = signed.entry.position, (log.number, signed.entry.position)
+    position = signed.entry.position
+    at = (log.number, signed.entry.position)
     added: dict[bytes, Add] = {}
     marks: list[tuple[bytes, str]] = []
     for item in signed.entry.items:
@@ -192,7 +203,11 @@ def _append(tables: Tables, space: HeldSpace, log: Log, signed: Signed) -> None:
     tables.all(
         "UPDATE logs SET length = ?, ids = ids + ?, notes = notes + ?, bytes = bytes + ?,"
         " is_changed = 1 WHERE number = ?",
-        *(position + 1, ids, len(new), sum(added[id_].size for id_ in new), log.number),
+        position + 1,
+        ids,
+        len(new),
+        sum(added[id_].size for id_ in new),
+        log.number,
     )
     select = "SELECT row FROM notes WHERE space = ? AND id = ?"
     marked = [row for target in dict(marks) for row in tables.column(select, space.number, target)]
@@ -247,6 +262,7 @@ def _cut(items: Sequence[Item]) -> Iterator[list[Item]]:
         ids += entries.count_ids(item)
         if len(batch) == entries.ITEMS_MAX or ids >= _IDS_PER_ENTRY:
             yield batch
-            batch, ids = [], 0
+            batch = []
+            ids = 0
     if batch:
         yield batch

@@ -68,7 +68,8 @@ def rank(
     weight = _weigh_words(by_words, measure) if measure and by_words and by_meaning else 1.0
     scores = {each.row: weight * each.score / by_words[0].score for each in by_words}
     for each in by_meaning:
-        low, high = by_meaning[-1].score, by_meaning[0].score
+        low = by_meaning[-1].score
+        high = by_meaning[0].score
         nearness = (each.score - low) / (high - low) if high > low else 1.0
         scores[each.row] = scores.get(each.row, 0.0) + _MEANING_WEIGHT * nearness
     for each in by_words[:_KEPT_MATCHES]:
@@ -119,7 +120,8 @@ def share_places(
     for each in outsiders[: max(share, k - len(insiders))]:
         place = sum(fits[other.row] >= fits[each.row] for other in insiders)
         placed.append((place, 0, -fits[each.row], each))
-    found, score = [], inf
+    found = []
+    score = inf
     for place, _, _, note in sorted(placed, key=lambda each: each[:3])[:k]:
         score = min(score, insiders[place].score if place < len(insiders) else note.score)
         found.append(Found(note.row, score, fits.get(note.row, 0.0)))

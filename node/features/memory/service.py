@@ -64,7 +64,8 @@ class Memory:
     """The spaces of one node. Methods may raise Problem, and may be cancelled."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._me = node, node.key.public
+        self._node = node
+        self._me = node.key.public
         self.store = Store(node.home.path / FILE)
         self.sources = Sources(node)
         self._streams = node.transport.open_side(
@@ -123,7 +124,8 @@ class Memory:
 
     def list_spaces(self) -> list[HeldSpace]:
         """The spaces that the current request's API token may see."""
-        asker, tables = ASKER.get(), self.store.tables
+        asker = ASKER.get()
+        tables = self.store.tables
         spaces = tables.spaces.values() if tables else ()
         return [x for x in spaces if asker is None or _identify(x) in asker.grant.spaces]
 
@@ -181,7 +183,9 @@ class Memory:
         """Wait until `copies` other members hold this node's write with the id `written`. Returns
         how many do."""
         log = await self.store.run(_find_log_of, space, bytes.fromhex(written)) if copies else None
-        return 0 if log is None else await self._wait_held(space, log, copies, wait_ms)
+        if log is None:
+            return 0
+        return await self._wait_held(space, log, copies, wait_ms)
 
     async def _wait_held(self, space: HeldSpace, log: logs.Log, copies: int, wait_ms: int) -> int:
         held = 0
@@ -278,7 +282,8 @@ class Memory:
         """Call a method of `Exchange`, the replication logic, in the database's thread. Its last
         argument is the set of these spaces' reachable peers.
         """
-        exchange, peers = self._exchange, {asker} if asker else set()
+        exchange = self._exchange
+        peers = {asker} if asker else set()
         assert exchange is not None
         for space in spaces:
             self._read_cell(space)
@@ -328,7 +333,8 @@ class Memory:
                 with suppress(Problem):  # an alarm reports it
                     is_due = by_default and await self._talk([space], Exchange.is_in_touch, space)
                     await self.store.run(writer.expire, space, read_clock_ms(), is_due)
-            began, was_due = trio.current_time(), True
+            began = trio.current_time()
+            was_due = True
             with suppress(Problem):  # an alarm reports it; the retry waits for the usual pause
                 self._used_bytes = await self.store.run(Tables.count_bytes)
                 began = trio.current_time()

@@ -66,9 +66,11 @@ class Sources:
         ended = next((x for x in facts if isinstance(x, TaskEnded) and x.task.hex() == id_), None)
         if result.about != "result" or opened is None or ended is None or ended.output is None:
             return None
-        given, output = opened.input.hex(), ended.output.hex()
+        given = opened.input.hex()
+        output = ended.output.hex()
         if result.item:
-            given, output = result.item.input, result.item.output
+            given = result.item.input
+            output = result.item.output
         is_result = hashlib.sha256(note.text.encode()).hexdigest() == output and note.value is None
         task = NoteTask(result.id, opened.capability.hex(), given, output, opened.verification)
         return Citation(task, _is_checked(opened) and is_result and ended.outcome == "settled")

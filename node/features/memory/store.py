@@ -52,7 +52,8 @@ class Store:
     ) -> T:
         """Run `work` in the store's thread, and return its result. Once begun, it is not cancelled.
         Raises Problem if the database fails."""
-        tables, has_written = self.get_tables(), False
+        tables = self.get_tables()
+        has_written = False
 
         def call() -> T:
             nonlocal has_written
@@ -73,7 +74,8 @@ class Store:
         return found
 
     def _explain(self, error: Exception) -> Problem:
-        reason, remedy = str(error), ""
+        reason = str(error)
+        remedy = ""
         if isinstance(error, OSError | sqlite3.Error):
             reason, remedy = explain(error, self._path)
         return Problem(

@@ -176,7 +176,8 @@ class Tables:
     """The open database, with its spaces. Opening it raises OSError, sqlite3.Error or Problem."""
 
     def __init__(self, path: Path, key: PrivateKey, bytes_max: int) -> None:
-        self.key, self.bytes_max = key, bytes_max
+        self.key = key
+        self.bytes_max = bytes_max
         self.db = open_private(path, _TABLES, VERSION, "newer-memory")
         try:
             self.db.execute("PRAGMA secure_delete = ON")
@@ -211,7 +212,9 @@ class Tables:
         for *columns, roster in self.all("SELECT * FROM spaces"):
             space = self.spaces.get(columns[1]) or HeldSpace(*columns)
             if roster is None:
-                space.roster, space.members, space.digest = None, {}, b""
+                space.roster = None
+                space.members = {}
+                space.digest = b""
             else:
                 space.take_roster(roster)
             regards = "SELECT account, regard FROM regards WHERE space = ?"

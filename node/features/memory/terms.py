@@ -9,7 +9,8 @@ VERSION = 2
 """
 WORDS_MAX = 4_096
 """The most distinct words of a question that are used: half from its start, half from its end."""
-_NAME_CHARS_MAX, _HASH_CHARS = 200, 7
+_NAME_CHARS_MAX = 200
+_HASH_CHARS = 7
 _NAME = re.compile(
     r"(?<![A-Za-z0-9])[A-Za-z0-9]++(?:(?:[._/@-]|::?)[A-Za-z0-9]++)*+(?:\+\+|#(?![A-Za-z0-9]))?"
 )

@@ -90,7 +90,8 @@ def _prepare(
     items: list[Item] = []
     bodies: dict[bytes, tuple[bytes, Draft]] = {}
     keyed: dict[str, dict[bytes, bytes]] = {}
-    ids, repeats = list[bytes](), _Repeats(tables, space, log, now_ms)
+    ids = list[bytes]()
+    repeats = _Repeats(tables, space, log, now_ms)
     for body, named, citation in drafts:
         origins: dict[bytes, bytes] = {}
         if isinstance(body, Note):
@@ -132,7 +133,9 @@ class _Repeats:
     """Detects duplicates: finds the live note in this node's log that a new note would repeat."""
 
     def __init__(self, tables: Tables, space: HeldSpace, log: logs.Log, now_ms: int) -> None:
-        self._tables, self._space, self._log = tables, space, log
+        self._tables = tables
+        self._space = space
+        self._log = log
         keep_ms = space.roster.keep_ms if space.roster else 0
         self._since_ms = now_ms - keep_ms // 2 if keep_ms else 0
         """Notes written before this time do not count as duplicates: they have used up half of the
@@ -151,7 +154,8 @@ class _Repeats:
     def find(self, body: Note) -> bytes | None:
         if body.thread is not None and body.speaker is not None:
             return None
-        tables, content = self._tables, fold.compute_content(body)
+        tables = self._tables
+        content = fold.compute_content(body)
         found = self._new.get(content)
         if found is None and (rows := tables.index.list_equal(content)):
             if body.key is not None and len(finder.list_live(tables, self._space, body.key, 2)) > 1:
@@ -159,7 +163,9 @@ class _Repeats:
             found = tables.one(
                 f"SELECT id FROM notes WHERE row {IN_LIST} AND +log = ? AND is_live"
                 " AND written_ms >= ?",
-                *(json.dumps(rows), self._log.number, self._since_ms),
+                json.dumps(rows),
+                self._log.number,
+                self._since_ms,
             )
         return None if found in self._replaced else found
 
@@ -221,7 +227,10 @@ def _list_history(tables: Tables, space: HeldSpace) -> list[int]:
         " AND (NOT EXISTS (SELECT 1 FROM tags t WHERE t.row = n.row AND tag = ?)"
         " OR EXISTS (SELECT 1 FROM notes o INDEXED BY notes_live_by_key CROSS JOIN tags t"
         " ON t.row = o.row WHERE o.space = n.space AND o.key = n.key AND o.is_live AND tag = ?))",
-        *(space.number, tables.key.public, IMPORTED_TAG, IMPORTED_TAG),
+        space.number,
+        tables.key.public,
+        IMPORTED_TAG,
+        IMPORTED_TAG,
     )
 
 
@@ -242,7 +251,8 @@ def mark_useful(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: in
     found = tables.all(
         f"SELECT row, id, EXISTS (SELECT 1 FROM {fold.USEFUL} AND w.author = ?) FROM notes n"
         f" WHERE row {IN_LIST}",
-        *(tables.key.public, json.dumps(rows)),
+        tables.key.public,
+        json.dumps(rows),
     )
     unmarked = [row for row, _, is_marked in found if not is_marked]
     return _mark(tables, space, unmarked, Useful, now_ms)._replace(ids=[x[1] for x in found])
@@ -251,7 +261,8 @@ def mark_useful(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: in
 def expire(tables: Tables, space: HeldSpace, now_ms: int, by_default: bool) -> None:
     """Erase the expired notes. For its own notes this node also logs a `Forget`, so that new
     members do not look for their bodies."""
-    found, me = fold.list_expired(tables, space, now_ms, by_default=by_default), tables.key.public
+    found = fold.list_expired(tables, space, now_ms, by_default=by_default)
+    me = tables.key.public
     if not found:
         return
     own: list[Item] = [Forget(id_) for _, id_, author in found if author == me]
@@ -273,7 +284,8 @@ def propose_roster(tables: Tables, space: HeldSpace, data: bytes) -> None:
         tables.all(
             "DELETE FROM proposals WHERE rowid IN (SELECT rowid FROM proposals WHERE space = ?"
             " ORDER BY rowid DESC LIMIT -1 OFFSET ?)",
-            *(space.number, PROPOSALS_MAX),
+            space.number,
+            PROPOSALS_MAX,
         )
 
 
@@ -308,7 +320,8 @@ def _keep_own(tables: Tables, space: HeldSpace, rows: Iterable[int]) -> list[int
     """Filter `rows` to the notes that this account may replace or forget: all for an editor, and
     otherwise only its own.
     """
-    me, chosen = tables.key.public, list(rows)
+    me = tables.key.public
+    chosen = list(rows)
     if not chosen or space.get_role(me) == "editor":
         return chosen
     select = f"SELECT row FROM {fold.NOTES} WHERE row {IN_LIST} AND author = ?"
@@ -335,7 +348,9 @@ def _check_key(tables: Tables, space: HeldSpace, key: str, verb: str, now_ms: in
     condition, values = finder.render_filter(tables, space, finder.Filter(now_ms=now_ms))
     other = tables.one(
         f"SELECT author FROM {fold.NOTES} WHERE row {IN_LIST} AND author != ? AND {condition}",
-        *(json.dumps(finder.list_live(tables, space, key)), me, *values),
+        json.dumps(finder.list_live(tables, space, key)),
+        me,
+        *values,
     )
     if other is not None:
         instead = "use another key" if verb == "replace" else "forget your own notes by their ids"

@@ -95,7 +95,9 @@ class Events:
     def end(self, receipt: Receipt) -> bytes:
         if self._wants_usage:
             return self._release() + frame(_add_usage(self._last, receipt, choices=[])) + DONE
-        return frame(_add_usage(self._held, receipt)) + DONE if self._held else DONE
+        if self._held:
+            return frame(_add_usage(self._held, receipt)) + DONE
+        return DONE
 
     def fail(self, status: int, error: Json) -> bytes:
         return self._release() + frame(msgspec.json.encode({"error": error}))

@@ -49,7 +49,8 @@ def _group(texts: list[msgspec.Raw]) -> Iterator[tuple[int, list[msgspec.Raw]]]:
         is_full = size + len(text) > BATCH_BYTES_MAX or index - first >= BATCH_TEXTS_MAX
         if is_full and index > first:
             yield first, texts[first:index]
-            first, size = index, 0
+            first = index
+            size = 0
         size += len(text) + 1
     yield first, texts[first:]
 
@@ -65,7 +66,8 @@ def join_vectors(parts: Sequence[tuple[int, Receipt]]) -> Receipt:
     except (ValueError, RecursionError) as error:
         detail = f"the seller's answer has no embeddings: {error}"
         raise Problem("seller-failed", detail, status=502) from None
-    bills, last = [receipt.paid for _, receipt in parts], parts[-1][1]
+    bills = [receipt.paid for _, receipt in parts]
+    last = parts[-1][1]
     paid = Paid(sum(each.price for each in bills), sum(each.inputs for each in bills), 0)
     fields = read_fields(last.pieces[0])
     return Receipt(last.seller, paid, [msgspec.json.encode(fields | {"data": vectors})])

@@ -73,7 +73,9 @@ async def _rank_by_vectors(asked: _Ranking, model: str, post: Post, refusal: Cal
 
 def _cosine(one: list[float], other: list[float]) -> float:
     lengths = math.hypot(*one) * math.hypot(*other)
-    return sum(x * y for x, y in zip(one, other, strict=True)) / lengths if lengths else 0.0
+    if lengths:
+        return sum(x * y for x, y in zip(one, other, strict=True)) / lengths
+    return 0.0
 
 
 def _list_results(asked: _Ranking, scores: list[_Scored], more: Json) -> bytes:

@@ -24,7 +24,8 @@ from protocols.calls.metering import CONTEXT_MAX
 from protocols.calls.model_list import MODELS_MAX, NAME_CHARS_MAX
 
 KEY_VARIABLE = "ECONODE_MODEL_KEY"
-JOBS_USUAL, JOBS_OF_BATCHING = 4, 64
+JOBS_USUAL = 4
+JOBS_OF_BATCHING = 64
 _JOBS_BY_ENGINE = {"vllm": JOBS_OF_BATCHING, "sglang": JOBS_OF_BATCHING, "ollama": 1}
 """By default Ollama runs one request of a model at a time, and its own queue knows no owner."""
 LIST_SECONDS = 5.0
@@ -50,7 +51,8 @@ class Stock(NamedTuple):
 
 def make_offer(table: ModelServer, key: str, stock: Stock) -> ModelOfferRequest:
     """Build the offer of a server's models, with the prices and limits of its settings `table`."""
-    prices, jobs = (table.price_in, table.price_out), table.jobs or stock.jobs
+    prices = (table.price_in, table.price_out)
+    jobs = table.jobs or stock.jobs
     return ModelOfferRequest(
         table.url, stock.models, key, *prices, jobs, table.buyers, table.price_cached
     )
@@ -62,7 +64,10 @@ class Discovery:
     """
 
     def __init__(self, url: str, key: str, chosen: Sequence[str], name: str | None) -> None:
-        self.url, self.key, self._chosen, self._name = complete_url(url), key, chosen, name
+        self.url = complete_url(url)
+        self.key = key
+        self._chosen = chosen
+        self._name = name
         self._root = self.url.removesuffix("/v1")
         self._offered: set[str] = set()
         self._contexts: dict[str, int] = {}
@@ -138,13 +143,16 @@ class Discovery:
             return describe_at_ollama(model, tag, self._capabilities.get(digest))
         if (owner := entry.get("owned_by")) == "llamacpp":
             return describe_at_llamacpp(model, properties)
-        return replace(model, engine=owner) if owner in ("vllm", "sglang") else model
+        if owner in ("vllm", "sglang"):
+            return replace(model, engine=owner)
+        return model
 
     def _choose(self, listed: dict[str, Any], is_strict: bool) -> list[str]:
         """The ids of the listed models to sell. Models that are already on offer come first, so
         that a new model cannot push one of them beyond the limit on their number.
         """
-        known, chosen = {*listed, *map(_name_model, listed)}, set(self._chosen)
+        known = {*listed, *map(_name_model, listed)}
+        chosen = set(self._chosen)
         if is_strict and (missing := sorted(chosen - known)):
             names = ", ".join(map(_name_model, listed))[:500]
             detail = f"the server has no model {missing[0]!r}; it has: {names}"
@@ -162,7 +170,8 @@ class Discovery:
         """Give each model the name under which buyers will see it. Returns the ids by name, and
         messages about the models that are left out.
         """
-        names, left_out = dict[str, str](), list[str]()
+        names = dict[str, str]()
+        left_out = list[str]()
         for id_ in ids:
             name = self._name or _name_model(id_)
             if not name or name in names:
@@ -174,7 +183,8 @@ class Discovery:
         return names, left_out
 
     def _find_contexts(self, listed: dict[str, Any], properties: Any) -> None:
-        before, self._contexts = self._contexts, {}
+        before = self._contexts
+        self._contexts = {}
         loaded = None
         for id_, model in listed.items():
             told = [_read_number(model, key) for key in _CONTEXT_KEYS]
@@ -217,7 +227,8 @@ class Discovery:
             return {}
 
     def _fetch_list(self) -> dict[str, Any]:
-        where, remedy = f"{self.url}/models", "give the address that OpenAI's clients would use"
+        where = f"{self.url}/models"
+        remedy = "give the address that OpenAI's clients would use"
         try:
             response = self._client.get(where)
             if response.is_success:
@@ -229,7 +240,8 @@ class Discovery:
             elif response.status_code == 503:
                 remedy = "wait until the server has loaded its model"
         except httpx.HTTPError as error:
-            detail, remedy = f"the server cannot be reached: {name_cause(error)}", "start it first"
+            detail = f"the server cannot be reached: {name_cause(error)}"
+            remedy = "start it first"
         except (ValueError, RecursionError) as error:
             detail = f"expected a list of models: {error}"
         raise Problem("cannot-serve", detail, where=where, remedy=remedy)

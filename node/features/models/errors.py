@@ -33,7 +33,9 @@ def describe_error(problem: Problem) -> tuple[int, Json]:
 
 def wrap_error(path: str, status: int, error: Json) -> Json:
     """The error response's body, in the form of the API that `path` belongs to."""
-    return wrap_for_anthropic(status, error) if path.startswith(ANTHROPIC) else {"error": error}
+    if path.startswith(ANTHROPIC):
+        return wrap_for_anthropic(status, error)
+    return {"error": error}
 
 
 def wrap_for_anthropic(status: int, error: Json) -> Json:

@@ -60,7 +60,8 @@ _LOADING = frozenset(
 )
 """Fields that make a server load files or code. They are rejected, not dropped, because dropping
 one would silently change the answer."""
-_MEDIA_KEYS, _BASE64_KEYS = ("image", "audio", "video"), ("data", "file_data")
+_MEDIA_KEYS = ("image", "audio", "video")
+_BASE64_KEYS = ("data", "file_data")
 _ADDRESS = re.compile(r"\s*[a-z]{1,16}://", re.IGNORECASE)
 
 

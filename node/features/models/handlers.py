@@ -32,8 +32,10 @@ from node.problem import Problem
 from node.routes.route import EVENTS
 from protocols.calls.metering import Path, TokenMeter, decode_request
 
-DROPPED_HEADER, ESTIMATED_HEADER = "econode-dropped", "econode-estimated"
-_DROPPED_MAX, _NAME_CHARS_MAX = 32, 64
+DROPPED_HEADER = "econode-dropped"
+ESTIMATED_HEADER = "econode-estimated"
+_DROPPED_MAX = 32
+_NAME_CHARS_MAX = 64
 _JSON = "application/json"
 _OBJECT = msgspec.json.Decoder(Json)
 
@@ -82,7 +84,8 @@ class ModelHandlers(Handlers):
 
         The seller gets it as a chat. Tools that only OpenAI runs are skipped.
         """
-        asked, kept = await _read_object(request), self._node.services[KeptItems]
+        asked = await _read_object(request)
+        kept = self._node.services[KeptItems]
         chat, tools = translate_request(asked, kept.find)
         meter, headers = await self._read("chat/completions", *chat)
         keep = (lambda _: None) if asked.get("store") is False else kept.keep
@@ -162,7 +165,8 @@ class ModelHandlers(Handlers):
                 raise
 
     async def _stream(self, meter: TokenMeter, form: Form, outlet: Outlet) -> None:
-        stream, problem = Stream(outlet, form), None
+        stream = Stream(outlet, form)
+        problem = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(stream.keep_alive)
             try:

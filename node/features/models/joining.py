@@ -102,4 +102,6 @@ def _join(value: Any) -> Any:
         return "".join(value)
     if isinstance(value, dict):
         return {key: _join(each) for key, each in value.items()}
-    return [_join(each) for each in value] if isinstance(value, list) else value
+    if isinstance(value, list):
+        return [_join(each) for each in value]
+    return value

@@ -8,7 +8,8 @@ import msgspec
 
 from node.machine.json_files import read_json, write_json
 
-FILE, FILE_BYTES_MAX = "model-keys.json", 1 << 20
+FILE = "model-keys.json"
+FILE_BYTES_MAX = 1 << 20
 
 
 class _Keys(msgspec.Struct, frozen=True):

@@ -34,7 +34,8 @@ class MessageEvents:
     def __init__(self, asked: Json) -> None:
         self._head = {"id": make_id("msg"), "type": "message", "role": "assistant"}
         self._head["model"] = asked.get("model", "")
-        self._parts, self._stops = Parts(), asked.get("stop_sequences") or ()
+        self._parts = Parts()
+        self._stops = asked.get("stop_sequences") or ()
         empty: Json = {"content": [], "stop_reason": None, "stop_sequence": None}
         message = self._head | empty | {"usage": {"input_tokens": 0, "output_tokens": 0}}
         self._start = frame_named({"type": "message_start", "message": message})
@@ -84,7 +85,8 @@ class MessageEvents:
         return msgspec.json.encode(self._head | self._explain_end() | rest)
 
     def _frame(self, steps: list[Step]) -> bytes:
-        events, self._start = [self._start], b""
+        events = [self._start]
+        self._start = b""
         for action, part, text in steps:
             event: Json = {"type": "content_block_stop", "index": part.index}
             if action == "open":

@@ -53,7 +53,9 @@ class MessageReader(Reader):
         if "model" in message:
             message["model"] = self._name
         # The buyer's node sends these two itself.
-        return b"" if line.type in ("ping", "message_stop") else msgspec.json.encode(fields) + b"\n"
+        if line.type in ("ping", "message_stop"):
+            return b""
+        return msgspec.json.encode(fields) + b"\n"
 
     def _count(self, line: MessageLine) -> None:
         if line.type == "content_block_start":

@@ -104,7 +104,8 @@ def translate_message(given: Json, unreadable: Collection[str] = ()) -> Translat
     `unreadable` are the types of a chat's parts that the model cannot take. A note replaces them,
     since an error would end the conversation. Only a picture from the user stays, and fails.
     """
-    asked, dropped = convert(given, _Request), list[str]()
+    asked = convert(given, _Request)
+    dropped = list[str]()
     chat = {
         key: value for key, value in given.items() if key not in (*MESSAGE_FIELDS, *IGNORED_FIELDS)
     }
@@ -173,7 +174,8 @@ def _make_block(part: Json) -> Json:
 def _choose_tools(asked: _Request, dropped: list[str]) -> Json:
     """Translate the tools and the tool choice. Anthropic's built-in tools, which have no schema,
     are dropped because other models do not know them."""
-    declared, choice = asked.tools or [], asked.tool_choice
+    declared = asked.tools or []
+    choice = asked.tool_choice
     known = [x for x in declared if x.input_schema is not None or x.type in (None, "custom")]
     dropped += [
         f"tools.{x.type}"

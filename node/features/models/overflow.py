@@ -25,7 +25,9 @@ Post = Callable[[str, Json], Awaitable[tuple[int, bytes]]]
 
 def estimate_prompt(meter: TokenMeter) -> int:
     """The likely tokens of one prompt; 0 if the request is not for an answer."""
-    return meter.estimate_inputs() // meter.asked.count_prompts() if meter.outputs_max else 0
+    if meter.outputs_max:
+        return meter.estimate_inputs() // meter.asked.count_prompts()
+    return 0
 
 
 def may_fit(tokens: int, context: int) -> bool:

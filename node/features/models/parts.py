@@ -53,7 +53,8 @@ class Parts:
 
     def __init__(self) -> None:
         self.all: list[Part] = []
-        self.finish, self.stop = "", ""
+        self.finish = ""
+        self.stop = ""
         self._calls: dict[int, Part] = {}
         self._current = self._sent = 0
         self._is_open = False
@@ -87,7 +88,8 @@ class Parts:
         id also begins a new call."""
         if call.function is None:
             return
-        part, name = self._calls.get(call.index or 0), call.function.name
+        part = self._calls.get(call.index or 0)
+        name = call.function.name
         if part is None or is_whole or (name and call.id and call.id != part.call_id):
             part = self._calls[call.index or 0] = self._begin("call")
             part.name, part.call_id = name or "", call.id or make_id("call")
@@ -121,7 +123,9 @@ class Parts:
             if not part.is_complete:
                 break
             steps.append(("close", part, ""))
-            self._current, self._sent, self._is_open = self._current + 1, 0, False
+            self._current = self._current + 1
+            self._sent = 0
+            self._is_open = False
         return steps
 
 

@@ -28,13 +28,15 @@ class PermanentOffers:
     """Renews the offer of each [[model_server]] every second, as `econode serve --openai` does."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._shelf = node, node.services[Shelf]
+        self._node = node
+        self._shelf = node.services[Shelf]
         self._scopes: dict[_Entry, trio.CancelScope] = {}
         self._notes: dict[_Entry, tuple[str, ...]] = {}
         self._trouble = ""
 
     async def run(self) -> None:
-        home, stamps = self._node.home, None
+        home = self._node.home
+        stamps = None
         self._scopes.clear()
         async with trio.open_nursery() as nursery:
             while True:
@@ -71,7 +73,8 @@ class PermanentOffers:
 
     def _read_entries(self) -> list[_Entry]:
         """Read each server's table and API key from the node's files. Raises Problem."""
-        home, tables = self._node.home, dict[str, ModelServer]()
+        home = self._node.home
+        tables = dict[str, ModelServer]()
         for table in load_config(home.config_path).model_server:
             if tables.setdefault(complete_url(table.url), table) is not table:
                 detail = f"expected one [[model_server]] for {table.url}, got several: merge them"
@@ -110,7 +113,8 @@ class _Watch:
     server does not make its offer expire."""
 
     def __init__(self, discovery: Discovery) -> None:
-        self._discovery, self.stock = discovery, Stock((), (), 1)
+        self._discovery = discovery
+        self.stock = Stock((), (), 1)
 
     async def run(self) -> None:
         while True:

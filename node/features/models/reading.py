@@ -50,7 +50,10 @@ class Reader:
         pace: Pace | None = None,
     ) -> None:
         assert isinstance(work.meter, TokenMeter)
-        self._work, self._meter, self._usage, self._secrets = work, work.meter, usage, secrets
+        self._work = work
+        self._meter = work.meter
+        self._usage = usage
+        self._secrets = secrets
         self._name = msgspec.Raw(msgspec.json.encode(name))
         self._wants_base64 = request.get("encoding_format") == "base64"
         self._is_stream = bool(request.get("stream"))

@@ -40,7 +40,9 @@ class ResponseEvents:
         self._head: Json = {key: asked.get(key, usual) for key, usual in _ECHOED.items()}
         self._head |= {"id": make_id("resp"), "object": "response", "store": False, "error": None}
         self._head |= {"created_at": read_clock_ms() // 1000, "incomplete_details": None}
-        self._tools, self._keep, self._parts = tools, keep, Parts()
+        self._tools = tools
+        self._keep = keep
+        self._parts = Parts()
         self._items: list[Json] = []
         self._events: list[bytes] = []
         self._count = 0
@@ -100,7 +102,8 @@ class ResponseEvents:
     def _finish(self, receipt: Receipt) -> Json:
         self._apply(self._parts.end())
         self._keep(self._items)
-        cut_by, usage = _CUT_BY.get(self._parts.finish), read_report(receipt)["usage"]
+        cut_by = _CUT_BY.get(self._parts.finish)
+        usage = read_report(receipt)["usage"]
         reasoned = read_count(usage.get("completion_tokens_details"), "reasoning_tokens")
         counts = {
             "input_tokens": usage["prompt_tokens"],
@@ -144,7 +147,9 @@ class ResponseEvents:
             self._emit("content_part.added", **self._locate(part), part=_make_content(part, ""))
 
     def _close(self, part: Part) -> None:
-        item, place, text = self._items[-1], self._locate(part), part.text
+        item = self._items[-1]
+        place = self._locate(part)
+        text = part.text
         stem = _STEMS[item["type"]]
         if item["type"] == "function_call":
             item["arguments"] = text or "{}"
@@ -174,7 +179,8 @@ class ResponseEvents:
         self._count += 1
 
     def _flush(self) -> bytes:
-        events, self._events = self._events, []
+        events = self._events
+        self._events = []
         return b"".join(events)
 
 

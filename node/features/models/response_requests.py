@@ -68,7 +68,8 @@ def translate_request(given: Json, find_item: FindItem) -> tuple[Translation, To
             remedy = "send the whole conversation as `input`"
             raise Problem("invalid-request", "no responses are stored", where=key, remedy=remedy)
     asked = convert(given, _Request)
-    tools, taken = Tools(asked.tools or []), {*_NEEDS_STORAGE, *_TRANSLATED, *_IGNORED}
+    tools = Tools(asked.tools or [])
+    taken = {*_NEEDS_STORAGE, *_TRANSLATED, *_IGNORED}
     chat = {key: value for key, value in given.items() if key not in taken}
     chat["messages"], skipped = _make_messages(asked, tools, find_item)
     chat["max_tokens"] = asked.max_output_tokens
@@ -94,7 +95,8 @@ def _make_messages(
 ) -> tuple[list[Json], list[str]]:
     """The chat messages, and the types of the skipped items, which come from OpenAI's own tools."""
     items = [{"content": asked.input}] if isinstance(asked.input, str) else asked.input
-    chat, skipped = Chat(), []
+    chat = Chat()
+    skipped = []
     chat.add("system", _make_content(asked.instructions))
     for given in _resolve(items, find_item):
         kind = given.get("type") or "message"
@@ -119,7 +121,8 @@ def _make_messages(
 
 def _resolve(items: list[Json], find_item: FindItem) -> list[Json]:
     """The items, with each reference replaced by its item. Raises Problem."""
-    resolved, seen = [], set[str]()
+    resolved = []
+    seen = set[str]()
     for item in items:
         if item.get("type") != "item_reference" and item.keys() != {"id"}:
             resolved.append(item)

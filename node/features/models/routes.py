@@ -4,7 +4,8 @@ offers models."""
 from node.features.models import schemas
 from node.routes.route import ANTHROPIC, OPENAI, Route
 
-BASE, ANTHROPIC_BASE = f"{OPENAI}v1", f"{ANTHROPIC}v1"
+BASE = f"{OPENAI}v1"
+ANTHROPIC_BASE = f"{ANTHROPIC}v1"
 REQUEST_BYTES_MAX = 32 << 20
 
 
@@ -25,7 +26,8 @@ def _declare(path: str, base: str = BASE) -> Route[bytes]:
 
 
 CHAT, COMPLETE, EMBED = map(_declare, ("chat/completions", "completions", "embeddings"))
-RESPOND, RANK = _declare("responses"), _declare("rerank")
+RESPOND = _declare("responses")
+RANK = _declare("rerank")
 MESSAGE = _declare("messages", ANTHROPIC_BASE)
 COUNT = _declare("messages/count_tokens", ANTHROPIC_BASE)
 ANTHROPIC_LIST = Route(

@@ -22,7 +22,8 @@ from protocols.calls.messages import DETAIL_CHARS_MAX
 ERROR_BYTES_MAX = 1 << 20
 """The largest error body that is read. vLLM repeats the request in the error that rejects it."""
 _NOT_IMPLEMENTED = 501
-_TEXTS, _NUMBERS = ("type", "code", "param"), ("code", "n_prompt_tokens", "n_ctx")
+_TEXTS = ("type", "code", "param")
+_NUMBERS = ("code", "n_prompt_tokens", "n_ctx")
 _TEXT_CHARS_MAX = 128
 # llama.cpp and Ollama answer many mistakes of a request with status 500, and give them no code.
 _PART = (

@@ -64,7 +64,9 @@ class ModelService:
     methods raise Problem."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._buyer, self._shelf = node, node.services[Buyer], node.services[Shelf]
+        self._node = node
+        self._buyer = node.services[Buyer]
+        self._shelf = node.services[Shelf]
         self._queue: list[Choice] = []
 
     def list_models(self) -> tuple[schemas.Model, ...]:
@@ -86,7 +88,8 @@ class ModelService:
         if (own := self._shelf.own.get(name)) is not None:
             prices = (0, 0, 0)
         else:
-            model, details = listings[0].model, listings[0].details
+            model = listings[0].model
+            details = listings[0].details
             prices = (
                 model.per_input,
                 model.per_output,
@@ -155,7 +158,8 @@ class ModelService:
         if len(batches) < 2:
             return await self.call(meter, None)
         self._check_budget(meter)
-        done, size = list[tuple[int, Receipt]](), 0
+        done = list[tuple[int, Receipt]]()
+        size = 0
         for first, body in batches:
             done.append((first, await self.call(TokenMeter(join_request(meter.path, body)), None)))
             if (size := size + len(done[-1][1].pieces[0])) > ANSWER_BYTES_MAX:
@@ -167,7 +171,8 @@ class ModelService:
         """Raise Problem before the first batch if the API token is unlikely to afford all
         batches."""
         name = strip_requirements(meter.asked.model)
-        asker, listings = ASKER.get(), self._shelf.list_others().get(name)
+        asker = ASKER.get()
+        listings = self._shelf.list_others().get(name)
         if asker is not None and listings and name not in self._shelf.own:
             likely = round_up(meter.estimate_inputs() * min(x.model.per_input for x in listings))
             grant = asker.grant
@@ -294,17 +299,22 @@ class ModelService:
 
         if seller not in choice.sellers:
             return "its model does not fit this request, or is withdrawn"
-        price, others = max(rates.per_input, rates.per_output), self._shelf.list_others
+        price = max(rates.per_input, rates.per_output)
+        others = self._shelf.list_others
         if price > self._node.config.calls.token_price_max:
             return f"its price of {price} is above [calls] token_price_max in config.toml"
         if is_posted(others()) or is_posted(others(afresh=True)):
             return ""
-        return "" if seller in self._shelf.list_unconfirmed(name) else ABOVE_POSTED
+        if seller in self._shelf.list_unconfirmed(name):
+            return ""
+        return ABOVE_POSTED
 
     async def _call_own(
         self, own: SoldModel, meter: TokenMeter, deliver: Deliver | None, silence_s: float
     ) -> Receipt:
-        me, collected, scope = self._node.key.public, list[bytes](), trio.CancelScope()
+        me = self._node.key.public
+        collected = list[bytes]()
+        scope = trio.CancelScope()
         scope.deadline = trio.current_time() + silence_s
         problems: list[Problem] = []
 
@@ -330,7 +340,8 @@ class ModelService:
                     problems.append(problem)
                     scope.cancel()
 
-        work, detail = Work(me, meter.body, meter, emit), "its answer is unreadable or overdue"
+        work = Work(me, meter.body, meter, emit)
+        detail = "its answer is unreadable or overdue"
         work.announce = partial(pass_on, [])
         # The call is free, so its output is not capped.
         if meter.outputs_max and meter.asked.get_limit() is None:

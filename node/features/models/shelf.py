@@ -54,7 +54,8 @@ LEASE_SECONDS = 5.0
 AWAY_MS_MAX = 7 * 86_400_000
 """A model that was withdrawn less than this long ago is expected back."""
 LISTS_KEPT_MAX = 1_024
-_LOOK_SECONDS, _CONNECT_SECONDS = 1.0, 5.0
+_LOOK_SECONDS = 1.0
+_CONNECT_SECONDS = 5.0
 _KEEP_ALIVE_SECONDS = 2.0
 """How long an idle connection to a model server is kept. Servers keep theirs longer, so a server
 never closes a connection just as it is reused.
@@ -77,7 +78,8 @@ class Shelf:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._wares = node, node.services[Wares]
+        self._node = node
+        self._wares = node.services[Wares]
         self._scout = node.services[Buyer].scout
         self._servers: dict[str, Server] = {}
         self.own: dict[str, SoldModel] = {}
@@ -134,7 +136,8 @@ class Shelf:
             detail = f"this node offers the models of {wanted.url} permanently"
             remedy = "change that offer with --permanent, or end it with --withdraw"
             raise Problem("already-offered", detail, remedy=remedy, status=409)
-        buyers, server = read_buyers(wanted.buyers), self._servers.get(wanted.url)
+        buyers = read_buyers(wanted.buyers)
+        server = self._servers.get(wanted.url)
         wanted, problems = self._make_room(wanted)
         if server is None:
             if len(self._servers) >= SERVERS_MAX:
@@ -158,7 +161,8 @@ class Shelf:
         those beyond MODELS_MAX. Returns the reduced offer, and a Problem for each removed model.
         """
         others = {name for name, sold in self.own.items() if sold.server.offer.url != wanted.url}
-        kept, problems = list[ServedModel](), list[Problem]()
+        kept = list[ServedModel]()
+        problems = list[Problem]()
         for model in sorted(wanted.models, key=lambda each: each.name not in self.own):
             if model.name in others:
                 detail = f"another server of this node offers {model.name} already"
@@ -175,7 +179,8 @@ class Shelf:
         lent = (each for each in servers if trio.current_time() < each.until)
         self.own = {x.name: SoldModel(server, x) for server in lent for x in server.offer.models}
         self._wares.models = {compute_model_id(name): sold for name, sold in self.own.items()}
-        listed, details = self._list_own(), self._list_own_details()
+        listed = self._list_own()
+        details = self._list_own_details()
         changes = self._list_change(MODELS, encode_models(listed) if listed else None)
         changes += self._list_change(DETAILS, encode_details(details) if details else None)
         traits = tuple(self.get_traits(name) for name in sorted(self.own))
@@ -192,7 +197,8 @@ class Shelf:
         return ModelTraits(name, model.quantization, model.digest, model.abilities)
 
     def _list_change(self, place: Place, wanted: bytes | None) -> list[Data]:
-        me, directory = self._node.key.public, self._node.logs.directory
+        me = self._node.key.public
+        directory = self._node.logs.directory
         known = directory.get_data(me, *place)
         is_current = wanted == (None if known is None else known.value)
         if is_current or not directory.has_room(me, place, len(wanted or b"")):
@@ -203,7 +209,8 @@ class Shelf:
         """The details to publish: of the models on offer, and then of those withdrawn recently, so
         that buyers know that these may come back.
         """
-        now_ms, own = read_clock_ms(), sorted(self.own.items())
+        now_ms = read_clock_ms()
+        own = sorted(self.own.items())
         before = self._read_details(self._node.key.public).values()
         gone = [
             replace(each, withdrawn_ms=each.withdrawn_ms or now_ms)
@@ -220,7 +227,8 @@ class Shelf:
 
     def is_expected(self, name: str) -> bool:
         """Whether this node, or a seller that it may call, has offered the model lately."""
-        me, now_ms = self._node.key.public, read_clock_ms()
+        me = self._node.key.public
+        now_ms = read_clock_ms()
         return any(
             _is_expected(details, now_ms) and (seller == me or self._scout.allows(seller))
             for seller in self._node.logs.directory.get_authors()
@@ -253,7 +261,8 @@ class Shelf:
         # On a light node `afresh` always reads the lists again, since it has just fetched new ones.
         soon = -1.0 if self._node.main.light else _LOOK_SECONDS / 10
         if age > (soon if afresh else 10 * _LOOK_SECONDS):
-            directory, self._listings = self._node.logs.directory, {}
+            directory = self._node.logs.directory
+            self._listings = {}
             for seller in directory.get_authors():
                 told = directory.get_data(seller, *MODELS)
                 if told is not None and self._scout.allows(seller):

@@ -27,7 +27,9 @@ class Stream:
     concurrently and fills long silences."""
 
     def __init__(self, outlet: Outlet, form: Form) -> None:
-        self._outlet, self._form, self._turn = outlet, form, trio.Lock()
+        self._outlet = outlet
+        self._form = form
+        self._turn = trio.Lock()
         self._due = trio.current_time() + BEGIN_SECONDS
 
     async def take(self, lines: list[bytes]) -> None:

@@ -75,9 +75,13 @@ class SoldModel:
 
     def __init__(self, server: Server, model: ServedModel) -> None:
         offer = server.offer
-        self.server, self.name, self._id, self.context = server, model.name, model.id, model.context
+        self.server = server
+        self.name = model.name
+        self._id = model.id
+        self.context = model.context
         self.rates = Rates(0, offer.price_in, offer.price_out)
-        self.per_cached, self.jobs = offer.get_price_cached(), offer.jobs
+        self.per_cached = offer.get_price_cached()
+        self.jobs = offer.jobs
         self._secrets = {offer.key: "[key]", model.id: model.name}
         self.model = model
         group = model.id if model.engine == "ollama" else ""
@@ -94,7 +98,8 @@ class SoldModel:
         return TokenMeter(data)
 
     async def run(self, work: Work) -> None:
-        server, meter = self.server, work.meter
+        server = self.server
+        meter = work.meter
         assert isinstance(meter, TokenMeter)
         is_message = meter.path == "messages"
         request = make_chat(meter, self.model) if is_message else make_request(meter, self._id)
@@ -146,7 +151,8 @@ class SoldModel:
         Raises CallFailed if the input may have more tokens than are paid for. Otherwise adds an
         output limit to `request` where one is needed, or asks for a stream, which can be cut off.
         """
-        is_trusted, asked = self.server.shortfalls.trusts(buyer), meter.asked
+        is_trusted = self.server.shortfalls.trusts(buyer)
+        asked = meter.asked
         inputs_min = find_least(meter, self.context).inputs
         if inputs_min and not is_trusted:  # files hide text from the usual estimate
             longest = self.context * asked.count_prompts() if meter.outputs_max else 0
@@ -159,7 +165,8 @@ class SoldModel:
             raise CallFailed("failed", detail)
         if not meter.outputs_max:
             return
-        paid, is_open = meter.outputs_max // asked.count_choices(), asked.get_limit() is None
+        paid = meter.outputs_max // asked.count_choices()
+        is_open = asked.get_limit() is None
         if pace and (not is_trusted or pace.may_outrun_budget()):
             ask_for_stream(request)
         if not (is_trusted or pace) or (self.server.needs_max_tokens and not is_open):
@@ -177,7 +184,8 @@ class SoldModel:
     def _note_use(self, work: Work, meter: TokenMeter, usage: Usage, seconds: float) -> None:
         """Add a call's tokens to the server's statistics, and record the unpaid ones against its
         buyer."""
-        server, asked = self.server, meter.asked
+        server = self.server
+        asked = meter.asked
         work.tally()
         if not meter.size or meter.path == "tokenize":
             if meter.outputs_max and asked.get_limit() is None and seconds > _ENDLESS_SECONDS:
@@ -194,7 +202,8 @@ class SoldModel:
             and asked.max_completion_tokens
             and not (asked.max_tokens or server.needs_max_tokens)
         ):
-            server.needs_max_tokens, excess = True, 0
+            server.needs_max_tokens = True
+            excess = 0
         server.shortfalls.note(work.buyer, unpaid + excess, inputs + outputs)
 
     async def _ask(
@@ -242,5 +251,6 @@ class SoldModel:
         headers |= {"authorization": f"Bearer {offer.key}"} if offer.key else {}
         if request.get("stream") and self.model.engine == "llamacpp":
             headers["connection"] = "close"  # it hangs up after a stream, and a reuse would fail
-        url, body = f"{offer.url.rstrip('/')}/{path}", msgspec.json.encode(request)
+        url = f"{offer.url.rstrip('/')}/{path}"
+        body = msgspec.json.encode(request)
         return self.server.client.stream("POST", url, content=body, headers=headers)

@@ -25,7 +25,8 @@ class Usage:
     """
 
     def __init__(self, inputs_estimate: int) -> None:
-        self.inputs, self.cached = inputs_estimate, 0
+        self.inputs = inputs_estimate
+        self.cached = 0
         self._counted = self._guessed = self._guessed_at_count = 0
         self._is_final = False
         self.is_cut = False
@@ -61,7 +62,8 @@ class Usage:
             # llama.cpp counts each choice of a stream on its own; the others send running totals.
             is_part = "timings" in told and bytes(fields.get("choices", b"")) == b"[]"
             self._counted = outputs + (self._counted if is_part else 0)
-            self._guessed_at_count, self._is_final = self._guessed, is_whole
+            self._guessed_at_count = self._guessed
+            self._is_final = is_whole
         self._told |= told
         timed = read_count(self._told.get("timings"), "cache_n")
         details = self._told.get("usage", {}).get("prompt_tokens_details")
@@ -115,7 +117,8 @@ def read_report(receipt: Receipt, told: Any = None) -> Json:
     were billed, and also the `cost` and the `seller`. If the seller has sent no report, the details
     are taken from `told`, the `usage` within the answer itself.
     """
-    paid, report = receipt.paid, dict[str, Any]()
+    paid = receipt.paid
+    report = dict[str, Any]()
     with suppress(ValueError):
         report = decode_object(paid.report)
     parts = {key: report[key] for key in _PARTS if isinstance(report.get(key), dict)}

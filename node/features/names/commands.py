@@ -74,7 +74,8 @@ def _list(home: HomeOption = None, json: JsonOption = False) -> None:
     from node.home.names import HEARD_FILE, read_names
 
     (node_home := open_home(home)).check_initialised()
-    chosen, heard = read_names(node_home.path), read_names(node_home.path, HEARD_FILE)
+    chosen = read_names(node_home.path)
+    heard = read_names(node_home.path, HEARD_FILE)
     told = {node_home.load_peer_id(): "(this node)", **heard}
     rows = [(chosen.get(peer), told.get(peer), peer) for peer in {**told, **chosen}]
     head = ("your name", "calls itself", "peer")

@@ -18,15 +18,20 @@ from node.problem import Problem
 
 _NAME = Place("econode", "name")
 """The namespace and the key under which a node publishes its name, as UTF-8."""
-_LOOK_SECONDS, _AGAIN_SECONDS = 2.0, 60.0
+_LOOK_SECONDS = 2.0
+_AGAIN_SECONDS = 60.0
 
 
 class Naming:
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._home, self._me = node, node.home.path, node.key.public
+        self._node = node
+        self._home = node.home.path
+        self._me = node.key.public
         self._heard: dict[bytes, bytes] | None = None
         self._written: tuple[int, int] | None = None
-        self._own, self._trouble, self._again_s = "", "", -inf
+        self._own = ""
+        self._trouble = ""
+        self._again_s = -inf
 
     def list_warnings(self) -> list[str]:
         return [self._trouble] if self._trouble else []
@@ -60,12 +65,15 @@ class Naming:
         return order
 
     def _publish(self) -> None:
-        path, logs = self._home / names.FILE, self._node.logs
+        path = self._home / names.FILE
+        logs = self._node.logs
         found = path.stat() if path.exists() else None
         if (written := found and (found.st_ino, found.st_mtime_ns)) != self._written:
             self._own = names.read_names(self._home).get(compute_peer_id(self._me), "")
-            self._written, self._again_s = written, -inf
-        wanted, known = self._own.encode(), logs.directory.get_data(self._me, *_NAME)
+            self._written = written
+            self._again_s = -inf
+        wanted = self._own.encode()
+        known = logs.directory.get_data(self._me, *_NAME)
         is_due = wanted != (known.value if known else b"") and trio.current_time() > self._again_s
         is_ready = is_due and not self._node.main.seat.catch_up.is_behind()
         if is_ready and logs.directory.has_room(self._me, _NAME, len(wanted)):

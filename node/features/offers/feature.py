@@ -20,7 +20,8 @@ from node.place import NodeContext, Place
 
 
 def _add_offers(node: NodeContext) -> None:
-    services, places = node.services, node.places.values()
+    services = node.services
+    places = node.places.values()
     offers = services.add(
         Offers(node.config, node.executor, node.key.public, lambda: [x.chain.state for x in places])
     )

@@ -65,7 +65,8 @@ class OfferService:
         invalid-answers, invalid-buyers, invalid-tolerance, no-judge, no-service, results-differ.
         """
         check_agent(self._node)
-        loans, name = self._offers.loans, wanted.name
+        loans = self._offers.loans
+        name = wanted.name
         if name in loans and self._offers.is_running(loans[name]):
             check_maker(self._lenders.get(name), f"the offer {name}")
         self._check_answers(wanted)
@@ -190,7 +191,8 @@ class OfferService:
         and so can repeat its runs; otherwise `accepted`."""
         if known is not None and _make_item(wanted, known.spec.verification) == known.item:
             return known.spec.verification
-        id_, me = make_spec(_make_item(wanted, "exact")).id, self._node.key.public
+        id_ = make_spec(_make_item(wanted, "exact")).id
+        me = self._node.key.public
         is_common = any(
             list_bidders(place.chain.state, id_, me) for place in self._node.places.values()
         )
@@ -244,7 +246,9 @@ class OfferService:
 
     def _describe(self, loan: Loan) -> schemas.Offer:
         cost = self._offers.make_cost(loan.item)
-        id_, me, limits = loan.spec.id, self._node.key.public, loan.limits or self._limits
+        id_ = loan.spec.id
+        me = self._node.key.public
+        limits = loan.limits or self._limits
         return schemas.Offer(
             name=loan.spec.name,
             version=loan.spec.version,
@@ -322,7 +326,8 @@ def check_agent(node: NodeContext) -> None:
             remedy="set it to true and start the node again",
             status=409,
         )
-    me, states = node.key.public, [place.chain.state for place in node.places.values()]
+    me = node.key.public
+    states = [place.chain.state for place in node.places.values()]
     if all(state.is_banned(me) for state in states):
         raise Problem(
             "banned", "this node's account is banned", remedy="see `econode status`", status=409

@@ -16,7 +16,8 @@ from node.features.overview.tally import compute_lasting_ms, join_periods
 from node.place import NodeContext, Place
 from node.schemas.service import Task
 
-_COUNTING_SECONDS, _SHOWN = 1.0, 5
+_COUNTING_SECONDS = 1.0
+_SHOWN = 5
 _UNANSWERED = "acceptance", "accepted"
 """The stage and the verification method of a task whose unchecked result waits for its buyer to
 accept or reject it.
@@ -29,7 +30,8 @@ _Found = tuple[int, Place, bytes]
 
 class Overviews:
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._me = node, node.key.public
+        self._node = node
+        self._me = node.key.public
 
     async def show(self, describe: Describe) -> Overview:
         places = list(self._node.places.values())
@@ -68,7 +70,8 @@ class Overviews:
         """Yield the tasks whose results wait for the owner to accept or reject them. Tasks of a
         running `map` or Executor are left out, since that program accepts their results itself.
         """
-        jobs, now_ms = self._node.services[Jobs].settling.tasks, place.estimate_agreed_ms()
+        jobs = self._node.services[Jobs].settling.tasks
+        now_ms = place.estimate_agreed_ms()
         for task in place.chain.state.books.tasks.values():
             if (task.requester, task.stage, task.verification) == (self._me, *_UNANSWERED):
                 job = jobs.get(task.id.hex())

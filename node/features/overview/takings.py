@@ -23,7 +23,8 @@ class Takings:
     """
 
     def __init__(self, place: Place) -> None:
-        self._place, self._turn = place, trio.Lock()
+        self._place = place
+        self._turn = trio.Lock()
         self.tally = Tally(place.node.key.public)
         self._newest: tuple[int, int] | None = None
         self._oldest: tuple[int, int] | None = None
@@ -32,7 +33,8 @@ class Takings:
     async def read(self) -> None:
         place = self._place
         async with self._turn:
-            position, now_ms = place.chain.get_position(), place.estimate_agreed_ms()
+            position = place.chain.get_position()
+            now_ms = place.estimate_agreed_ms()
             await place.flush()
             self.tally.forget(now_ms)
             if self._newest is None:
@@ -67,9 +69,12 @@ class Takings:
         """The time at which the last gap in this node's copy of the log ends; the tally lacks facts
         before it. None if the copy has no gap within the last week.
         """
-        place, ledger = self._place, self._place.node.ledger
+        place = self._place
+        ledger = self._place.node.ledger
         if not (gaps := await ledger.read_gaps(place.id)):
             return None
         following = await ledger.read_headers(place.id, gaps[-1][1] + 1, U63_MAX, count_max=1)
         time_ms = following[0].time_ms if following else place.chain.get_time_ms()
-        return time_ms if time_ms > place.estimate_agreed_ms() - KEPT_MS else None
+        if time_ms > place.estimate_agreed_ms() - KEPT_MS:
+            return time_ms
+        return None

@@ -9,12 +9,20 @@ from crdt.facts.amendments import AllowancePaid
 from crdt.moves import Fact, Move
 from node.features.overview.schemas import Period
 
-PERIOD_MS, HOUR_MS = 900_000, 3_600_000
+PERIOD_MS = 900_000
+HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
 KEPT_MS = 7 * DAY_MS
 _TRANSFERS = (
-    *(facts.Minted, facts.Paid, facts.PaidAll, AllowancePaid, facts.AccountSucceeded),
-    *(facts.CommitteeFormed, facts.Founded, facts.Exported, facts.Imported),
+    facts.Minted,
+    facts.Paid,
+    facts.PaidAll,
+    AllowancePaid,
+    facts.AccountSucceeded,
+    facts.CommitteeFormed,
+    facts.Founded,
+    facts.Exported,
+    facts.Imported,
 )
 
 
@@ -45,7 +53,9 @@ class Tally:
         is_cost = move.source_bucket == "escrow" or isinstance(fact, facts.Charged | facts.Rejected)
         if move.target_bucket == "burned" and not is_cost:
             return "fined"
-        return "sent" if is_transfer and move.target_bucket != "treasury" else "spent"
+        if is_transfer and move.target_bucket != "treasury":
+            return "sent"
+        return "spent"
 
     def forget(self, now_ms: int) -> None:
         for start_ms in [each for each in self.sums if each < now_ms - KEPT_MS - PERIOD_MS]:

@@ -19,7 +19,8 @@ class PartnerHandlers(Handlers):
     @handles(routes.USAGE)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """List who has run how much on this node, and what it has run where, by day."""
-        names, book = self._node.services[Naming].list_shown(), self._node.services[UsageBook]
+        names = self._node.services[Naming].list_shown()
+        book = self._node.services[UsageBook]
         uses = [replace(each, name=names.get(each.peer_id)) for each in book.list_uses()]
         page = cut_page(uses, lambda x: f"{x.day}.{x.peer_id[-16:]}.{x.role}", limit, cursor)
         return answer(Usage(*page))

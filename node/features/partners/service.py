@@ -38,7 +38,8 @@ class Partners:
 
     def describe(self) -> PartnerList:
         """List up to SHOWN_MAX partners: running ones first, and sellers before buyers."""
-        node, models = self._node, defaultdict[bytes, list[str]](list)
+        node = self._node
+        models = defaultdict[bytes, list[str]](list)
         shelf = node.services[Shelf]
         if is_committee_away(node.main):
             offered = node.services[Listings].list_offers()
@@ -63,7 +64,8 @@ class Partners:
             return key not in online, not (key in models or offered.get(key)), key
 
         def describe_one(key: bytes) -> Partner:
-            peer, is_blocked = compute_peer_id(key), node.services[Blocking].is_blocked(key)
+            peer = compute_peer_id(key)
+            is_blocked = node.services[Blocking].is_blocked(key)
             offers = list_offers(key, models.get(key, ()))
             link: Literal["direct", "relayed"] | None = None
             if key in connections:

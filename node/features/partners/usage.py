@@ -25,7 +25,9 @@ from node.problem import Problem
 from protocols.calls.rates import MICRO
 from protocols.step import Certified, Executed, Transferred
 
-FILE, ROWS_MAX, FILE_BYTES_MAX = "usage.json", 10_000, 1 << 22
+FILE = "usage.json"
+ROWS_MAX = 10_000
+FILE_BYTES_MAX = 1 << 22
 DAYS_KEPT = 90
 _SAVE_SECONDS = 60.0
 _LOSS = "the counts of earlier days are lost"
@@ -47,10 +49,13 @@ class UsageBook:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._me, self._path = node.key.public, node.home.path / FILE
+        self._me = node.key.public
+        self._path = node.home.path / FILE
         self._uses: dict[tuple[str, str, Role], Use] = {}
         self._counted: dict[str, int] = {}
-        self._is_changed, self._trouble, self._saving = False, "", trio.Lock()
+        self._is_changed = False
+        self._trouble = ""
+        self._saving = trio.Lock()
         node.services[Wire].on_billed = self._note_call
         node.services.early_loads.append(self._read_file)
 
@@ -116,7 +121,8 @@ class UsageBook:
                     await trio.to_thread.run_sync(write_json, self._path, content)
                     self._trouble = ""
                 except Problem as problem:
-                    self._is_changed, self._trouble = True, f"{problem.detail}; {problem.remedy}"
+                    self._is_changed = True
+                    self._trouble = f"{problem.detail}; {problem.remedy}"
 
     def list_warnings(self) -> list[str]:
         return [self._trouble] if self._trouble else []
@@ -126,10 +132,13 @@ class TaskCounter:
     """Counts the settled tasks of one committee."""
 
     def __init__(self, place: Place) -> None:
-        self._book, self._committee = place.node.services[UsageBook], place.id.hex()
+        self._book = place.node.services[UsageBook]
+        self._committee = place.id.hex()
 
     def on_executed(self, executed: Executed) -> None:
-        book, paying = self._book, executed.find(Settled, TaskEnded)  # TaskEnded pays checkers
+        # TaskEnded pays checkers
+        book = self._book
+        paying = executed.find(Settled, TaskEnded)
         if not paying or not book.advance(self._committee, executed.position):
             return
         seconds = {(x.task, x.party): x.run_us / 1e6 for x in executed.find(Metered)}

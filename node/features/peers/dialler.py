@@ -53,7 +53,8 @@ class Dialler:
         }
         known = {peer: self._attempts.get(peer) or _Attempts() for peer in candidates}
         for peer in sorted(known, key=lambda each: known[each].count):
-            attempts, addresses = known[peer], candidates[peer]
+            attempts = known[peer]
+            addresses = candidates[peer]
             is_resting = attempts.count and now < attempts.last_s + attempts.pause_s
             if is_resting or peer in self._dialling or not addresses:
                 continue

@@ -45,7 +45,8 @@ class Exchange:
     periodically."""
 
     def __init__(self, transport: Transport, book: AddressBook) -> None:
-        self._transport, self._book = transport, book
+        self._transport = transport
+        self._book = book
         self._progress: WeakKeyDictionary[Any, _Progress] = WeakKeyDictionary()
         self._pace = Pace(TAKEN_PER_SECOND_MAX)
         self.streams = transport.open_side(FEATURE, RECORD_BYTES_MAX, self._take, self._on_away)

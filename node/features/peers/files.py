@@ -29,7 +29,8 @@ class PeerFiles:
     """Reads and writes addresses.json, and reads contacts.json whenever it has changed."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._path = node, node.home.path / FILE
+        self._node = node
+        self._path = node.home.path / FILE
         self._saved = 0
         """The version of the address book that the file holds."""
         self._saving = trio.Lock()

@@ -42,7 +42,9 @@ class Finder:
         self._dialler = Dialler(node.transport.connect)
 
     async def run(self) -> None:
-        node, version, contacts = self._node, 0, self._node.contacts
+        node = self._node
+        version = 0
+        contacts = self._node.contacts
         async with trio.open_nursery() as nursery:
             await nursery.start(self._exchange.streams.run)
             if node.main.light is not None:
@@ -61,7 +63,8 @@ class Finder:
                 await await_beat(LOOK_SECONDS)
 
     def _look(self, nursery: trio.Nursery) -> None:
-        node, committee = self._node, self._node.main.committee
+        node = self._node
+        committee = self._node.main.committee
         connected = node.transport.list_connected()
         present = sum(key in connected or key == node.key.public for key in committee.members)
         has_quorum = present >= committee.q
@@ -119,11 +122,14 @@ class Finder:
         A contact without an address record is chosen too, because it may run an earlier release,
         which publishes no records.
         """
-        node, committee = self._node, self._node.main.committee
+        node = self._node
+        committee = self._node.main.committee
 
         def is_ahead(peer: bytes) -> bool:
             entry = node.addresses.get(peer)
-            return peer in node.contacts if entry is None else entry.record.epoch > committee.epoch
+            if entry is None:
+                return peer in node.contacts
+            return entry.record.epoch > committee.epoch
 
         found = [peer for peer in connected if not committee.is_member(peer) and is_ahead(peer)]
         found.sort(key=lambda peer: peer not in node.contacts)

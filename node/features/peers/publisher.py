@@ -31,9 +31,11 @@ class Publisher:
         even after a restore from backup, or if the clock was put back, because peers send this
         node's last record back to it.
         """
-        node, now_ms = self._node, read_clock_ms()
+        node = self._node
+        now_ms = read_clock_ms()
         own = [each for each in node.list_own_addresses() if len(each) <= ADDRESS_CHARS_MAX]
-        addresses, known = tuple(own[:ADDRESSES_MAX]), node.addresses.get(node.key.public)
+        addresses = tuple(own[:ADDRESSES_MAX])
+        known = node.addresses.get(node.key.public)
         is_dialable = node.transport.reach.is_dialable
         if is_dialable is None:  # nobody has tried since the start
             is_dialable = bool(known and known.record.reachable and known.addresses == addresses)

@@ -193,7 +193,8 @@ def _list(home: HomeOption = None, json: JsonOption = False) -> None:
 
 def _render(poll: "Poll") -> list[str]:
     voted = sum(poll.tally)
-    threshold, turnout = poll.threshold_ppm / 10_000, poll.turnout_ppm / 10_000
+    threshold = poll.threshold_ppm / 10_000
+    turnout = poll.turnout_ppm / 10_000
     needs = f"{threshold:g}% of the votes, a turnout of {turnout:g}%"
     voters = f"{poll.voters} by {poll.by}: {poll.ballots} voted, {poll.delegated} through delegates"
     pairs = [("poll", poll.id), ("opened by", poll.opener), ("question", poll.question)]
@@ -219,16 +220,16 @@ def _tell_state(poll: "Poll") -> str:
         return f"decided: {poll.winner}"
     if not poll.ballots or sum(poll.tally) * 1_000_000 < poll.weight * poll.turnout_ppm:
         return "undecided: too few voted"
-    return (
-        "undecided: a tie"
-        if poll.tally.count(max(poll.tally)) > 1
-        else "undecided: below the threshold"
-    )
+    if poll.tally.count(max(poll.tally)) > 1:
+        return "undecided: a tie"
+    return "undecided: below the threshold"
 
 
 def _tell_ballot(poll: "Poll") -> str:
     if (ballot := poll.ballot) is None:
-        return "you are not a voter" if poll.own_weight == 0 else "none of your own"
+        if poll.own_weight == 0:
+            return "you are not a voter"
+        return "none of your own"
     if ballot.counted:
         return f"{ballot.option}, counted" + f" at position {ballot.position}" * bool(
             ballot.position

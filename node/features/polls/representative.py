@@ -23,14 +23,18 @@ class Representative:
     """Submits a poll's published ballots once per turn; see `protocols/agents/ballots.py`."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._carried = node, 0
+        self._node = node
+        self._carried = 0
 
     async def run(self) -> None:
-        place, turns = self._node.main, dict[bytes, int | None]()
+        place = self._node.main
+        turns = dict[bytes, int | None]()
         while True:
             await await_beat(0.5)
-            polls, now_ms = dict(place.chain.state.books.polls), place.estimate_agreed_ms()
-            former, turns = turns, {id_: ballots.find_turn(x, now_ms) for id_, x in polls.items()}
+            polls = dict(place.chain.state.books.polls)
+            now_ms = place.estimate_agreed_ms()
+            former = turns
+            turns = {id_: ballots.find_turn(x, now_ms) for id_, x in polls.items()}
             for id_, turn in turns.items():
                 if turn is None or turn == former.get(id_) or place.seat.catch_up.is_behind():
                     continue
@@ -39,7 +43,8 @@ class Representative:
                         await self._carry(polls[id_])
 
     async def _carry(self, poll: Poll) -> None:
-        place, directory = self._node.main, self._node.logs.directory
+        place = self._node.main
+        directory = self._node.logs.directory
 
         def read(voter: bytes) -> bytes:
             held = directory.get_data(voter, ballots.NAMESPACE, poll.id.hex())

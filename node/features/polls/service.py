@@ -52,8 +52,10 @@ class Polls:
     """Opens, reads and votes in the polls of the committee `main`. Methods raise Problem."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._me = node, node.key.public
-        self._data, self._lock = DataService(node.logs, self._me), trio.Lock()
+        self._node = node
+        self._me = node.key.public
+        self._data = DataService(node.logs, self._me)
+        self._lock = trio.Lock()
         self._own_ms: dict[str, int] = {}
         """For each poll id, when this node next checks whether its ballot was counted. If it was
         not, the node then submits the ballot itself.
@@ -91,8 +93,10 @@ class Polls:
 
     async def vote(self, prefix: str, wanted: schemas.BallotOrder) -> schemas.Poll:
         async with self._lock:
-            place, poll = self._node.main, await self.show(prefix)
-            choice, id_ = _find_option(poll, wanted.option), bytes.fromhex(poll.id)
+            place = self._node.main
+            poll = await self.show(prefix)
+            choice = _find_option(poll, wanted.option)
+            id_ = bytes.fromhex(poll.id)
             if poll.ballot and poll.ballot.option != poll.options[choice]:
                 raise explain_reason("ballot_counted")
             if poll.ballot and poll.ballot.counted:
@@ -112,7 +116,8 @@ class Polls:
         """Withdraw a poll that this node opened. The committee's conditions are checked here first,
         because a refused operation would cost a fee.
         """
-        place, poll = self._node.main, await self.show(prefix)
+        place = self._node.main
+        poll = await self.show(prefix)
         require_rules(place, SINCE.withdrawn_polls, "a poll can be withdrawn")
         if poll.opener != compute_peer_id(self._me):
             raise explain_reason("not_pollster")
@@ -144,7 +149,8 @@ class Polls:
         yield "econode_ballots_waiting", (), len(self._list_waiting())
 
     async def _see_to(self, id_: str, ballot: Ballot) -> None:
-        place, is_due = self._node.main, id_ in self._own_ms
+        place = self._node.main
+        is_due = id_ in self._own_ms
         self._own_ms[id_] = place.estimate_agreed_ms() + _RETRY_MS
         poll = next(iter(await self._read(id_)), None)
         is_counted = bool(poll and poll.ballot and poll.ballot.counted)
@@ -169,10 +175,12 @@ class Polls:
         Clients with an API token can write the same application data, so entries that are not
         signed with this node's key are ignored.
         """
-        node, found = self._node, {}
+        node = self._node
+        found = {}
         for id_, held in node.logs.directory.list_namespace(self._me, ballots.NAMESPACE).items():
             with suppress(ValueError):  # the key is not a poll id
-                poll, ballot = bytes.fromhex(id_), ballots.decode_ballot(self._me, held.value)
+                poll = bytes.fromhex(id_)
+                ballot = ballots.decode_ballot(self._me, held.value)
                 if ballot and ballot == sign_ballot(
                     node.key, node.main.committee, poll, ballot.choice
                 ):
@@ -210,10 +218,8 @@ class Polls:
         return schemas.OwnBallot(poll.options[waiting.choice], False)
 
     def _read_account(self, name: str) -> bytes:
-        place, remedy = (
-            self._node.main,
-            "give whole PeerIds of accounts, as `econode id` prints them",
-        )
+        place = self._node.main
+        remedy = "give whole PeerIds of accounts, as `econode id` prints them"
         try:
             key = parse_peer_id(name)
         except InvalidKey as error:

@@ -22,7 +22,8 @@ POLLS_LISTED_MAX = 100
 
 async def read_polls(place: Place, account: bytes, prefix: str) -> list[schemas.Poll]:
     """The open and ended polls whose ids begin with the hex digits `prefix`."""
-    books, found = place.chain.state.books, dict[str, schemas.Poll]()
+    books = place.chain.state.books
+    found = dict[str, schemas.Poll]()
     matching = (each for each in books.polls.values() if each.id.hex().startswith(prefix))
     for poll in nsmallest(
         POLLS_LISTED_MAX, matching, lambda x: (x.find(account) is None, x.ends_ms)

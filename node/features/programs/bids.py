@@ -94,7 +94,8 @@ class Bids:
         return bool(market.waiting) and (market.is_deciding or is_coming)
 
     def find_obstacle(self, record: Record) -> str:
-        quote, rates = record.quote, record.rates
+        quote = record.quote
+        rates = record.rates
         if quote is None or not self._wire.can_reach(record.seller):
             return UNREACHED
         if not quote.keeps_runs:

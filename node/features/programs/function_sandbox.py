@@ -83,7 +83,8 @@ class ContainedSandbox(Sandbox):
             raise self._failure or RunFailed("crashed", detail)
 
     def _make_spec(self, packages: Path, bytecode: Path, executable: str) -> Spec:
-        bounds, grants = self._bounds, self._terms.grants
+        bounds = self._bounds
+        grants = self._terms.grants
         code = self.function_path.parent
         bytecode.mkdir(mode=0o700, exist_ok=True)
         python, mounts, aliases = self._prepare_python(executable)

@@ -126,7 +126,9 @@ class CommandServer:
         if command is None:
             if isinstance(request, Collect):
                 return Refusal("it no longer has this command")
-            return Progress(is_known=False) if isinstance(request, Poll) else Done(is_taken=False)
+            if isinstance(request, Poll):
+                return Progress(is_known=False)
+            return Done(is_taken=False)
         space = self._storage.open_space(buyer)
         match request:
             case Poll():

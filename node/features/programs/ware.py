@@ -137,7 +137,9 @@ class CommandSales:
     def _find_containers(self, buyer: bytes) -> FunctionContainers | None:
         read_grants = partial(self._find_function_grants, buyer)
         grants = read_grants()
-        return None if grants is None else FunctionContainers(grants, read_grants)
+        if grants is None:
+            return None
+        return FunctionContainers(grants, read_grants)
 
     def _find_function_grants(self, buyer: bytes) -> Grants | None:
         has_containers = self._obstacle == "" and self._offers.sharing.commands == "on"
@@ -232,7 +234,8 @@ class CommandSales:
                         await _to_thread(sale.space.tidy_after, command)
 
     async def _run(self, sale: _Sale) -> Outcome:
-        order, command = sale.order, sale.command
+        order = sale.order
+        command = sale.command
         path = os.fsdecode(order.path)
         try:
             async with self.builder.hold(
@@ -251,7 +254,8 @@ class CommandSales:
 
     async def _write_folder(self, sale: _Sale) -> list[Mount]:
         """Fill the command's checkout. Returns the mounts of the files that it shares."""
-        space, order = sale.space, sale.order
+        space = sale.space
+        order = sale.order
         async with space.turn:
             entries = dict(await _to_thread(space.read_entries, order.manifests))
             large = await _to_thread(_list_large, space, order) if order.is_one_of_many else []
@@ -273,7 +277,8 @@ class CommandSales:
         return mounts
 
     async def _prepare(self, sale: _Sale, prepared: Prepared) -> Spec:
-        order, command = sale.order, sale.command
+        order = sale.order
+        command = sale.command
         mounts = [*await self._write_folder(sale), *prepared.mounts, *sale.grants.folders]
         assert command.checkout is not None
         prefix = order.path + b"/"
@@ -303,7 +308,8 @@ class CommandSales:
         )
 
     async def _run_container(self, sale: _Sale, spec: Spec) -> Outcome:
-        command, turn = sale.command, sale.turn
+        command = sale.command
+        turn = sale.turn
         outcome = Outcome()
         with ExitStack() as held:
             streams = Streams(command, sale.order, spec.disk_bytes, held)

@@ -74,7 +74,8 @@ class OtherPythons:
     """Finds or downloads the other versions of Python, and adds their offers."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._offers = node, node.services[Offers]
+        self._node = node
+        self._offers = node.services[Offers]
         self._entries = _list_entries(node.config)
         self._folder = node.home.path.absolute() / NATIVE_NAME / python_downloads.FOLDER
         self._missing = {each: -inf for each in PYTHONS if each != PYTHON and self._entries}
@@ -87,7 +88,8 @@ class OtherPythons:
         """Take over a changed configuration. If the owner has only now begun to offer `native`, the
         other versions are not searched for at once, but only when a buyer wishes for one.
         """
-        had_entries, self._entries = self._is_begun, _list_entries(config)
+        had_entries = self._is_begun
+        self._entries = _list_entries(config)
         if self._entries and not had_entries:
             self._missing = {each: -inf for each in PYTHONS if each != PYTHON}
             self._is_begun = True
@@ -98,7 +100,8 @@ class OtherPythons:
         has found the interpreters. The other versions are left to `run`, so that they do not delay
         the start.
         """
-        me, promised = self._node.key.public, set[bytes]()
+        me = self._node.key.public
+        promised = set[bytes]()
         for place in self._node.places.values() if self._missing else ():
             state = place.chain.state
             promised.update(each.id for each in state.get_offer(me) or ())
@@ -130,12 +133,14 @@ class OtherPythons:
             return {}
         due = (python for python, due_s in self._missing.items() if due_s <= trio.current_time())
         names = {f"{native.NAME}@{native.write_promise(python)[0]}": python for python in due}
-        found, own = dict[str, bytes](), make_spec(self._entries[0]).id
+        found = dict[str, bytes]()
+        own = make_spec(self._entries[0]).id
         price = compute_ask(self._offers.costs[own], 0)
         for place in self._node.places.values():
             for buyer, wish in read_wishes(place):
                 if wish.capability in names and buyer != self._node.key.public:
-                    free, is_served = count_free(place, buyer), self._offers.serves(own, buyer)
+                    free = count_free(place, buyer)
+                    is_served = self._offers.serves(own, buyer)
                     if not find_objection(wish, price, free, is_served=is_served):
                         found.setdefault(names[wish.capability], buyer)
         return found

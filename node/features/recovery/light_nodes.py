@@ -27,7 +27,8 @@ class LightCheck:
 
     def handle(self, peer: bytes, message: WantBriefs) -> None:
         place = self._node.main
-        core, position = place.seat.core, message.position
+        core = place.seat.core
+        position = message.position
         is_alone = core.is_member and core.committee.n == 1 and not core.memory.is_restored
         is_told = message.committee == place.id and bool(message.head)
         if is_alone and is_told and position and len(self._waiting) < WAITING_MAX:
@@ -35,10 +36,13 @@ class LightCheck:
             self._news.set()
 
     async def run(self) -> None:
-        node, place = self._node, self._node.main
+        node = self._node
+        place = self._node.main
         while True:
             await self._news.wait()
-            waiting, self._waiting, self._news = self._waiting, {}, trio.Event()
+            waiting = self._waiting
+            self._waiting = {}
+            self._news = trio.Event()
             reached = place.chain.get_position()
             await place.flush()
             for peer, (position, head) in waiting.items():

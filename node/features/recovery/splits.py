@@ -159,7 +159,8 @@ class Splits:
     # --- peers' messages ----------------------------------------------------------------------
 
     def _on_status(self, peer: bytes, message: CommitteeMessage) -> bool:
-        place, status = self._node.places.get(message.committee), cast(Status, message)
+        place = self._node.places.get(message.committee)
+        status = cast(Status, message)
         if place is None or self._nursery is None:
             return False
         if (source := self._find_source(place)) is not None:
@@ -168,7 +169,8 @@ class Splits:
         put_newest(self._peers, (place.id, peer), known, PEERS_MAX)
         known.seen_s = now_s = trio.current_time()
         if (shared := min(status.executed, place.chain.get_position())) != known.shared:
-            known.shared, known.shared_s = shared, now_s
+            known.shared = shared
+            known.shared_s = now_s
         has_room = self._comparing < COMPARISONS_MAX or place.committee.is_member(peer)
         if now_s >= known.due_s and has_room and self._is_doubtful(place, peer, status, known):
             known.due_s = inf
@@ -198,7 +200,9 @@ class Splits:
         if source is None or source.committee != place.id.hex():
             return None
         is_before = place.chain.get_position() < source.position
-        return source.peer if is_before and place.seat.core.memory.is_waiting_alone() else None
+        if is_before and place.seat.core.memory.is_waiting_alone():
+            return source.peer
+        return None
 
     def _is_doubtful(self, place: Place, peer: bytes, status: Status, known: _Peer) -> bool:
         """Whether the peer's `Status` is a reason to compare histories.
@@ -223,7 +227,8 @@ class Splits:
         return is_stuck or lead > place.seat.catch_up.transfer_batches_min
 
     def _on_batches(self, peer: bytes, message: CommitteeMessage) -> bool:
-        asked, answer = self._asked.get((message.committee, peer)), cast(Batches, message)
+        asked = self._asked.get((message.committee, peer))
+        answer = cast(Batches, message)
         if asked is None or (answer.batches and answer.batches[0].seq != asked[0]):
             return False
         del self._asked[message.committee, peer]
@@ -331,7 +336,8 @@ class Splits:
         following = place.chain.find_committee(epoch + 1)
         if signers is None or (following is not None and batch.seq > following.start):
             return None
-        digest, check = compute_digest(batch), place.seat.core.check
+        digest = compute_digest(batch)
+        check = place.seat.core.check
         check_commit_proof(signers, batch.seq, digest, batch.proof, check)
         return signers
 

@@ -48,7 +48,8 @@ UNPROVEN_MS = 30_000
 batch has been fetched for this long.
 """
 CLAIMS_MAX = 4_096
-LOOK_SECONDS, IDLE_SECONDS = 0.25, 10.0
+LOOK_SECONDS = 0.25
+IDLE_SECONDS = 10.0
 _NAMED_MAX = 4
 _BUCKETS: tuple[Bucket, ...] = ("free", "bonded", "locked", "escrow")
 
@@ -60,7 +61,8 @@ class RestoreWait:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._splits = node, node.services[Splits]
+        self._node = node
+        self._splits = node.services[Splits]
         self._claims: dict[tuple[bytes, bytes], tuple[int, bool]] = {}
         """For each committee and peer, the log position that the peer says it has reached, and
         whether the peer is a light node (one that stores no batches).
@@ -158,7 +160,8 @@ class RestoreWait:
         """List the partners: the other accounts that have credits or have run a node. The list may
         grow as lost batches are fetched.
         """
-        state, logs = place.chain.state, self._node.logs.replica
+        state = place.chain.state
+        logs = self._node.logs.replica
         return [
             key
             for key in state.stake.accounts()
@@ -172,7 +175,8 @@ class RestoreWait:
 
         Peers known to hold a conflicting history are left out: their batches are of no use.
         """
-        logs, position = self._node.logs, place.chain.get_position()
+        logs = self._node.logs
+        position = place.chain.get_position()
         claims = self._list_claims(place)
         other = {parse_peer_id(each.peer) for each in self._splits.list_splits(place)}
         awaited = []
@@ -194,7 +198,8 @@ class RestoreWait:
         Anybody can make up a key and a claim, so a peer without an account counts only while
         fetched batches keep arriving (`UNPROVEN_MS`).
         """
-        position, now_ms = self._node.main.chain.get_position(), read_timer_ms()
+        position = self._node.main.chain.get_position()
+        now_ms = read_timer_ms()
         if position != self._progress[0]:
             self._progress = position, now_ms
         hears_strangers = now_ms < self._progress[1] + UNPROVEN_MS
@@ -212,7 +217,8 @@ class RestoreWait:
         """Whether the wait after a restore can end, because no peer can still hold anything that
         this node signed and then lost.
         """
-        core, committee = place.seat.core, place.committee
+        core = place.seat.core
+        committee = place.committee
         if not core.is_member:
             # This node may have been a member, and voted, in an epoch after its backup. In any
             # quorum of members at least one would know of that epoch, so wait for a quorum.

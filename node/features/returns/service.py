@@ -67,7 +67,9 @@ class ReturnFlow:
                 self._trouble = str(error)
 
     def list_warnings(self) -> list[str]:
-        return [f"no credits were returned to buyers: {self._trouble}"] if self._trouble else []
+        if self._trouble:
+            return [f"no credits were returned to buyers: {self._trouble}"]
+        return []
 
     async def describe(self) -> Returns:
         async with self._turn:

@@ -12,7 +12,8 @@ class RouterError(Exception):
 
     def __init__(self, detail: str, remedy: str) -> None:
         super().__init__(detail)
-        self.detail, self.remedy = detail, remedy
+        self.detail = detail
+        self.remedy = remedy
 
 
 class NoAnswer(RouterError):

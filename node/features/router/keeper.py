@@ -38,11 +38,13 @@ class PortKeeper:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._network = node, node.config.network
+        self._node = node
+        self._network = node.config.network
         self._mapping = PortMapping(compute_peer_id(node.key.public), self._network.port_lease_s)
         self._router: Router | None = None
         self._lease_end = 0.0
-        self._renewing, self._busy = trio.CancelScope(), trio.Lock()
+        self._renewing = trio.CancelScope()
+        self._busy = trio.Lock()
         self._has_left = False
         self.state: RouterPort | None = None
         """The state of the port mapping; None unless the owner has agreed to one."""
@@ -77,7 +79,8 @@ class PortKeeper:
             expires = f"it expires within {self._network.port_lease_s} s"
             logger.warning(
                 "the router did not remove the mapping of port %d; %s",
-                *(port, "remove it in its settings" if self._mapping.is_permanent else expires),
+                port,
+                "remove it in its settings" if self._mapping.is_permanent else expires,
                 extra=about("port_mapping_left"),
             )
 

@@ -16,7 +16,9 @@ logger = logging.getLogger("econode.router")
 
 PORTS_TRIED_MAX = 8
 _SPARE_PORTS = range(20_000, 32_000)
-_NOT_ALLOWED, _NO_ENTRY, _ONLY_PERMANENT = 606, 714, 725
+_NOT_ALLOWED = 606
+_NO_ENTRY = 714
+_ONLY_PERMANENT = 725
 _TAKEN = (718, 729)
 """UPnP's error codes for a port that another mapping, or the router itself, uses."""
 _CARRIER_GRADE = IPv4Network("100.64.0.0/10")
@@ -31,7 +33,9 @@ class PortMapping:
     """
 
     def __init__(self, peer_id: str, lease_s: int) -> None:
-        self._peer_id, self._label, self._lease_s = peer_id, f"Econode {peer_id[-8:]}", lease_s
+        self._peer_id = peer_id
+        self._label = f"Econode {peer_id[-8:]}"
+        self._lease_s = lease_s
         self.port: int | None = None
         """The outside port that the router forwards, or was last asked to."""
         self.is_permanent = False
@@ -51,7 +55,8 @@ class PortMapping:
                 await self._add(router, self.port)
                 return f"/ip4/{host}/tcp/{self.port}"
             except Refused as refusal:
-                is_last, self.port = self.port == ports[-1], None
+                is_last = self.port == ports[-1]
+                self.port = None
                 if refusal.code not in _TAKEN and (refusal.code != _NOT_ALLOWED or is_last):
                     raise
         raise RouterError(

@@ -71,7 +71,9 @@ def _read_location(data: bytes, sender: tuple[str, int]) -> str | None:
         _, headers = decode_ssdp_packet(data, None, sender)
     except Exception:  # the library names no errors for damaged packets
         return None
-    return headers.get("location") if headers.get("st") in _DEVICES else None
+    if headers.get("st") in _DEVICES:
+        return headers.get("location")
+    return None
 
 
 class _Requester(UpnpRequester):
@@ -80,10 +82,13 @@ class _Requester(UpnpRequester):
     """
 
     def __init__(self, way: Way) -> None:
-        self._way, self._descriptions = way, 0
+        self._way = way
+        self._descriptions = 0
 
     async def async_http_request(self, http_request: HttpRequest) -> HttpResponse:
-        gateway, method, url = self._way.gateway, http_request.method, httpx.URL(http_request.url)
+        gateway = self._way.gateway
+        method = http_request.method
+        url = httpx.URL(http_request.url)
         if (url.scheme, url.host) != ("http", gateway):
             raise BadAnswer(gateway, f"it points to {str(url)[:80]!a}, not to http://{gateway}")
         self._descriptions += method == "GET"
@@ -97,7 +102,8 @@ class _Requester(UpnpRequester):
     async def _exchange(self, asked: httpx.Request) -> HttpResponse:
         # There is no TLS here, so no certificates need to be loaded.
         async with httpx.AsyncHTTPTransport(verify=False, local_address=self._way.host) as http:
-            answer, body = await http.handle_async_request(asked), bytearray()
+            answer = await http.handle_async_request(asked)
+            body = bytearray()
             with trio.CancelScope() as reading:
                 async for part in answer.aiter_raw():
                     body += part
@@ -125,7 +131,8 @@ class Router:
     """The UPnP service of a router's internet connection. All methods raise RouterError."""
 
     def __init__(self, way: Way, service: UpnpService) -> None:
-        self.way, self._service = way, service
+        self.way = way
+        self._service = service
 
     async def read_outside(self) -> str:
         """The text that the router gives as its outside address; empty if it has none."""

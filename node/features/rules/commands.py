@@ -198,7 +198,8 @@ def _tell(proposal: "RulesProposal", json: bool) -> None:
 
 
 def _render(proposal: "RulesProposal") -> list[str]:
-    change, waiting = proposal.change, f"{len(proposal.members)} of {proposal.needed} consents"
+    change = proposal.change
+    waiting = f"{len(proposal.members)} of {proposal.needed} consents"
     paid = [("treasury", f"pays {x.to} {_tell_terms(x)}") for x in change.allowances]
     state = "in force" if proposal.in_force else waiting
     members = [("consents", each) for each in proposal.members]

@@ -43,7 +43,8 @@ class RulesService:
     """Reads and changes the parameters and allowances of one committee. Methods raise Problem."""
 
     def __init__(self, place: Place) -> None:
-        self._place, self._me = place, place.node.key.public
+        self._place = place
+        self._me = place.node.key.public
         self._decided: set[Amendment] = set()
         """The open proposals to which this node has already given or withdrawn its consent. The
         automatic consent in `run` skips them.
@@ -51,7 +52,8 @@ class RulesService:
 
     def show(self) -> schemas.Rules:
         books = self._place.chain.state.books
-        now, first = books.parameters, books.founding_parameters
+        now = books.parameters
+        first = books.founding_parameters
         known = (x for pair, x in books.allowances.items() if self._me in pair or COMMON in pair)
         return schemas.Rules(
             tuple(
@@ -122,7 +124,8 @@ class RulesService:
 
     async def run(self) -> None:
         """Until cancelled, consent to the proposals that `[rules]` in config.toml allows."""
-        place, limits = self._place, self._place.node.config.rules
+        place = self._place
+        limits = self._place.node.config.rules
         while limits.consent or limits.allowances_a_day_max:
             await await_beat(1.0)
             books = place.chain.state.books
@@ -146,7 +149,8 @@ class RulesService:
         return self._describe(body.amendment)
 
     def _describe(self, amendment: Amendment) -> schemas.RulesProposal:
-        books, id_ = self._place.chain.state.books, compute_amendment_id(amendment)
+        books = self._place.chain.state.books
+        id_ = compute_amendment_id(amendment)
         values = {each.name: each.value for each in amendment.values}
         return schemas.RulesProposal(
             id_.hex(),

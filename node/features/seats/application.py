@@ -47,7 +47,8 @@ class Application:
     """This node's application for a seat. The request is stored, so it survives a restart."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._book = node, node.services[SeatBook]
+        self._node = node
+        self._book = node.services[SeatBook]
         self._decision: Decision | None = None
         self._answered = trio.Event()
         self._turn = trio.Lock()
@@ -144,7 +145,8 @@ class Application:
 
     async def _volunteer(self) -> None:
         """Apply as a volunteer, once seats need consent and the account can pay the bond."""
-        place, me = self._node.main, self._node.key.public
+        place = self._node.main
+        me = self._node.key.public
         books = place.chain.state.books
         if not books.has_seats_by_consent or not books.stake.has(me) or self._is_second_of_owner():
             return
@@ -162,7 +164,8 @@ class Application:
         self._book.change(request=None)
 
     async def _go_on(self, request: Request) -> None:
-        place, gatekeeper = self._node.main, self._book.find_gatekeeper()
+        place = self._node.main
+        gatekeeper = self._book.find_gatekeeper()
         if place.committee.is_member(self._node.key.public):
             self._book.change(request=None)
             return
@@ -186,7 +189,8 @@ class Application:
         """Ask the gatekeeper for its decision. No answer counts as `waiting`."""
         node = self._node
         async with self._turn:
-            self._decision, self._answered = None, trio.Event()
+            self._decision = None
+            self._answered = trio.Event()
             with trio.move_on_after(ANSWER_SECONDS_MAX):
                 while self._decision is None:
                     takes_it = await node.transport.features.ask(gatekeeper, FEATURE)
@@ -199,7 +203,8 @@ class Application:
             return self._decision or "waiting"
 
     def _explain_wait(self) -> Problem:
-        me, gatekeeper = compute_peer_id(self._node.key.public), self._book.find_gatekeeper()
+        me = compute_peer_id(self._node.key.public)
+        gatekeeper = self._book.find_gatekeeper()
         founder = "the founder" if gatekeeper is None else compute_peer_id(gatekeeper)
         then = "run this again then"
         if self._book.seats.request is not None:
@@ -255,7 +260,8 @@ def _check_bond(place: Place, bond: int | None) -> None:
     """Raise Problem if the bond is too small, or the account cannot pay it. Checking this first
     spares the founder a decision on an application that the committee would refuse.
     """
-    state, chosen = place.chain.state, _choose_bond(place, bond)
+    state = place.chain.state
+    chosen = _choose_bond(place, bond)
     if chosen < _choose_bond(place, None):
         raise explain_reason("bond_too_small")
     if state.stake.get(place.node.key.public, "free") < chosen + state.parameters.operation_fee:

@@ -61,4 +61,5 @@ class SeatBook:
         changed = msgspec.structs.replace(self.seats, **fields)
         if changed != self.seats:
             write_seats(self._node.home, changed)
-            self.seats, self._trouble = changed, ""
+            self.seats = changed
+            self._trouble = ""

@@ -24,7 +24,9 @@ class Paths:
         """The only node that can be dialled, if there is exactly one and at least two others depend
         on it to reach each other; else None.
         """
-        return next(iter(self.dialable)) if len(self.dialable) == 1 < len(self.relays) else None
+        if len(self.dialable) == 1 < len(self.relays):
+            return next(iter(self.dialable))
+        return None
 
     def list_only_relays(self, members: Set[bytes], quorum: int) -> list[bytes]:
         """The relays that are single points of failure: without any one of them, no quorum of the
@@ -54,10 +56,12 @@ def observe_paths(node: NodeContext) -> Paths:
     Peers publish this in signed address records. A peer without one may run an earlier release, and
     counts as dialable unless its connection goes through a relay.
     """
-    dialable, relays = set[bytes](), dict[bytes, Set[bytes]]()
+    dialable = set[bytes]()
+    relays = dict[bytes, Set[bytes]]()
     linked = {link.peer: link.multiaddr for link in node.transport.links() if link.connected}
     for peer, address in (linked | {node.key.public: ""}).items():
-        entry, dialled = node.addresses.get(peer), node.transport.find_dialled(peer)
+        entry = node.addresses.get(peer)
+        dialled = node.transport.find_dialled(peer)
         claims_it = entry.record.reachable if entry else not is_circuit(address)
         if claims_it or (dialled and not is_circuit(dialled)):
             dialable.add(peer)

@@ -42,7 +42,8 @@ class Gate:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._book = node, node.services[SeatBook]
+        self._node = node
+        self._book = node.services[SeatBook]
         self._asked: dict[bytes, bool] = {}
         """Applicants that are still to be answered, and whether each has withdrawn."""
         self._unanswered: set[bytes] = set()
@@ -59,8 +60,11 @@ class Gate:
         while True:
             with trio.move_on_after(LOOK_SECONDS):
                 await self._news.wait()
-            asked, self._asked, self._news = self._asked, {}, trio.Event()
-            unanswered, self._unanswered = self._unanswered, set()
+            asked = self._asked
+            self._asked = {}
+            self._news = trio.Event()
+            unanswered = self._unanswered
+            self._unanswered = set()
             await self._admit_invited()
             self._forget_seated()
             for applicant in unanswered:
@@ -157,8 +161,10 @@ class Gate:
         filtered. See `protocols.pbft.core.Screen`."""
         if type(request.operation.body) is not JoinCommittee or self._needs_consent():
             return True
-        node, gatekeeper = self._node, self._book.find_gatekeeper()
-        committee, applicant = node.main.committee, request.signer
+        node = self._node
+        gatekeeper = self._book.find_gatekeeper()
+        committee = node.main.committee
+        applicant = request.signer
         if not committee.is_member(node.key.public) or peer == gatekeeper != node.key.public:
             return True
         # Accept only the applicant's next operation in nonce order. One with a later nonce could
@@ -209,14 +215,16 @@ class Gate:
         name = compute_peer_id(applicant)
         logger.warning(
             "%s asks for a seat in the committee; to let it in: econode member admit %s",
-            *(name, name),
+            name,
+            name,
             extra=about("seat_requested", peer=name),
         )
 
     def _forget_seated(self) -> None:
         """Forget the admissions of current members. An admission is good for one seat: a member
         that was removed needs another."""
-        is_member, known = self._node.main.committee.is_member, self._book.seats.applicants
+        is_member = self._node.main.committee.is_member
+        known = self._book.seats.applicants
         kept = {
             key: decision
             for key, decision in known.items()

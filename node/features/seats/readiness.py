@@ -32,7 +32,8 @@ class Wakefulness:
 
     def has_slept(self) -> bool:
         """Whether more than `GAP_MS` of wall-clock time has passed since the last call."""
-        looked_s, self._looked_s = self._looked_s, time.time()
+        looked_s = self._looked_s
+        self._looked_s = time.time()
         return (self._looked_s - looked_s) * 1000 > GAP_MS
 
 
@@ -44,12 +45,14 @@ class Readiness:
         self._awake_since_ms = read_clock_ms()
 
     async def run(self) -> None:
-        node, wakefulness = self._node, Wakefulness()
+        node = self._node
+        wakefulness = Wakefulness()
         while True:
             await await_beat(REPORT_SECONDS)
             if wakefulness.has_slept():
                 self._awake_since_ms = read_clock_ms()
-            books, me = node.main.chain.state.books, node.key.public
+            books = node.main.chain.state.books
+            me = node.key.public
             candidates = [x.account for x in list_candidates(books)]
             may_grow = me in candidates and books.committee.n < GROWN_SIZES[-1]
             node.dial("seats", [key for key in candidates if key != me] if may_grow else ())
@@ -57,7 +60,8 @@ class Readiness:
                 await self._report([*books.committee.members, *candidates])
 
     async def _report(self, relevant: list[bytes]) -> None:
-        node, place = self._node, self._node.main
+        node = self._node
+        place = self._node.main
         connected = {link.peer for link in node.transport.links() if link.connected}
         report = ShowReadiness(
             position=place.chain.get_position(),

@@ -39,7 +39,8 @@ class Steward:
     """Submits this member's consents and votes on seats, one at a time."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._book = node, node.services[SeatBook]
+        self._node = node
+        self._book = node.services[SeatBook]
         self._attendance = Attendance({})
         self._reports: dict[bytes, tuple[float, ShowReadiness]] = {}
         """The last report of each applicant, with the time of its arrival."""
@@ -88,7 +89,8 @@ class Steward:
         """Collect what this node knows of applicants and members beyond the ledger: its
         connections, their recent reports, and the owner's decisions.
         """
-        node, place = self._node, self._node.main
+        node = self._node
+        place = self._node.main
         oldest = trio.current_time() - REPORT_AGE_SECONDS_MAX
         self._reports = {key: x for key, x in self._reports.items() if x[0] >= oldest}
         position_min = place.chain.get_position() - place.seat.core.checkpoints.interval
@@ -121,7 +123,8 @@ class Steward:
         """Give this node's seat to `successor`, or else to the first candidate that is ready. This
         is how a committee's only member can leave. Raises Problem `members-needed` if that fails.
         """
-        place, me = self._node.main, self._node.key.public
+        place = self._node.main
+        me = self._node.key.public
         ready = [key for key in self.list_ready() if successor in (None, key)]
         if ready:
             vote = VoteSeats(place.committee.epoch, (ready[0],), (me,))
@@ -131,7 +134,8 @@ class Steward:
         raise explain_reason("members_needed")
 
     def _look(self) -> None:
-        place, observer = self._node.main, self.observe()
+        place = self._node.main
+        observer = self.observe()
         books = place.chain.state.books
         members = books.committee.members
         if len(observer.linked & set(members)) < books.committee.q:

@@ -25,7 +25,8 @@ class Veto:
     """Guards this node's account in one committee."""
 
     def __init__(self, place: Place) -> None:
-        self._place, self._me = place, place.node.key.public
+        self._place = place
+        self._me = place.node.key.public
         self._ordered: Ordered | None = None
         self._notice = ""
         """A message about the latest cancelled key replacement that concerns this node; empty if

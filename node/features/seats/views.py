@@ -29,7 +29,9 @@ def list_applicants(place: Place) -> tuple[service.Applicant, ...]:
     """
     books = place.chain.state.books
     if not books.has_seats_by_consent:
-        return place.services[Gate].list_applicants() if place is place.node.main else ()
+        if place is place.node.main:
+            return place.services[Gate].list_applicants()
+        return ()
     is_member = place.services[SeatBook].may_consent()
     observer = place.services[Steward].observe() if is_member else None
     return tuple(
@@ -83,7 +85,8 @@ def describe_reliance(place: Place) -> service.Reliance:
     node = place.node
     linked = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
     present = [key for key in place.committee.members if key in linked]
-    voters, carriers = _describe_quorum(place, present), _describe_bottlenecks(place, present)
+    voters = _describe_quorum(place, present)
+    carriers = _describe_bottlenecks(place, present)
     if not (voters.peers and carriers.peers):
         return voters if voters.peers else carriers
     peers = tuple(dict.fromkeys((*voters.peers, *carriers.peers)))
@@ -102,7 +105,8 @@ def _describe_bottlenecks(place: Place, present: list[bytes]) -> service.Relianc
     paths = observe_paths(place.node)
     remedy = "another owner forwards a port, and names it by `econode up --address HOST:PORT`"
     if (only := paths.find_only_dialable()) is not None:
-        needed, reason = [only], "the only node that can be dialled"
+        needed = [only]
+        reason = "the only node that can be dialled"
     elif needed := paths.list_only_relays(set(present), place.committee.q):
         reason = "the only relay between some members"
         remedy = f"a node that can be dialled sets `[relay] enabled = true`, or {remedy}"

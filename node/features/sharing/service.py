@@ -50,14 +50,17 @@ class Sharing:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._offers = node, node.services[Offers]
-        self._blocking, self._guests = node.services[Blocking], node.executor.guests
+        self._node = node
+        self._offers = node.services[Offers]
+        self._blocking = node.services[Blocking]
+        self._guests = node.executor.guests
         self._settings = node.config
         self._stored: Config | None = None
         """config.toml as it was last read. It shows which keys have changed at a reload, so that a
         value given as a flag of `econode start` stays in force until its key is edited.
         """
-        self._is_on_battery, self._turn = False, trio.Lock()
+        self._is_on_battery = False
+        self._turn = trio.Lock()
         self._offers.is_blocked = self._blocking.is_blocked
         self._guests.owner = node.key.public
         self._guests.configure(node.config)
@@ -81,8 +84,10 @@ class Sharing:
             await self._follow_schedule()
 
     def describe(self) -> SharingState:
-        settings, resources = self._settings, self._offers.resources
-        is_idle, whole = settings.sharing.priority == "idle", resources.memory_total_bytes
+        settings = self._settings
+        resources = self._offers.resources
+        is_idle = settings.sharing.priority == "idle"
+        whole = resources.memory_total_bytes
         return SharingState(
             functions=self._offers.has_functions(),
             absence=self._offers.absence,
@@ -97,7 +102,8 @@ class Sharing:
         """Apply config.toml's settings for sharing. Raises Problem."""
         async with self._turn:
             stored = await trio.to_thread.run_sync(load_config, self._node.home.config_path)
-            before, self._settings = self._settings, self._merge(stored)
+            before = self._settings
+            self._settings = self._merge(stored)
             self._stored = stored
             self._blocking.configure(self._settings.sharing)
             await self._follow_schedule()
@@ -117,7 +123,8 @@ class Sharing:
         """
 
         def list_changes(section: str, keys: tuple[str, ...]) -> dict[str, object]:
-            old, new = getattr(self._stored or self._settings, section), getattr(stored, section)
+            old = getattr(self._stored or self._settings, section)
+            new = getattr(stored, section)
             changed = (x for x in keys if x in _SWITCHES or getattr(new, x) != getattr(old, x))
             return {key: getattr(new, key) for key in changed}
 

@@ -87,7 +87,9 @@ def _read_own(home: Home, genesis: Genesis) -> tuple[proofs.FinalProof, proofs.H
     try:
         if home.ledger_path.exists():
             run_with_loop(read)
-        return (found[0], proofs.replay_proof(found[0], genesis)) if found else None
+        if found:
+            return (found[0], proofs.replay_proof(found[0], genesis))
+        return None
     except EconodeError as error:
         raise Problem(
             "not-proven",

@@ -86,7 +86,8 @@ def choose_capability(
     if not claims:
         raise _explain_absence(state, offers, named, verification)
     best = _choose_claim(state, claims, buyer)
-    item, note = best.item, ""
+    item = best.item
+    note = ""
     if len(claims) > 1:
         note = (
             f"{len(claims)} capabilities are called {named!r}; this is {item.name}@{item.version} "

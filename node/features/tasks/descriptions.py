@@ -78,7 +78,8 @@ def _name_checks(row: TaskRow) -> Checks:
 def explain_no_result(task: Task) -> Problem:
     """Why a task has no result: its reason if it failed, else its state."""
     name = task.id[:16] + task.id[64:]
-    why, shown = f"it is {task.state}", "its progress"
+    why = f"it is {task.state}"
+    shown = "its progress"
     if task.state in ("failed", "cancelled"):
         shown = "its details"
     if task.state == "failed":

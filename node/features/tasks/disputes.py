@@ -33,7 +33,8 @@ class Doubt:
     had been accepted, and `items` are the numbers of the inputs that have no majority."""
 
     def __init__(self, failed: TaskRow, fact: NotReproduced) -> None:
-        self.fact, self._failed = fact, failed
+        self.fact = fact
+        self._failed = failed
         self.items = frozenset(decode_item_set(fact.items)).intersection(range(failed.items))
         held = replace(failed, output=fact.output, output_bytes=fact.output_bytes)
         self.row = replace(held, state="settled", reason="", holders=b"".join(fact.holders))
@@ -52,7 +53,8 @@ class Doubt:
         disputed input that the log names as an example. Empty if the checker's result cannot be
         fetched.
         """
-        fact, tolerance = self.fact, await _read_tolerance(place, self.row)
+        fact = self.fact
+        tolerance = await _read_tolerance(place, self.row)
         shown = (fact.verifier, fact.found, fact.found_bytes, FETCH_SECONDS_MAX)
         with suppress(StoreFull):
             if claimed is not None and (found := await fetch_shown(place, *shown)) is not None:

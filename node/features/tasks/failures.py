@@ -38,8 +38,11 @@ F = TypeVar("F", bound=Fact)
 
 _OF_A_RUN = frozenset(
     {
-        *(failure_codes.RUN_FAILED, failure_codes.RUN_CRASHED, failure_codes.INVALID_ANSWERS),
-        *(failure_codes.SELLER_WITHDREW, failure_codes.SELLER_UNREACHABLE),
+        failure_codes.RUN_FAILED,
+        failure_codes.RUN_CRASHED,
+        failure_codes.INVALID_ANSWERS,
+        failure_codes.SELLER_WITHDREW,
+        failure_codes.SELLER_UNREACHABLE,
         failure_codes.TOO_FEW_ANSWERS,
     }
 )
@@ -47,8 +50,10 @@ _OF_A_RUN = frozenset(
 gave for its failed run.
 """
 _AFTER_A_RUN = _OF_A_RUN | {
-    *(failure_codes.NO_BID, failure_codes.NO_SELLER_FREE),
-    *(failure_codes.TOO_FEW_SCORES, failure_codes.TOO_FEW_IDENTICAL),
+    failure_codes.NO_BID,
+    failure_codes.NO_SELLER_FREE,
+    failure_codes.TOO_FEW_SCORES,
+    failure_codes.TOO_FEW_IDENTICAL,
 }
 """The failure codes for which it is worth looking in the log for a failed run, which may be the
 real cause.
@@ -95,7 +100,8 @@ class Failures(Woken):
 
     def __init__(self, place: Place, reports: RunReports) -> None:
         super().__init__()
-        self._place, self._reports = place, reports
+        self._place = place
+        self._reports = reports
         self._todo: dict[bytes, None] = {}
         self._texts: dict[bytes, tuple[tuple[str, int], str]] = {}
         """By task: its recorded reason and its attempt (`round`), and the explanation that was made
@@ -114,7 +120,8 @@ class Failures(Woken):
 
     async def run(self) -> None:
         """Explain the failures of this node's tasks as they come, until cancelled."""
-        node, limiter = self._place.node, trio.CapacityLimiter(ASKING_MAX)
+        node = self._place.node
+        limiter = trio.CapacityLimiter(ASKING_MAX)
 
         async def explain(task: bytes) -> None:
             async with limiter:

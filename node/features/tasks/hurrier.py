@@ -52,7 +52,8 @@ class Hurrier(Woken):
 
     def __init__(self, place: Place) -> None:
         super().__init__()
-        self._place, self._allowance = place, copies.Allowance()
+        self._place = place
+        self._allowance = copies.Allowance()
         self._watched: dict[bytes, Asker | None] = {}
         self._running: dict[bytes, int] = {}
         """By running task: when this node learnt that a seller won it, in milliseconds."""
@@ -70,13 +71,15 @@ class Hurrier(Woken):
         await check_tasks(self._place, [task.id for task in self._list_own(ids)])
 
     def _list_own(self, ids: Iterable[bytes]) -> list[Task]:
-        books, me = self._place.chain.state.books, self._place.node.key.public
+        books = self._place.chain.state.books
+        me = self._place.node.key.public
         return [x for id_ in ids if (x := books.tasks.get(id_)) and x.requester == me]
 
     def watch(self, ids: Iterable[bytes]) -> Hurried:
         """Start watching this account's open tasks among `ids` for slow runs. Raises Problem."""
         require_rules(self._place, SINCE.needs, "a slow task can get a second copy")
-        books, tasks = self._place.chain.state.books, self._list_own(ids)
+        books = self._place.chain.state.books
+        tasks = self._list_own(ids)
         for task in (x for x in tasks if x.id not in self._watched and x.id not in self._raced):
             put_newest(self._watched, task.id, ASKER.get(), KEPT_MAX)
             if task.stage == "lease":
@@ -112,10 +115,13 @@ class Hurrier(Woken):
 
     def _forecast_ms(self, task: Task) -> float | None:
         known = self._place.services[Forecasts].find(task.capability)
-        return known.choose_track().run.forecast(task.input_bytes) if known else None
+        if known:
+            return known.choose_track().run.forecast(task.input_bytes)
+        return None
 
     def _look(self, id_: bytes, nursery: trio.Nursery) -> None:
-        books, now_ms = self._place.chain.state.books, self._place.estimate_agreed_ms()
+        books = self._place.chain.state.books
+        now_ms = self._place.estimate_agreed_ms()
         if (
             (task := books.tasks.get(id_)) is None
             or task.stage != "lease"
@@ -123,19 +129,23 @@ class Hurrier(Woken):
         ):
             del self._running[id_]
             return
-        run_ms, usual_ms = now_ms - self._running[id_], self._forecast_ms(task)
+        run_ms = now_ms - self._running[id_]
+        usual_ms = self._forecast_ms(task)
         spec = copies.plan_copy(task, run_ms, usual_ms, now_ms)
         if spec and not copies.find_obstacle(books, task) and self._allowance.take():
             logger.info(
                 "task %s gets a second copy: it has run for %d ms, and nine in ten take %d at most",
-                *(id_.hex()[:8], run_ms, usual_ms),
+                id_.hex()[:8],
+                run_ms,
+                usual_ms,
                 extra=about("task_copied", task=id_),
             )
             put_newest(self._raced, id_, None, KEPT_MAX)
             nursery.start_soon(self._race, id_, spec, self._watched.pop(id_))
 
     async def _race(self, first: bytes, spec: TaskSpec, asker: Asker | None) -> None:
-        place, self._races = self._place, self._races + 1
+        place = self._place
+        self._races = self._races + 1
         others = [key for key in place.committee.members if key != place.node.key.public]
         try:
             with explained():
@@ -157,7 +167,8 @@ class Hurrier(Woken):
             self._races -= 1
 
     async def _open_copy(self, first: bytes, body: OpenTasks) -> Ordered:
-        place, jobs = self._place, self._place.services[Jobs]
+        place = self._place
+        jobs = self._place.services[Jobs]
         if (found := jobs.settling.tasks.get(first.hex())) is None:
             return await order(place, body)
         job, entry = found

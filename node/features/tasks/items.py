@@ -68,7 +68,8 @@ class Items:
     result of a task. Each method may raise Problem."""
 
     def __init__(self, place: Place, fetch_output: Callable[[TaskRow], Awaitable[bytes]]) -> None:
-        self._place, self._fetch_output = place, fetch_output
+        self._place = place
+        self._fetch_output = fetch_output
         self._packs: dict[tuple[bytes, bytes], _Pack] = {}
 
     async def describe(self, row: TaskRow, whole: Task, number: int) -> Task:
@@ -168,7 +169,8 @@ class Items:
         return pack.items
 
     async def _fetch_input(self, row: TaskRow) -> bytes:
-        node, reason = self._place.node, "no member delivered it in time"
+        node = self._place.node
+        reason = "no member delivered it in time"
         holders = [key for key in self._place.committee.members if key != node.key.public]
         with trio.move_on_after(FETCH_SECONDS_MAX):
             try:
@@ -191,13 +193,17 @@ class Items:
 
     async def _read_log(self, row: TaskRow) -> str:
         """The seller's standard error; empty if it is unavailable."""
-        text, agent, offset = "", None, 0
+        text = ""
+        agent = None
+        offset = 0
         for _ in range(LOG_PIECES_MAX):
             try:
                 piece = await read_task_log(self._place, row, agent, offset)
             except Problem:
                 break
-            text, agent, offset = text + piece.text, piece.agent, piece.offset
+            text = text + piece.text
+            agent = piece.agent
+            offset = piece.offset
             if not piece.more:
                 break
         return text

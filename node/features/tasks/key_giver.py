@@ -39,7 +39,8 @@ class KeyGiver(Woken):
         self._place = place
 
     def on_executed(self, executed: Executed) -> None:
-        tasks, me = self._place.chain.state.books.tasks, self._place.node.key.public
+        tasks = self._place.chain.state.books.tasks
+        me = self._place.node.key.public
         for fact in executed.find(Awarded, VerifiersDrawn):
             if (task := tasks.get(fact.task)) and task.terms.sealed and task.requester == me:
                 self._news.set()
@@ -53,7 +54,8 @@ class KeyGiver(Woken):
             self._news = trio.Event()
             if place.seat.catch_up.is_behind():
                 continue
-            me, pending = place.node.key.public, place.account.get_pending()
+            me = place.node.key.public
+            pending = place.account.get_pending()
             wanted = list_wanted_keys(place.chain.state, me, pending)
             found = [await self._box(each) for each in wanted[:ITEMS_MAX]]
             keys = tuple(key for key in found if key is not None)
@@ -72,7 +74,9 @@ class KeyGiver(Woken):
         except (BlobAbsent, BlobError, BlobUnavailable, StoreFull, InvalidSeal) as error:
             logger.warning(
                 "task %s: node %s cannot be given the key that decrypts the task's input: %s",
-                *(wanted.task.hex()[:8], wanted.reader.hex()[:8], error),
+                wanted.task.hex()[:8],
+                wanted.reader.hex()[:8],
+                error,
                 extra=about("key_not_given", task=wanted.task),
             )
             return None

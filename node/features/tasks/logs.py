@@ -23,7 +23,8 @@ async def read_task_log(place: Place, row: TaskRow, agent: str | None, offset: i
     `agent` and `offset` come from the previous piece. If the task has since moved to another
     seller, reading starts again at 0. Raises Problem (not-requester, logs-unavailable).
     """
-    task, state = row.task.hex(), cast(TaskState, row.state)
+    task = row.task.hex()
+    state = cast(TaskState, row.state)
     if row.requester != place.node.key.public:
         raise Problem(
             "not-requester",

@@ -54,8 +54,10 @@ def take_affordable(
 
     Problems: must-wait (the end of a running task may fix it), insufficient-credits.
     """
-    state, me = place.chain.state, place.node.key.public
-    fee, promised = state.parameters.operation_fee, sum(each.most for each in promises)
+    state = place.chain.state
+    me = place.node.key.public
+    fee = state.parameters.operation_fee
+    promised = sum(each.most for each in promises)
     own = [task for task in state.books.tasks.values() if task.requester == me]
     promised += sum_key_fees(state, me)
     free = state.stake.get(me, "free") - promised
@@ -75,7 +77,8 @@ def take_affordable(
     room = state.parameters.tasks_open_max - len(state.books.tasks)
     if room < 1:
         raise _wait(f"the committee has {len(state.books.tasks)} open tasks, which is its limit")
-    taken, free = [], free - fee
+    taken = []
+    free = free - fee
     for spec in specs[:room]:
         free -= compute_task_most(place, spec)
         if free < 0:
@@ -117,7 +120,8 @@ def add_reserves(
     Reserves use only credits that the account, the API token and the job (`limits`) can spare, so
     they never keep another task from being submitted.
     """
-    state, me = place.chain.state, place.node.key.public
+    state = place.chain.state
+    me = place.node.key.public
     if not any(spec.terms.meter for spec in specs):
         return list(specs)
     spare = meters.count_spare(state, me) - sum(each.most for each in promises)
@@ -146,7 +150,8 @@ def check_key_fees(
     checkers. The committee checks only the escrow when the task opens. Raises Problem
     (insufficient-credits) if too little would be left for the keys of these tasks or of open ones.
     """
-    state, me = place.chain.state, place.node.key.public
+    state = place.chain.state
+    me = place.node.key.public
     owed = sum_key_fees(state, me)
     if not owed and not any(spec.terms.sealed for spec in specs):
         return

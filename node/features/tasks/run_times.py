@@ -23,7 +23,8 @@ class RunTimes(Woken):
 
     def __init__(self, place: Place) -> None:
         super().__init__()
-        self._place, self._me = place, place.node.key.public
+        self._place = place
+        self._me = place.node.key.public
         self._tasks: dict[bytes, Measured] = {}
 
     def on_executed(self, executed: Executed) -> None:
@@ -34,7 +35,8 @@ class RunTimes(Woken):
                     put_newest(self._tasks, fact.task, measured, KEPT_MAX)
                 case Awarded() if fact.task in self._tasks:
                     measured = self._tasks[fact.task]
-                    measured.executor, measured.awarded_ms = fact.winner, executed.time_ms
+                    measured.executor = fact.winner
+                    measured.awarded_ms = executed.time_ms
                 case WorkCommitted() if fact.task in self._tasks:
                     measured = self._tasks[fact.task]
                     if measured.executor == fact.party:
@@ -54,7 +56,8 @@ class RunTimes(Woken):
         """
         if not earlier:
             return PackSize(items=1, slots=0, why="this node remembers none of the job's tasks")
-        state, asker = self._place.chain.state, ASKER.get()
+        state = self._place.chain.state
+        asker = ASKER.get()
         credits = state.books.count_task_credits(self._me)
         if asker is not None and asker.grant is not None and asker.grant.limit is not None:
             credits = min(credits, max(0, asker.grant.limit - asker.grant.spent))

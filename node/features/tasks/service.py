@@ -73,8 +73,11 @@ class TaskService:
     """
 
     def __init__(self, place: Place) -> None:
-        self._node, self._place, self._committee = place.node, place, place.id
-        self._failures, self._jobs = place.services[Failures], place.services[Jobs]
+        self._node = place.node
+        self._place = place
+        self._committee = place.id
+        self._failures = place.services[Failures]
+        self._jobs = place.services[Jobs]
         self._waits = Waits(place.chain, place.node.logs.directory, self._failures.recall)
         self._items = Items(place, self._fetch_output)
         self._promises: list[Promise] = []
@@ -134,7 +137,8 @@ class TaskService:
         job: Job | None,
         names: Sequence[Named] = (),
     ) -> service.TasksSubmitted:
-        node, place = self._node, self._place
+        node = self._node
+        place = self._place
         others = [key for key in place.committee.members if key != node.key.public]
         await spread_files(place, specs)
         try:
@@ -161,7 +165,8 @@ class TaskService:
             for i in range(len(wanted.tasks))
         ]
         found = {f.task.hex(): f for f in ordered.facts if isinstance(f, facts.TaskOpened)}
-        opened, state = [found[task] for task in ids if task in found], place.chain.state
+        opened = [found[task] for task in ids if task in found]
+        state = place.chain.state
         return service.TasksSubmitted(
             tasks=tuple(each.task.hex() for each in opened),
             reserved=tuple(sum(move.amount for move in each.moves) for each in opened),
@@ -196,12 +201,15 @@ class TaskService:
         await self._waits.recall_names(self._place, [row])
         await self._failures.explain(row)
         task = await add_tolerance(self._place, row, describe_task(row, self._waits))
-        return task if number is None else await self._items.describe(row, task, number)
+        if number is None:
+            return task
+        return await self._items.describe(row, task, number)
 
     async def read_cost(self, prefix: str) -> int | None:
         """The credits that an ended task cost its buyer; for an item, the cost of its whole
         pack."""
-        row, path = await self._find_task(prefix), self._node.home.ledger_path
+        row = await self._find_task(prefix)
+        path = self._node.home.ledger_path
         if row.ended_ms is None:
             return None
         return await trio.to_thread.run_sync(read_cost, path, self._committee, row)
@@ -213,7 +221,8 @@ class TaskService:
         check_number(row, 0)
         await self._waits.recall_names(self._place, [row])
         await self._failures.explain(row)
-        whole, items = describe_task(row, self._waits), []
+        whole = describe_task(row, self._waits)
+        items = []
         doubt = await read_doubt(self._place, row)
         confirmed = describe_task(doubt.row, self._waits) if doubt else whole
         for number in range(row.items):
@@ -236,8 +245,10 @@ class TaskService:
     async def show_dispute(self, prefix: str) -> Dispute:
         """Explain why a task failed as not reproducible. Problems: not-found, ambiguous,
         no-dispute."""
-        doubt, claimed = await self._find_doubt(prefix), None
-        fact, row = doubt.fact, doubt.row
+        doubt = await self._find_doubt(prefix)
+        claimed = None
+        fact = doubt.fact
+        row = doubt.row
         with suppress(Problem):  # the difference is then unknown
             claimed = await self._get_output(row, fact.item if row.items > 1 else None)
         return Dispute(
@@ -267,7 +278,8 @@ class TaskService:
 
     async def _find_item(self, prefix: str) -> tuple[TaskRow, int | None]:
         """The task's row as it applies to the item that `prefix` names, and that item's number."""
-        row, number = await self._find_task(prefix), split_id(prefix)[1]
+        row = await self._find_task(prefix)
+        number = split_id(prefix)[1]
         if number is not None and (doubt := await read_doubt(self._place, row)):
             return doubt.view(number), number
         return row, number
@@ -344,7 +356,8 @@ class TaskService:
         if task is None:
             # Setting `where` lets clients tell this local refusal, which is free, from the same
             # refusal by the committee, which costs a fee.
-            detail, where = f"the task has ended: it is {row.state}", f"task {row.task.hex()[:16]}"
+            detail = f"the task has ended: it is {row.state}"
+            where = f"task {row.task.hex()[:16]}"
             raise explain_reason("unknown_task", detail, where=where)
         if task.requester != self._node.key.public:
             raise explain_reason("not_requester")

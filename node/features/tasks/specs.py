@@ -80,7 +80,8 @@ async def _make_spec(
     store = place.node.blobs.store.store
     if not store.has(digest):
         raise not_found("blob", task.input, "upload the input first (PUT /v1/blobs)")
-    size, terms = store.size(digest), read_terms(place, chosen, wanted.options)
+    size = store.size(digest)
+    terms = read_terms(place, chosen, wanted.options)
     if await is_sealed_here(place, digest):
         require_rules(place, SINCE.sealed_inputs, "inputs can be encrypted")
         terms = msgspec.structs.replace(terms, sealed=True)

@@ -38,7 +38,8 @@ class Teller(Woken):
         self._results: list[AnswersCounted] = []
 
     def on_executed(self, executed: Executed) -> None:
-        tasks, me = self._place.chain.state.books.tasks, self._place.node.key.public
+        tasks = self._place.chain.state.books.tasks
+        me = self._place.node.key.public
         for fact in executed.find(AnswersCounted, WorkCommitted, WorkFailed):
             if isinstance(fact, AnswersCounted):
                 requesters = (move.source for move in fact.moves)
@@ -52,7 +53,8 @@ class Teller(Woken):
 
     async def run(self) -> None:
         """Store voted results and advance open votes, until cancelled."""
-        place, key = self._place, self._place.node.key
+        place = self._place
+        key = self._place.node.key
         while True:
             with trio.move_on_after(LOOK_SECONDS):
                 await self._news.wait()
@@ -71,13 +73,15 @@ class Teller(Woken):
                 place.account.try_submit(asking)
 
     async def _keep_results(self) -> None:
-        results, self._results = self._results, []
+        results = self._results
+        self._results = []
         for fact in results:
             try:
                 await self._place.node.blobs.store.put(fact.result.encode())
             except (BlobError, StoreFull) as error:
                 logger.warning(
                     "task %s: this node could not store the result that the voters agreed on: %s",
-                    *(fact.task.hex()[:8], error),
+                    fact.task.hex()[:8],
+                    error,
                     extra=about("result_not_kept", task=fact.task),
                 )

@@ -57,7 +57,8 @@ class Waits:
         task's failed run, if there is one.
         """
         self.recall = recall
-        self._chain, self._directory = chain, directory or Directory()
+        self._chain = chain
+        self._directory = directory or Directory()
         self._seen: tuple[int, Books | None] = (-2, None)
         self._names: dict[bytes, str] = {}
         self._former: dict[bytes, str] = {}
@@ -160,7 +161,8 @@ class Waits:
 
     def list_asks(self, row: TaskRow) -> list[int]:
         """The prices that sellers ask now for the task's input, ascending."""
-        state, way = self._chain.state, cast(Verification, row.verification)
+        state = self._chain.state
+        way = cast(Verification, row.verification)
         terms = task.terms if (task := state.books.tasks.get(row.task)) else None
         supply = read_supply(state, self._directory, row.requester, row.capability, way, terms)
         if terms and terms.run_us:

@@ -18,7 +18,8 @@ def read_wishes(place: Place) -> list[tuple[bytes, Wish]]:
     Anybody can create many accounts, so only the wishes of the `BUYERS_MAX` buyers with the most
     free credits are listed.
     """
-    directory, now_ms = place.node.logs.directory, place.estimate_agreed_ms()
+    directory = place.node.logs.directory
+    now_ms = place.estimate_agreed_ms()
     values = {
         author: found.value
         for author in directory.get_authors()

@@ -30,7 +30,8 @@ class WishHandlers(Handlers):
 
         Repeat the request until `lack` is empty, then submit the task.
         """
-        order, node = parse(await request.body(), WishOrder), self._node.at(committee)
+        order = parse(await request.body(), WishOrder)
+        node = self._node.at(committee)
         if lack := await find_lack(node.services[TaskPlanner], order):
             wish = Wish(node.get_id(), order.capability, order.specification, order.budget)
             await self._node.services[Wisher].renew(wish, lack)

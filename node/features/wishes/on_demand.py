@@ -34,14 +34,16 @@ class OnDemand:
     """
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._offers = node, node.services[Offers]
+        self._node = node
+        self._offers = node.services[Offers]
         self._lingers: dict[bytes, Linger] = {}
         self._add_lingers()
         self._ignored: dict[bytes, tuple[bytes, str] | None] = {}
         """For each capability, the buyer whose wish was last ignored and the reason, so that the
         same case is not logged again.
         """
-        self._me, self._began_ms = node.key.public, read_clock_ms()
+        self._me = node.key.public
+        self._began_ms = read_clock_ms()
         self._resumed: set[bytes] = set()
 
     def _add_lingers(self) -> None:
@@ -106,7 +108,8 @@ class OnDemand:
                 self._lingers[duty.capability].note_work(read_trio_ms())
 
     def _find_buyer(self, id_: bytes, heard: _Heard) -> bytes | None:
-        price, ignored = compute_ask(self._offers.costs[id_], 0), None
+        price = compute_ask(self._offers.costs[id_], 0)
+        ignored = None
         for place, buyer, wish in heard:
             is_served = self._offers.serves(id_, buyer)
             objection = find_objection(wish, price, count_free(place, buyer), is_served=is_served)
@@ -125,7 +128,8 @@ class OnDemand:
         return None
 
     def _decide(self, id_: bytes, buyer: bytes | None) -> None:
-        linger, offers = self._lingers[id_], self._offers
+        linger = self._lingers[id_]
+        offers = self._offers
         stay_ms = linger.stay_ms
         if not linger.advance(read_trio_ms(), is_wished=buyer is not None):
             return

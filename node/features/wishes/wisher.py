@@ -57,7 +57,8 @@ class Wisher:
     """Publishes the wishes that local programs keep renewing, and removes the others."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._data = node, DataService(node.logs, node.key.public)
+        self._node = node
+        self._data = DataService(node.logs, node.key.public)
         self._leases: dict[Wish, float] = {}
         self._expires_ms = 0
         self._writing = trio.Lock()
@@ -101,7 +102,8 @@ class Wisher:
                 )
 
     async def _publish(self) -> None:
-        node, value = self._node, None
+        node = self._node
+        value = None
         async with self._writing:
             if self._leases:
                 now_ms = node.main.estimate_agreed_ms()

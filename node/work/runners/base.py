@@ -54,7 +54,8 @@ class Shop:
         self, argv: Sequence[str] | None = None, bounds_addresses: bool = False
     ) -> WorkerProcess:
         """Start the command `argv`, or else a Python worker, with limits and a private folder."""
-        limits, path = asdict(self.limits), (str(Path(node.__file__).parents[1]), str(self.folder))
+        limits = asdict(self.limits)
+        path = (str(Path(node.__file__).parents[1]), str(self.folder))
         # The kernel's process limit counts all threads of the user, including other workers'.
         limits["processes_max"] += (self.workers - 1) * THREADS_PER_CORE * count_cores()
         folder = self.scratch / token_hex(8)

@@ -60,8 +60,10 @@ async def _run_staged(runner: Runner, run: Run, data: bytes) -> Ran:
     If the input names a file, the result names the output file. Otherwise the input is the file's
     content, and the result is the output's content.
     """
-    context, output_bytes_max = run.context.pausing(run.timer), run.limits.output_bytes_max
-    named, folder = find_files(data), runner.shop.scratch / token_hex(8)
+    context = run.context.pausing(run.timer)
+    output_bytes_max = run.limits.output_bytes_max
+    named = find_files(data)
+    folder = runner.shop.scratch / token_hex(8)
     try:
         body = decode_with_files(data)[1] if named else b""
         params = msgspec.json.decode(body or b"{}", type=dict[str, str])
@@ -141,7 +143,8 @@ def run_measured(run: Callable[[bytes], bytes], data: bytes) -> bytes:
     """Call `run` with a request from `Staged`, and record the sizes of the input and output files
     in this thread's `Control`. The input is measured first, since the command may change it.
     """
-    folder, control = Path(msgspec.json.decode(data, type=_Call).folder), get_control()
+    folder = Path(msgspec.json.decode(data, type=_Call).folder)
+    control = get_control()
     read = _measure(folder / _SOURCE)
     control.file_sizes = read, 0
     name = run(data)

@@ -44,7 +44,8 @@ class Functions(Runner):
                 nursery.start_soon(self._idle.pop()[1].close)
 
     async def call(self, run: Run, data: bytes) -> Ran:
-        process, status = await self._take(), b""
+        process = await self._take()
+        status = b""
         run.folder = process.folder
         try:
             with self.shop.guests.watch(run.visit, process.pid):
@@ -60,7 +61,8 @@ class Functions(Runner):
     async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran] | None:
         if not (items := run.fit(items)):
             return []
-        process, replies = await self._take(), []
+        process = await self._take()
+        replies = []
         try:
             with self.shop.guests.watch(run.visit, process.pid):
                 replies = await process.call_several(

@@ -93,7 +93,8 @@ class _Warm:
 
 def _choose_bounds(run: Run, priority: Priority) -> Bounds:
     """The seller's limits, with the memory and the cores that the task needs, if it says so."""
-    limits, needs = run.limits, run.context.terms.needs or Needs()
+    limits = run.limits
+    needs = run.context.terms.needs or Needs()
     return Bounds(
         wall_s=limits.wall_s,
         cpu_s=limits.cpu_s,
@@ -114,7 +115,8 @@ class Native(Runner):
     def __init__(self, shop: Shop) -> None:
         super().__init__(shop)
         folder = shop.folder / NATIVE_NAME
-        self._runs, self._idle_max = folder / "runs", shop.workers + SPARE_IDLE_MAX
+        self._runs = folder / "runs"
+        self._idle_max = shop.workers + SPARE_IDLE_MAX
         self.environments = Environments(folder, shop.environment_bytes_max, self.end_idle)
         self._idle: list[_Warm] = []
         """The idle sandboxes, the oldest first."""
@@ -154,13 +156,15 @@ class Native(Runner):
         return (await self.call_several(run, [data]))[0]
 
     async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran]:
-        limits, context = run.limits, run.context
+        limits = run.limits
+        context = run.context
         if not (items := list(takewhile(lambda data: len(data) <= limits.input_bytes_max, items))):
             return []
         if context.terms.needs and context.terms.needs.gpus:
             return [reject("NoGpus", f"{NO_GPUS}; submit the task without that need")]
         bounds = _choose_bounds(run, self.shop.guests.priority)
-        warm, is_done = None, False
+        warm = None
+        is_done = False
         try:
             (lock, function), calls, sources = await gather(items, context)
             wanted = await find_layout(sources)
@@ -207,7 +211,8 @@ class Native(Runner):
         lock = await fetch_lock(key.lock, key.interpreter.python, context)
         function = await context.fetch(key.function)
         path = _read_buyers_folder(function)
-        executable, self.environments.priority = key.interpreter.executable, key.bounds.priority
+        executable = key.interpreter.executable
+        self.environments.priority = key.bounds.priority
         held = await self.environments.hold(lock, executable, key.buyer)
 
         async def start(make: Callable[[Path, Bounds], Sandbox]) -> _Warm:
@@ -300,5 +305,8 @@ async def _wrap(reply: Reply | RunFailed, warm: _Warm, context: RunContext) -> R
             files = [await context.keep(path) for path in copies]
         except RunFailed as failed:
             return failed
-    result, bytes_max = encode_with_files(files, reply.body), warm.key.bounds.output_bytes_max
-    return result if len(result) <= bytes_max else fail_in_output(len(result), bytes_max)
+    result = encode_with_files(files, reply.body)
+    bytes_max = warm.key.bounds.output_bytes_max
+    if len(result) <= bytes_max:
+        return result
+    return fail_in_output(len(result), bytes_max)

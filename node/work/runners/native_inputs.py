@@ -87,7 +87,10 @@ async def gather(
     of their files. An item with a listing (a folder of the buyer's files) gets a turn of its own.
     Raises RunFailed if the first item is invalid or its files cannot be fetched.
     """
-    code, calls, sources, size = list[NamedFile](), list[bytes](), dict[NamedFile, Path](), 0
+    code = list[NamedFile]()
+    calls = list[bytes]()
+    sources = dict[NamedFile, Path]()
+    size = 0
     for number, item in enumerate(items):
         size += len(item)
         if calls and (size > child.TURN_BYTES or len(sources) > _SHARED_MAX):

@@ -45,7 +45,9 @@ class Services(Runner):
         await self._client.aclose()
 
     async def call(self, run: Run, data: bytes) -> Ran:
-        url, bytes_max, emit = str(run.spec.target), run.limits.output_bytes_max, run.context.emit
+        url = str(run.spec.target)
+        bytes_max = run.limits.output_bytes_max
+        emit = run.context.emit
         if run.is_lent and run.name:
             return await call_hosted(self._client, run, data, bytes_max, httpx.Headers())
         if run.is_lent and emit:
@@ -57,7 +59,9 @@ class Services(Runner):
     async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran] | None:
         if not run.takes_several:
             return None
-        return await call_hosted_several(self._client, run, fit) if (fit := run.fit(items)) else []
+        if fit := run.fit(items):
+            return await call_hosted_several(self._client, run, fit)
+        return []
 
 
 def _choose_trust() -> ssl.SSLContext:

@@ -93,7 +93,9 @@ def compute_gain(direction: Direction, limit: int, weight_ppm: int, price: int) 
     win.
     """
     factor = compute_multiplier(direction, weight_ppm)
-    return factor * (price - limit) if direction == "forward" else PPM * limit - factor * price
+    if direction == "forward":
+        return factor * (price - limit)
+    return PPM * limit - factor * price
 
 
 def sum_limits(limits: Sequence[int], lots: int) -> int:
@@ -119,7 +121,8 @@ def make_problem(direction: Direction, limits: Sequence[int], offers: Sequence[O
             gain = compute_gain(direction, sum_limits(limits, lots), offer.weight_ppm, price)
             if lots and gain >= 0:
                 entries.append(Entry(index, number, lots, price, gain))
-    groups, holders = [0] * len(offers), [0] * len(limits)
+    groups = [0] * len(offers)
+    holders = [0] * len(limits)
     for j, entry in enumerate(entries):
         groups[entry.offer] |= 1 << j
         for lot in list_bits(entry.lots):

@@ -58,7 +58,9 @@ class Search:
     """
 
     def __init__(self, problem: Problem, values: Sequence[int], work: Work) -> None:
-        self.problem, self.values, self.work = problem, values, work
+        self.problem = problem
+        self.values = values
+        self.work = work
         self.order = greedy.order_by_density(problem, values)
         self._sizes = [entry.lots.bit_count() for entry in problem.entries]
         self.nodes = 0
@@ -165,7 +167,8 @@ class Search:
             stack.pop()
             return
         tableau = node.tableau
-        solution, scale = tableau.list_solution(), tableau.scale
+        solution = tableau.list_solution()
+        scale = tableau.scale
         open_ = [(j, x) for j, x in solution if x != scale] or self._list_clashing(solution)
         if not open_:
             return  # dropping entries made it integral; the next step sees that
@@ -272,7 +275,8 @@ class _Best:
     __slots__ = ("grain", "value", "values", "wanted", "winners")
 
     def __init__(self, values: Sequence[int], grain: int) -> None:
-        self.values, self.grain = values, grain
+        self.values = values
+        self.grain = grain
         self.winners: tuple[int, ...] = ()
         self.value = -1
         self.wanted = 0
@@ -280,7 +284,8 @@ class _Best:
     def offer(self, winners: Sequence[int]) -> None:
         value = sum(self.values[j] for j in winners)
         if value > self.value:
-            self.winners, self.value = tuple(sorted(winners)), value
+            self.winners = tuple(sorted(winners))
+            self.value = value
             self.wanted = (value >> self.grain) + 1 << self.grain
 
     def finish(self, bound: int) -> Found:

@@ -65,7 +65,8 @@ def make_certificate(problem: Problem, tableau: Tableau | None, shift: int) -> C
     """
     if tableau is None:
         return Certificate(cliques=_price_bidders(problem))
-    lots, cliques = [], []
+    lots = []
+    cliques = []
     lot_of: Mapping[int, int] = {mask: lot for lot, mask in enumerate(problem.holders) if mask}
     for mask, cost in tableau.list_prices():
         price = -(-cost // (tableau.scale << shift - FRACTION_BITS))

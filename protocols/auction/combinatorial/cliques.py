@@ -57,7 +57,9 @@ def find_violated(
         support |= 1 << j
     found: dict[int, int] = {}
     for seed, x in parts:
-        clique, common, total = 1 << seed, problem.conflicts[seed] & support, x
+        clique = 1 << seed
+        common = problem.conflicts[seed] & support
+        total = x
         for j, share in parts:
             if common >> j & 1:
                 clique |= 1 << j

@@ -38,9 +38,11 @@ class Listing:
         total: int,
         scale: int,
     ) -> None:
-        self.conflicts, self.margins = conflicts, margins
+        self.conflicts = conflicts
+        self.margins = margins
         self.prices = sorted(prices, key=lambda row: (-row[1], row[0]))
-        self.total, self.scale = total, scale
+        self.total = total
+        self.scale = scale
         ranked = sorted((margin, j) for j, margin in margins.items())
         self._steps = [margin for margin, _ in ranked]
         self._up_to = list(accumulate((1 << j for _, j in ranked), or_, initial=0))
@@ -79,14 +81,17 @@ class Listing:
             allowed &= self._up_to[bisect_right(self._steps, room)]
             alive = []
             fewest = 1 << 30
-            chosen, chosen_row = 0, _NO_ROW
+            chosen = 0
+            chosen_row = _NO_ROW
             for row in rows:
                 here = row[0] & allowed
                 if here:
                     alive.append(row)
                     count = here.bit_count() + (row[1] <= room)
                     if count < fewest:
-                        fewest, chosen, chosen_row = count, here, row
+                        fewest = count
+                        chosen = here
+                        chosen_row = row
                 else:
                     room -= row[1]
                     loss += row[1]

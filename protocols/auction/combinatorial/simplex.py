@@ -61,9 +61,12 @@ class Tableau:
 
     def copy(self) -> "Tableau":
         twin = Tableau(self.work)
-        twin.scale, twin.cliques = self.scale, list(self.cliques)
-        twin.columns, twin.basis = list(self.columns), list(self.basis)
-        twin.rows, twin.costs = [list(row) for row in self.rows], list(self.costs)
+        twin.scale = self.scale
+        twin.cliques = list(self.cliques)
+        twin.columns = list(self.columns)
+        twin.basis = list(self.basis)
+        twin.rows = [list(row) for row in self.rows]
+        twin.costs = list(self.costs)
         self.work.spend(len(self.rows) * len(self.columns) // 4)
         return twin
 
@@ -72,7 +75,8 @@ class Tableau:
     def _pivot(self, r: int, k: int) -> None:
         """Pivot: column `k` enters the basis, and replaces the basic column of row `r`."""
         pivot_row = self.rows[r]
-        p, d = pivot_row[k], self.scale
+        p = pivot_row[k]
+        d = self.scale
         if p < 0:
             pivot_row = self.rows[r] = [-x for x in pivot_row]
             p = -p
@@ -107,7 +111,9 @@ class Tableau:
             if least >= 0:
                 return
             k = ranked.index(least)
-            r, best, best_by = -1, 0, 1
+            r = -1
+            best = 0
+            best_by = 1
             for i, row in enumerate(self.rows):
                 a = row[k]
                 if a > 0 and (
@@ -115,7 +121,9 @@ class Tableau:
                     or (side := row[-2] * best_by - best * a) < 0
                     or (side == 0 and self.basis[i] < self.basis[r])
                 ):
-                    r, best, best_by = i, row[-2], a
+                    r = i
+                    best = row[-2]
+                    best_by = a
             self._pivot(r, k)
 
     def _count_rows(self, entry: int) -> int:
@@ -124,10 +132,12 @@ class Tableau:
     def solve_dual(self) -> None:
         """Run the dual simplex, from a basis without negative costs. Raises WorkExhausted."""
         while True:
-            r, least = -1, 0
+            r = -1
+            least = 0
             for i, row in enumerate(self.rows):
                 if row[-2] < least:
-                    r, least = i, row[-2]
+                    r = i
+                    least = row[-2]
             if r < 0:
                 return
             k = self._find_entering(self.rows[r], -1)
@@ -140,11 +150,15 @@ class Tableau:
         with the least cost / abs(coefficient). Returns -1 if there is none.
         """
         costs = self.costs
-        k, best, best_by = -1, 0, 1
+        k = -1
+        best = 0
+        best_by = 1
         for column in range(len(row) - 2):
             a = row[column] * sign
             if a > 0 and (k < 0 or costs[column] * best_by < best * a):
-                k, best, best_by = column, costs[column], a
+                k = column
+                best = costs[column]
+                best_by = a
         return k
 
     # --- changes -------------------------------------------------------------------------------
@@ -173,7 +187,8 @@ class Tableau:
         """Make a basic entry zero and no longer basic, then remove its column."""
         row = self.rows[r]
         column = self.columns.index(basic)
-        own, row[column] = row[column], 0
+        own = row[column]
+        row[column] = 0
         k = self._find_entering(row, 1)
         if k < 0:
             k = self._find_entering(row, -1)

@@ -90,7 +90,9 @@ class Clearing:
     def bound_by(self, proof: Certificate) -> int:
         """The upper bound that this certificate proves; the sum of all gains for a bad one."""
         bound = certificate.compute_bound(self.problem, proof)
-        return sum(e.gain for e in self.problem.entries) if bound is None else bound
+        if bound is None:
+            return sum(e.gain for e in self.problem.entries)
+        return bound
 
     def price(self, winners: Sequence[int], pricing: Pricing, work: Work) -> tuple[Payment, ...]:
         """What the winners pay or are paid, within `work` for all of them."""

@@ -92,7 +92,8 @@ def reveal(books: Books, auction: Auction, signer: bytes, item: RevealAuctionBid
         raise Refused("too_early" if auction.stage == "auction_commit" else "too_late")
     if signer not in auction.waiting:
         raise Refused("nothing_to_reveal")
-    bid, committee = auction.bids[signer], books.committee
+    bid = auction.bids[signer]
+    committee = books.committee
     priced = [(bundle.lots, bundle.price) for bundle in item.bundles]
     seal = compute_auction_commitment(
         committee.network, committee.id, auction.id, signer, priced, item.salt
@@ -220,7 +221,9 @@ def close_open(books: Books, auction: Auction) -> None:
 
 def get_standing(auction: Auction) -> AuctionBid | None:
     """The best open bid."""
-    return auction.placed[next(reversed(auction.placed))] if auction.placed else None
+    if auction.placed:
+        return auction.placed[next(reversed(auction.placed))]
+    return None
 
 
 def compute_open_deposit(books: Books, auction: Auction, price: int) -> int:

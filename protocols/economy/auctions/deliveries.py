@@ -72,11 +72,15 @@ def close_acceptance(books: Books, auction: Auction) -> None:
 
 
 def get_seller(auction: Auction, winner: bytes) -> bytes:
-    return auction.opener if auction.terms.direction == "forward" else winner
+    if auction.terms.direction == "forward":
+        return auction.opener
+    return winner
 
 
 def get_payer(auction: Auction, winner: bytes) -> bytes:
-    return winner if auction.terms.direction == "forward" else auction.opener
+    if auction.terms.direction == "forward":
+        return winner
+    return auction.opener
 
 
 def _find_agreement(auction: Auction, winner: bytes) -> Agreement:

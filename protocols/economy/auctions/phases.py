@@ -27,13 +27,16 @@ from protocols.economy.operations.auctions import CancelAuction, OpenAuction
 
 def open_auction(books: Books, ordered: OrderedOperation, body: OpenAuction) -> None:
     """Check the terms, and open the signer's auction. Raises Refused."""
-    opener, terms, rules = ordered.signer, body.terms, books.parameters
+    opener = ordered.signer
+    terms = body.terms
+    rules = books.parameters
     if books.is_banned(opener):
         raise Refused("banned")
     if len(books.auctions) >= rules.auctions_open_max:
         raise Refused("too_many_auctions")
     check_terms(rules, opener, terms, books.semantics)
-    committee, nonce = books.committee, ordered.operation.nonce
+    committee = books.committee
+    nonce = ordered.operation.nonce
     begin_auction(
         books, compute_auction_id(committee.network, committee.id, opener, nonce), opener, terms
     )

@@ -69,7 +69,9 @@ def _make_contest(
 
 
 def _get_work_max(books: Books, auction: Auction) -> int:
-    return books.parameters.auction_work_max if auction.terms.kind == "combinatorial" else 0
+    if auction.terms.kind == "combinatorial":
+        return books.parameters.auction_work_max
+    return 0
 
 
 def settle_outcome(
@@ -114,8 +116,11 @@ def settle_outcome(
             moves=compute_moves(*locked, *parts),
         )
     )
-    auction.bids, auction.placed = {}, {}
-    auction.solution, auction.proof, auction.solvers = (), None, {}
+    auction.bids = {}
+    auction.placed = {}
+    auction.solution = ()
+    auction.proof = None
+    auction.solvers = {}
     if is_delivered:
         _await_delivery(books, auction)
     else:

@@ -41,7 +41,8 @@ PHASE_MS_MAX = 30 * 24 * 3_600_000
 
 def open_variable(books: Books, ordered: OrderedOperation, body: OpenVariable) -> None:
     """Open a variable and the auction of its first term. Raises Refused."""
-    sponsor, terms = ordered.signer, body.terms
+    sponsor = ordered.signer
+    terms = body.terms
     if books.is_banned(sponsor):
         raise Refused("banned")
     if len(books.variables) >= books.parameters.variables_open_max:

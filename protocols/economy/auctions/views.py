@@ -24,7 +24,8 @@ _DUTIES: dict[str, AuctionDutyKind] = {
 
 
 def view_auction(books: Books, auction: Auction) -> AuctionView:
-    terms, standing = auction.terms, get_standing(auction)
+    terms = auction.terms
+    standing = get_standing(auction)
     price = standing.bundles[0].price if standing else None
     if auction.stage == "auction_accept" and standing is None:
         price = compute_dutch_price(terms, books.time_ms - auction.opened_ms, PPM)

@@ -56,7 +56,8 @@ def execute(books: Books, ordered: OrderedOperation) -> None:
 
 
 def _write(books: Books, ordered: OrderedOperation, body: WriteCell) -> None:
-    signer, cells = ordered.signer, books.cells
+    signer = ordered.signer
+    cells = books.cells
     if signer != body.owner and (body.owner, signer) not in books.cells.writers:
         raise Refused("not_a_writer")
     former = cells.get(body.owner, body.name)
@@ -97,7 +98,8 @@ def _write(books: Books, ordered: OrderedOperation, body: WriteCell) -> None:
 
 
 def _name_writer(books: Books, ordered: OrderedOperation, body: NameWriter) -> None:
-    signer, pair = ordered.signer, (ordered.signer, body.writer)
+    signer = ordered.signer
+    pair = (ordered.signer, body.writer)
     if body.writer == signer or (pair in books.cells.writers) == body.may_write:
         raise Refused("nothing_to_change")
     if body.may_write:
@@ -162,7 +164,8 @@ def end_cell(books: Books, cell: Cell, account: bytes | None) -> None:
 
 def _lock(books: Books, cell: Cell, former: Cell | None) -> tuple[Move, ...]:
     """Lock the deposit for a cell, and free the one for its former value. Raises Refused."""
-    holder, amount = cell.holder, cell.deposit
+    holder = cell.holder
+    amount = cell.deposit
     if former is None:
         _require_deposit(books, holder, amount)
         return compute_moves((holder, "free", holder, "locked", amount))

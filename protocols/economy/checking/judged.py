@@ -6,7 +6,9 @@ from protocols.genesis import Parameters
 
 
 class Judged(Checking):
-    name, sealing, opening = "judged", "judge", "reveal_score"
+    name = "judged"
+    sealing = "judge"
+    opening = "reveal_score"
     is_scored = True
 
     def get_check_ms(self, rules: Parameters, terms: TaskTerms) -> int:

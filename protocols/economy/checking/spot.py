@@ -18,7 +18,8 @@ if TYPE_CHECKING:
 
 class SpotByMembers(Exact):
     name = "spot"
-    sealing, opening = "sample", "open_sample"
+    sealing = "sample"
+    opening = "open_sample"
     delivers_first = hides_output = True
 
     def check_terms(self, terms: TaskTerms) -> None:
@@ -69,8 +70,11 @@ class SpotByWorkers(SpotByMembers):
     """
 
     name = "spot_by_workers"
-    draws_members, draws_workers, needs_members = False, True, False
-    compute_bond, compute_withholding = Checking.compute_bond, Checking.compute_withholding
+    draws_members = False
+    draws_workers = True
+    needs_members = False
+    compute_bond = Checking.compute_bond
+    compute_withholding = Checking.compute_withholding
 
     def count_draws(self, fees: int, check_fee: int) -> int:
         return sampling.WORKERS_MAX

@@ -55,7 +55,8 @@ class SpotWithinTolerance(SpotByWorkers):
     def read_check(
         self, task: "Task", signer: bytes, item: SampleOpening, sample: list[int]
     ) -> Check:
-        said, compared = item.comparison or Comparison(), item.compared
+        said = item.comparison or Comparison()
+        compared = item.compared
         ran = set(sample).difference(decode_item_set(said.skipped))
         differing = set(decode_item_set(said.differing))
         if task.terms.items:
@@ -94,7 +95,9 @@ class AllWithinTolerance(SpotWithinTolerance):
     compute_runs_fee = Checking.compute_runs_fee
 
     def list_run(self, task: "Task", salt: bytes) -> list[int]:
-        return super().list_run(task, salt) if task.spot.disputed else list(range(task.items))
+        if task.spot.disputed:
+            return super().list_run(task, salt)
+        return list(range(task.items))
 
 
 def list_dissents(task: "Task") -> list[Check]:

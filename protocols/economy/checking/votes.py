@@ -4,5 +4,7 @@ from protocols.economy.checking.base import Checking
 
 
 class Votes(Checking):
-    name, sealing, opening = "votes", "answer", "open_answer"
+    name = "votes"
+    sealing = "answer"
+    opening = "open_answer"
     is_voted = True

@@ -56,7 +56,8 @@ def put(books: Books, payer: bytes, terms: AllowanceTerms) -> None:
     """Store an allowance, or remove it if its amount is 0. A changed allowance counts its new
     period from its last payment.
     """
-    former, due_ms = books.allowances.pop((payer, terms.to), None), books.time_ms
+    former = books.allowances.pop((payer, terms.to), None)
+    due_ms = books.time_ms
     if former and former.due_ms > due_ms:
         due_ms = max(due_ms, former.due_ms - former.terms.every_ms + terms.every_ms)
     if terms.amount:
@@ -90,11 +91,14 @@ def next_due_ms(books: Books) -> int | None:
 
 def _find_source(books: Books, payer: bytes) -> tuple[Bucket, int]:
     """The bucket that pays, and the fee for a payment."""
-    return ("treasury", 0) if payer == COMMON else ("free", books.parameters.operation_fee)
+    if payer == COMMON:
+        return ("treasury", 0)
+    return ("free", books.parameters.operation_fee)
 
 
 def _compute_payment(books: Books, allowance: Allowance) -> int:
-    (bucket, fee), terms = _find_source(books, allowance.payer), allowance.terms
+    (bucket, fee) = _find_source(books, allowance.payer)
+    terms = allowance.terms
     spare = max(0, books.stake.get(allowance.payer, bucket) - terms.keep - fee)
     return min(terms.amount, compute_share(spare, terms.share_ppm))
 
@@ -102,7 +106,8 @@ def _compute_payment(books: Books, allowance: Allowance) -> int:
 def pay_due(books: Books) -> None:
     """Pay what is due, in the order in which the allowances were set."""
     for each in [each for each in books.allowances.values() if each.due_ms <= books.time_ms]:
-        payer, terms = each.payer, each.terms
+        payer = each.payer
+        terms = each.terms
         periods = (books.time_ms - each.due_ms) // terms.every_ms + 1
         books.allowances[payer, terms.to] = replace(
             each, due_ms=each.due_ms + periods * terms.every_ms

@@ -44,7 +44,8 @@ def check_consent(books: Books, signer: bytes, body: ConsentAmendment) -> None:
 def consent(books: Books, signer: bytes, body: ConsentAmendment) -> None:
     """Record a consent; `enact` acts on it at the batch's end. Raises Refused."""
     check_consent(books, signer, body)
-    id_, amendment = compute_amendment_id(body.amendment), body.amendment
+    id_ = compute_amendment_id(body.amendment)
+    amendment = body.amendment
     until_ms = books.time_ms + CONSENT_MS if body.consents else 0
     others = [each for each in list_open(books) if (each.id, each.member) != (id_, signer)]
     books.amending = [*others, Consent(id_, signer, amendment, until_ms)]
@@ -65,7 +66,8 @@ def list_amendable(books: Books) -> list[str]:
 
 
 def _check(books: Books, amendment: Amendment) -> None:
-    names, accounts = [x.name for x in amendment.values], [x.to for x in amendment.allowances]
+    names = [x.name for x in amendment.values]
+    accounts = [x.to for x in amendment.allowances]
     if names != sorted(set(names)) or accounts != sorted(set(accounts)):
         raise Refused("amendment_unordered")
     for each in amendment.values:
@@ -88,7 +90,8 @@ def enact(books: Books) -> bool:
     """At the end of a batch, apply the amendments that have a quorum; True if there were any."""
     if not books.amending:
         return False
-    books.amending, has_changed = list_open(books), False
+    books.amending = list_open(books)
+    has_changed = False
     for (id_, amendment), count in Counter((x.id, x.amendment) for x in books.amending).items():
         if count < books.committee.q:
             continue
@@ -107,7 +110,8 @@ def enact(books: Books) -> bool:
 
 def _set_values(books: Books, values: tuple[NewValue, ...]) -> None:
     """Apply new parameter values, and keep the former ones that open tasks still use."""
-    rates, starts = books.rates, [each.after for each in books.rates]
+    rates = books.rates
+    starts = [each.after for each in books.rates]
     used = {bisect_left(starts, task.number) - 1 for task in books.tasks.values()}
     merged = {each.name: each for each in (*(rates[-1].values if rates else ()), *values)}
     newest = AmendedRates(

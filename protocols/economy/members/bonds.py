@@ -27,8 +27,10 @@ def bond(books: Books, ordered: OrderedOperation, body: Bond) -> None:
 
 def unbond(books: Books, ordered: OrderedOperation, body: Unbond) -> None:
     """Begin to take back a part of the signer's bond. Raises Refused."""
-    signer, amount = ordered.signer, body.amount
-    standing, fee = books.get_standing_bond(signer), books.get_owed(signer, "bonded")
+    signer = ordered.signer
+    amount = body.amount
+    standing = books.get_standing_bond(signer)
+    fee = books.get_owed(signer, "bonded")
     if fee:  # the fee comes out of the bond, so less is left to take back
         standing -= fee
         amount = min(amount, standing)
@@ -58,7 +60,8 @@ def release_due(books: Books) -> None:
     for unbonding in due:
         if books.is_batch_full():
             return
-        account, amount = unbonding.account, unbonding.amount
+        account = unbonding.account
+        amount = unbonding.amount
         is_short = books.get_standing_bond(account) < books.parameters.bond_min
         books.unbondings.remove(unbonding)
         if is_short and account in parties:

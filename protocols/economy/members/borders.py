@@ -71,7 +71,8 @@ def compute_link(
 
 def export(books: Books, ordered: OrderedOperation, body: Export) -> None:
     """Send credits to another committee. Raises Refused."""
-    signer, committee = ordered.signer, books.committee
+    signer = ordered.signer
+    committee = books.committee
     border = find_border(books, body.committee)
     if committee.n < FORMED_MEMBERS_MIN:
         raise Refused("too_few_members")
@@ -199,7 +200,8 @@ def _check_transfers(
 ) -> bytes:
     """Check that the proof covers `crossings`, and return the link of the last one. Raises Refused,
     or _Contradiction if the proof contradicts a transfer that was imported before."""
-    committee, fact = books.committee, proven.facts[0] if proven.facts else None
+    committee = books.committee
+    fact = proven.facts[0] if proven.facts else None
     if not isinstance(fact, Exported) or fact.committee != committee.id:
         raise Refused("invalid_proof")
     shown = Crossing(fact.number, fact.operation, fact.account, fact.to, fact.amount)

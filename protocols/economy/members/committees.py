@@ -94,7 +94,8 @@ def propose(books: Books, ordered: OrderedOperation, body: FormCommittee) -> Non
 
 def consent(books: Books, ordered: OrderedOperation, body: ConsentCommittee) -> None:
     """Put a member's share in transit; the last one forms the committee. Raises Refused."""
-    signer, proposal = ordered.signer, books.proposals.get(body.committee)
+    signer = ordered.signer
+    proposal = books.proposals.get(body.committee)
     if proposal is None:
         raise Refused("unknown_proposal")
     if signer not in proposal.members:

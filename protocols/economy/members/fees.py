@@ -36,16 +36,40 @@ from protocols.economy.operations.variables import CommitReport, RevealReport
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
 
 ANSWERS = (
-    *(CommitBids, RevealBids, CommitWork, RevealWork, RevealScores, Heartbeat, AcceptWork),
-    *(Inventory, CommitReport, RevealReport, SealAnswers, AskVoters, OpenAnswers),
-    *(OpenSamples, OpenRechecks, CarryBallots, CloseTab, VetoSuccession),
+    CommitBids,
+    RevealBids,
+    CommitWork,
+    RevealWork,
+    RevealScores,
+    Heartbeat,
+    AcceptWork,
+    Inventory,
+    CommitReport,
+    RevealReport,
+    SealAnswers,
+    AskVoters,
+    OpenAnswers,
+    OpenSamples,
+    OpenRechecks,
+    CarryBallots,
+    CloseTab,
+    VetoSuccession,
 )
 """The operations that count as answers: each item is accepted once, and only if it is awaited."""
 _ANSWER_KINDS = frozenset(ANSWERS)
 """`ANSWERS` as a set. A lookup is far quicker than `isinstance`, which would try every class."""
 FROM_BOND = (
-    *(*ANSWERS, LeaveCommittee, Unbond, ClaimTab, ReportClock),
-    *(AnnounceSemantics, ConsentUpgrade, VoteMember, ConsentAmendment, ConsentSeat, VoteSeats),
+    *ANSWERS,
+    LeaveCommittee,
+    Unbond,
+    ClaimTab,
+    ReportClock,
+    AnnounceSemantics,
+    ConsentUpgrade,
+    VoteMember,
+    ConsentAmendment,
+    ConsentSeat,
+    VoteSeats,
 )
 """The operations whose fee the bond pays if the account has no free credits."""
 SHARED_MIN = 10
@@ -66,7 +90,9 @@ def find_purse(books: Books, signer: bytes, operation: Operation, amount: int) -
     if books.stake.get(signer, "free") >= amount:
         return "free"
     may_bond = books.rules.shared_fees and isinstance(operation.body, FROM_BOND)
-    return "bonded" if may_bond and books.get_standing_bond(signer) >= amount else None
+    if may_bond and books.get_standing_bond(signer) >= amount:
+        return "bonded"
+    return None
 
 
 def begin_operation(books: Books, ordered: OrderedOperation) -> None:
@@ -142,9 +168,12 @@ def _is_answer(books: Books, ordered: OrderedOperation) -> bool:
 def _make_fee(
     books: Books, ordered: OrderedOperation, target: Literal["treasury", "burned"]
 ) -> Move | None:
-    fee, signer = books.parameters.operation_fee, ordered.signer
+    fee = books.parameters.operation_fee
+    signer = ordered.signer
     purse = find_purse(books, signer, ordered.operation, fee)
-    return Move(signer, purse, COMMON, target, fee) if fee and purse else None
+    if fee and purse:
+        return Move(signer, purse, COMMON, target, fee)
+    return None
 
 
 def _count_returned(books: Books) -> int:

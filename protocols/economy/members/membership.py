@@ -22,7 +22,8 @@ from protocols.genesis import MEMBERS_MAX
 def join(books: Books, ordered: OrderedOperation, body: JoinCommittee | Volunteer) -> None:
     """Make the signer a member from the next epoch on, or an applicant where seats need consent.
     Raises Refused."""
-    signer, rules = ordered.signer, books.parameters
+    signer = ordered.signer
+    rules = books.parameters
     if books.is_banned(signer):
         raise Refused("banned")
     if books.committee.is_member(signer) or signer in books.joining:
@@ -47,7 +48,8 @@ def join(books: Books, ordered: OrderedOperation, body: JoinCommittee | Voluntee
 def leave(books: Books, ordered: OrderedOperation) -> None:
     """Remove the signer from the committee from the next epoch on, or withdraw its application.
     Raises Refused."""
-    signer, n = ordered.signer, books.committee.n - len(books.leaving)
+    signer = ordered.signer
+    n = books.committee.n - len(books.leaving)
     if signer in books.seating.applicants:
         seats.withdraw(books, signer)
         return
@@ -96,7 +98,9 @@ def end_batch(books: Books) -> None:
                 semantics=committee.semantics,
             )
         )
-    books.joining, books.leaving, books.has_offender = set(), set(), False
+    books.joining = set()
+    books.leaving = set()
+    books.has_offender = False
 
 
 def find_committee(books: Books, epoch: int) -> Committee | None:

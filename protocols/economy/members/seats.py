@@ -33,7 +33,8 @@ def apply(books: Books, signer: bytes, body: JoinCommittee | Volunteer) -> None:
     could be a member. Raises Refused."""
     if not books.has_seats_by_consent:
         raise Refused("seats_open")
-    applicants, is_volunteer = books.seating.applicants, isinstance(body, Volunteer)
+    applicants = books.seating.applicants
+    is_volunteer = isinstance(body, Volunteer)
     books.require_free(signer, body.bond)
     displaced = None if signer in applicants else _find_displaced(books)
     first = applicants.get(signer) or Applicant(signer, books.time_ms, 0, is_volunteer)
@@ -117,7 +118,8 @@ def is_fit(books: Books, applicant: Applicant) -> bool:
 def enact(books: Books) -> None:
     """At the end of a batch, seat the candidates for which a quorum has voted. If the batch changes
     the members in another way, nobody is seated, since the votes assumed the former membership."""
-    seating, committee = books.seating, books.committee
+    seating = books.seating
+    committee = books.committee
     seating.votes = {key: x for key, x in seating.votes.items() if x.until_ms > books.time_ms}
     is_expelling = books.has_offender and any(map(books.is_banned, committee.members))
     if not seating.votes or books.joining or books.leaving or is_expelling:
@@ -142,10 +144,12 @@ def enact(books: Books) -> None:
 
 def forget_passed(books: Books) -> None:
     """At the start of an epoch, drop all seat votes, and the consents of former members."""
-    seating, committee = books.seating, books.committee
+    seating = books.seating
+    committee = books.committee
     seating.votes = {}
     seating.sponsors = {key: x for key, x in seating.sponsors.items() if committee.is_member(key)}
-    waiting, seating.applicants = seating.applicants, {}
+    waiting = seating.applicants
+    seating.applicants = {}
     for account, applicant in waiting.items():
         if books.has_seats_by_consent and not committee.is_member(account):
             consents = tuple(filter(committee.is_member, applicant.consents))

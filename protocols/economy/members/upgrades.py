@@ -31,7 +31,8 @@ def announce(books: Books, ordered: OrderedOperation, body: AnnounceSemantics) -
 
 def consent(books: Books, ordered: OrderedOperation, body: ConsentUpgrade) -> None:
     """Record a member's consent; `find_due` says when there are enough. Raises Refused."""
-    signer, version = ordered.signer, body.semantics
+    signer = ordered.signer
+    version = body.semantics
     require_member(books, signer)
     if version <= books.semantics:
         raise Refused("semantics_passed")

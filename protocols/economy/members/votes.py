@@ -30,7 +30,9 @@ VETO_MS = 7 * 86_400_000
 
 def vote(books: Books, ordered: OrderedOperation, body: VoteMember) -> None:
     """Record, replace or take back a member's vote about another one. Raises Refused."""
-    signer, member, successor = ordered.signer, body.member, body.successor
+    signer = ordered.signer
+    member = body.member
+    successor = body.successor
     upgrades.require_member(books, signer)
     if signer == member:
         raise Refused("own_membership")
@@ -54,7 +56,8 @@ def vote(books: Books, ordered: OrderedOperation, body: VoteMember) -> None:
 def take_place(books: Books, ordered: OrderedOperation, body: TakePlace) -> None:
     """Let the signer replace a member, once a quorum has voted for that. From version 7 on, this
     only begins the week in which the old key can veto. Raises Refused."""
-    signer, member = ordered.signer, body.member
+    signer = ordered.signer
+    member = body.member
     if books.committee.is_member(signer) or signer in books.joining:
         raise Refused("already_member")
     if books.is_banned(signer) or books.is_banned(member):
@@ -70,7 +73,8 @@ def take_place(books: Books, ordered: OrderedOperation, body: TakePlace) -> None
     former = books.seating.successions.get(member)
     if former is not None and former.successor == signer:
         raise Refused("succession_under_way")
-    due_ms, voters = books.time_ms + VETO_MS, _list_agreeing(books, member, signer)
+    due_ms = books.time_ms + VETO_MS
+    voters = _list_agreeing(books, member, signer)
     books.seating.successions[member] = Succession(
         member, signer, body.semantics, due_ms, voters, books.committee.q
     )
@@ -92,7 +96,8 @@ def end_due(books: Books) -> None:
     """At the end of a batch, replace the keys whose week for a veto is over. A veto in this same
     batch still counts."""
     for succession in [x for x in books.seating.successions.values() if x.due_ms <= books.time_ms]:
-        account, successor = succession.account, succession.successor
+        account = succession.account
+        successor = succession.successor
         members = {*books.committee.members, *books.joining}
         staying = members - books.leaving
         is_fit = successor not in members and succession.semantics >= books.semantics
@@ -125,7 +130,8 @@ def _withdraw(books: Books, succession: Succession, voter: bytes) -> None:
 
 
 def _cancel(books: Books, succession: Succession, *, is_vetoed: bool) -> None:
-    account, successor = succession.account, succession.successor
+    account = succession.account
+    successor = succession.successor
     del books.seating.successions[account]
     books.votes = {
         pair: wanted
@@ -195,7 +201,8 @@ def pass_on(books: Books) -> None:
 
 
 def _hand_over(books: Books, account: bytes, successor: bytes) -> None:
-    free, bonded = books.stake.get(account, "free"), books.stake.get(account, "bonded")
+    free = books.stake.get(account, "free")
+    bonded = books.stake.get(account, "bonded")
     moves = compute_moves(
         (account, "free", successor, "free", free), (account, "bonded", successor, "bonded", bonded)
     )

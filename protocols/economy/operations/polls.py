@@ -10,7 +10,8 @@ from protocols.economy.operations.body import Body
 
 NAMED_MAX = 2_560
 """The most voters that one operation can name."""
-POLL_MS_MIN, POLL_MS_MAX = 10_000, 30 * 86_400_000
+POLL_MS_MIN = 10_000
+POLL_MS_MAX = 30 * 86_400_000
 
 PollMs = Annotated[int, msgspec.Meta(ge=POLL_MS_MIN, le=POLL_MS_MAX)]
 

@@ -83,15 +83,19 @@ def _locate(committee: Committee) -> envelope.Context:
 def count(poll: Poll, delegates: Mapping[bytes, bytes]) -> PollEnded:
     """Count the poll as if it ended now. A voter without a ballot gets the choice of its delegate,
     if the delegate itself voted: delegation is not transitive."""
-    terms, keys = poll.terms, list(map(poll.get_key, range(len(poll.choices))))
+    terms = poll.terms
+    keys = list(map(poll.get_key, range(len(poll.choices))))
     cast = {key: each for key, each in zip(keys, poll.choices, strict=True) if each != NO_BALLOT}
-    tally, weight, delegated = [0] * len(terms.options), 0, 0
+    tally = [0] * len(terms.options)
+    weight = 0
+    delegated = 0
     for number, key in enumerate(keys):
         weight += (own := poll.get_weight(number))
         if (choice := cast.get(key, cast.get(delegates.get(key, b"")))) is not None:
             tally[choice] += own
             delegated += key not in cast
-    most, voted = max(tally), sum(tally)
+    most = max(tally)
+    voted = sum(tally)
     is_enough = (
         most * PPM >= voted * terms.threshold_ppm and voted * PPM >= weight * terms.turnout_ppm
     )

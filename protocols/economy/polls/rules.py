@@ -38,7 +38,9 @@ from protocols.economy.polls.model import (
     is_valid,
 )
 
-POLL_DEPOSIT, VOTER_DEPOSIT, DELEGATE_DEPOSIT = 1_000, 16, 64
+POLL_DEPOSIT = 1_000
+VOTER_DEPOSIT = 16
+DELEGATE_DEPOSIT = 64
 POLL_DEPOSITS_MAX = 2_000_000
 """The limit on the deposits of all open polls, which keeps them within 5 MB of the state."""
 DELEGATES_MAX = 100_000
@@ -79,13 +81,16 @@ def compute_cost(books: Books, voters: int) -> tuple[int, int]:
 def list_bonded(books: Books) -> dict[bytes, int]:
     """The accounts whose bonds, less pending withdrawals, reach `bond_min`, ascending, with those
     bonds."""
-    least, balances = max(1, books.parameters.bond_min), books.stake.balances()
+    least = max(1, books.parameters.bond_min)
+    balances = books.stake.balances()
     keys = sorted(key for (key, bucket), x in balances.items() if bucket == "bonded" and x >= least)
     return {key: bond for key in keys if (bond := books.get_standing_bond(key)) >= least}
 
 
 def _open(books: Books, ordered: OrderedOperation, body: OpenPoll) -> None:
-    opener, terms, now_ms = ordered.signer, body.terms, books.time_ms
+    opener = ordered.signer
+    terms = body.terms
+    now_ms = books.time_ms
     if len(set(terms.options)) < len(terms.options):
         raise Refused("options_repeat")
     id_ = compute_poll_id(books.committee, opener, ordered.operation.nonce)
@@ -124,7 +129,8 @@ def _check_named(books: Books, poll: Poll, voters: Sequence[bytes]) -> None:
 
 
 def _enrol(books: Books, poll: Poll, weights: dict[bytes, int]) -> None:
-    keys, values = tuple(weights), tuple(weights.values())
+    keys = tuple(weights)
+    values = tuple(weights.values())
     books.polls[poll.id] = replace(
         poll,
         keys=poll.keys + b"".join(keys),
@@ -142,7 +148,9 @@ def _carry(books: Books, poll: Poll, body: CarryBallots) -> list[tuple[int, str]
     """
     if not poll.is_whole:
         raise Refused("voters_missing")
-    choices, counted, refused = bytearray(poll.choices), dict[bytes, int](), list[tuple[int, str]]()
+    choices = bytearray(poll.choices)
+    counted = dict[bytes, int]()
+    refused = list[tuple[int, str]]()
     for index, ballot in enumerate(body.ballots):
         number = None if ballot.voter in books.closed else poll.find(ballot.voter)
         if number is not None and choices[number] != NO_BALLOT:
@@ -212,7 +220,9 @@ def _find(books: Books, id_: bytes) -> Poll:
 
 
 def _get_end_ms(poll: Poll) -> int:
-    return poll.ends_ms if poll.is_whole else min(poll.ends_ms, poll.opened_ms + NAMING_MS)
+    if poll.is_whole:
+        return poll.ends_ms
+    return min(poll.ends_ms, poll.opened_ms + NAMING_MS)
 
 
 def next_due_ms(books: Books) -> int | None:

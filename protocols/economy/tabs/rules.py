@@ -25,9 +25,11 @@ from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.tabs import ClaimTab, CloseTab, FundTab
 from protocols.economy.tabs.store import HeldTab
 
-TERM_MS, GRACE_MS = 86_400_000, 7 * 86_400_000
+TERM_MS = 86_400_000
+GRACE_MS = 7 * 86_400_000
 TAB_DEPOSIT = 256
-TABS_MAX, ACCOUNT_TABS_MAX = 16_384, 1_024
+TABS_MAX = 16_384
+ACCOUNT_TABS_MAX = 1_024
 ENDED_MAX = 256
 """The most tabs that lapse or close by time in one batch."""
 COVER_MAX = 1 << 42
@@ -80,7 +82,8 @@ def end_due(books: Books) -> None:
 
 
 def _fund(books: Books, buyer: bytes, body: FundTab) -> None:
-    seller, tab = body.seller, books.tabs.get(buyer, body.seller)
+    seller = body.seller
+    tab = books.tabs.get(buyer, body.seller)
     deposit = 0 if tab else TAB_DEPOSIT
     books.require_free(buyer, body.amount + deposit)
     if read_cover(books, buyer, seller).credits + body.amount > COVER_MAX:
@@ -126,7 +129,8 @@ def _claim(books: Books, tab: HeldTab, statement: bytes) -> HeldTab:
 
 def _close(books: Books, tab: HeldTab) -> None:
     books.tabs.remove(tab)
-    buyer, rest = tab.buyer, tab.cover - tab.paid
+    buyer = tab.buyer
+    rest = tab.cover - tab.paid
     moves = compute_moves(
         (buyer, "escrow", buyer, "free", rest), (buyer, "locked", buyer, "free", TAB_DEPOSIT)
     )

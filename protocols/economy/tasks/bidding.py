@@ -95,7 +95,8 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
         else:
             checked.append((spec, mode))
     if not rejected:
-        nonce, committee = ordered.operation.nonce, books.committee
+        nonce = ordered.operation.nonce
+        committee = books.committee
         ids = [
             compute_task_id(committee.network, committee.id, ordered.signer, nonce, index)
             for index in range(len(checked))
@@ -109,7 +110,9 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
 
 def _count_key_fees(books: Books, spec: TaskSpec) -> int:
     is_held = books.rules.escrowed_key_fees
-    return compute_key_fees(books.parameters, books.committee.n, spec.terms) if is_held else 0
+    if is_held:
+        return compute_key_fees(books.parameters, books.committee.n, spec.terms)
+    return 0
 
 
 def count_holders(books: Books, receipts: Iterable[bytes]) -> dict[bytes, set[bytes]]:
@@ -128,7 +131,8 @@ def count_holders(books: Books, receipts: Iterable[bytes]) -> dict[bytes, set[by
 
 def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
     """Validate a new task, and return how its result will be checked. Raises Refused."""
-    rules, terms = books.parameters, spec.terms
+    rules = books.parameters
+    terms = spec.terms
     check_terms(rules, terms, spec.duration_ms, spec.budget)
     check_pack_terms(terms)
     if read_checking(terms).admits_any_pair:
@@ -166,7 +170,9 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
 def _open_task(
     books: Books, ordered: OrderedOperation, id_: bytes, spec: TaskSpec, verification: Verification
 ) -> None:
-    rules, terms, requester = books.parameters, spec.terms, ordered.signer
+    rules = books.parameters
+    terms = spec.terms
+    requester = ordered.signer
     escrow = compute_escrow(rules, books.committee.n, spec.budget, terms, verification)
     books.opened_count += 1
     is_sampled = WAYS[verification].reruns
@@ -226,7 +232,8 @@ def open_bidding(books: Books) -> None:
     for capability in sorted(books.queue):
         if prices.is_halted(books, capability):
             continue
-        blocked, waiting = 0, set[object]()
+        blocked = 0
+        waiting = set[object]()
         while blocked < BLOCKED_MAX and (tasks := books.queue.get(capability)):
             if len(books.facts) >= facts_max and books.rules.bounded_batches:
                 return
@@ -249,7 +256,8 @@ def _liken(books: Books, task: Task) -> object:
     no bidder, the tasks with an equal key are skipped without a draw."""
     if task.excluded or task.declined or not task.rules.drawn_bidders:
         return task.id
-    size, is_old = room.measure_item(task), has_waited(books, task)
+    size = room.measure_item(task)
+    is_old = has_waited(books, task)
     return task.requester, task.budget, size, is_old, task.verification, task.terms
 
 
@@ -290,7 +298,8 @@ def fail_underpaid(books: Books, task: Task) -> None:
 
 
 def _invite(books: Books, task: Task, invited: dict[bytes, int]) -> None:
-    task.invited, task.bids = invited, {}
+    task.invited = invited
+    task.bids = {}
     phase_ms = books.get_parameters(task).bid_phase_ms
     books.enter_stage(task, "bid_commit", invited, phase_ms)
     books.emit(
@@ -319,12 +328,25 @@ def retry_task(books: Books, task: Task, failed: bytes | None = None) -> None:
 def requeue_task(books: Books, task: Task, pause_ms: int = 0) -> None:
     """Queue the task again after a pause; the round does not count as a failure."""
     books.leave_stage(task)
-    task.bids, task.invited, task.quotes, task.stalled_by = {}, {}, {}, ()
-    task.executor, task.price = None, 0
-    task.awarded_ms, task.lease_ms, task.committed_ms = 0, 0, None
-    task.beat_ms, task.progress_ppm, task.answer_ppm = 0, 0, None
-    task.verifiers, task.holders, task.works, task.keys = (), (), {}, {}
-    task.checks_ms, task.beats, task.readings = 0, {}, {}
+    task.bids = {}
+    task.invited = {}
+    task.quotes = {}
+    task.stalled_by = ()
+    task.executor = None
+    task.price = 0
+    task.awarded_ms = 0
+    task.lease_ms = 0
+    task.committed_ms = None
+    task.beat_ms = 0
+    task.progress_ppm = 0
+    task.answer_ppm = None
+    task.verifiers = ()
+    task.holders = ()
+    task.works = {}
+    task.keys = {}
+    task.checks_ms = 0
+    task.beats = {}
+    task.readings = {}
     task.deposit = compute_bid_deposit(books.get_parameters(task), task)
     if (
         task.failures >= books.parameters.rounds_max
@@ -481,9 +503,12 @@ def _start_lease(
     assert bid is not None
     at_bid = _is_at_bid(task, len(bids))
     price = bid if at_bid else winner.price
-    task.executor, task.price = winner.bidder, price
+    task.executor = winner.bidder
+    task.price = price
     metering.begin(books, task)
-    task.bids, task.quotes, task.stalled_by = {}, {}, ()
+    task.bids = {}
+    task.quotes = {}
+    task.stalled_by = ()
     if task.rules.deposits_by_price:
         moves += adjust_deposit(books, task, winner.bidder)
         note_holder(books, task, winner.bidder)

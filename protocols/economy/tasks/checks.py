@@ -173,7 +173,8 @@ def _compute_patience_ms(books: Books, task: Task) -> int:
     """The time limit for a dispensable checker. A voted task has no single run, so the time since
     its opening is used as the run time.
     """
-    rules, ended_ms = books.get_parameters(task), task.committed_ms
+    rules = books.get_parameters(task)
+    ended_ms = task.committed_ms
     run_ms = books.time_ms - task.opened_ms if ended_ms is None else ended_ms - task.awarded_ms
     return PATIENCE_RUNS * max(run_ms, rules.work_phase_ms) + compute_key_ms(rules, task.terms)
 

@@ -17,7 +17,8 @@ def has_free(books: Books, task: Task, key: bytes) -> bool:
     """Whether the seller has the task's needs free, beside its runs and checks. For a queued task,
     each open auction that invited the seller also counts, with its needs divided by the number of
     invited sellers."""
-    needs, resources = task.terms.needs, books.agents[key].resources
+    needs = task.terms.needs
+    resources = books.agents[key].resources
     if not needs:
         return True
     if resources is None or not resources.meets(needs):

@@ -37,7 +37,8 @@ def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
         raise Refused("too_early")
     if item.progress_ppm < task.progress_ppm:
         raise Refused("progress_goes_back")
-    task.beat_ms, task.progress_ppm = books.time_ms, item.progress_ppm
+    task.beat_ms = books.time_ms
+    task.progress_ppm = item.progress_ppm
     books.enter_stage(task, "lease", (signer,), min(interval_ms, end_ms - books.time_ms))
     checks.announce_beat(books, task, task.stage_deadline_ms)
 

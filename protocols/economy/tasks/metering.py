@@ -52,7 +52,8 @@ def note_run(books: Books, task: Task, party: bytes, run_us: int) -> None:
     if party not in task.readings:
         fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
         task.readings[party] = _read_offer(books, task, party, fee)
-    reading, passed_us = task.readings[party], _count_passed_us(books, task, party)
+    reading = task.readings[party]
+    passed_us = _count_passed_us(books, task, party)
     reading.run_us = min(reading.run_us + run_us, passed_us)
     if party != task.executor or not reading.rate:
         return
@@ -164,7 +165,8 @@ def drop_left_out(task: Task, pack: PackRoot | None) -> None:
 
 
 def _bill(books: Books, task: Task, party: bytes, run_us: int, most: int) -> int:
-    reading, agent = task.readings[party], books.agents[party]
+    reading = task.readings[party]
+    agent = books.agents[party]
     due = min(_compute_millionths(reading, run_us), most * PPM)
     reading.billed, agent.carried = divmod(agent.carried + due, PPM)
     books.emit(
@@ -184,11 +186,13 @@ def _compute_millionths(reading: Reading, run_us: int) -> int:
 
 def _read_offer(books: Books, task: Task, party: bytes, agreed: int) -> Reading:
     """The party's present prices, for a task that pays it `agreed` for the stated time."""
-    agent, is_executor = books.agents[party], party == task.executor
+    agent = books.agents[party]
+    is_executor = party == task.executor
     rate = next((x.second_price for x in agent.capabilities if x.id == task.capability), 0)
     if not rate:
         return Reading()
-    fixed, factor = 0, PPM
+    fixed = 0
+    factor = PPM
     if quote := next((x for x in agent.quotes if x.capability == task.capability), None):
         kib, mib = measure_item(task)
         fixed = task.items * (quote.per_kib * kib + quote.per_mib * mib)
@@ -212,8 +216,11 @@ def _count_passed_us(books: Books, task: Task, party: bytes) -> int:
 
 
 def _bound_us(books: Books, task: Task, party: bytes) -> int:
-    run_us, times = task.readings[party].run_us, _list_other_times(books, task, party)
-    return min(run_us, _allow_us(max(times))) if _are_enough(books, task, times) else run_us
+    run_us = task.readings[party].run_us
+    times = _list_other_times(books, task, party)
+    if _are_enough(books, task, times):
+        return min(run_us, _allow_us(max(times)))
+    return run_us
 
 
 def _list_other_times(books: Books, task: Task, party: bytes) -> list[int]:

@@ -59,4 +59,6 @@ def is_lie(work: Work, right: Work) -> bool:
 
 def count_done(task: Task, pack: PackRoot | None, amount: int) -> int:
     """Scale `amount`, a price or fee, by the share of the pack's items that were run."""
-    return amount * (task.items - pack.left_out) // task.items if pack else amount
+    if pack:
+        return amount * (task.items - pack.left_out) // task.items
+    return amount

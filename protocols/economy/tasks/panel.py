@@ -45,7 +45,8 @@ def reveal_score(books: Books, signer: bytes, item: ScoreOpening) -> None:
         raise Refused("too_early")
     if signer not in task.waiting:
         raise Refused("nothing_to_reveal")
-    committee, work = books.committee, task.works[signer]
+    committee = books.committee
+    work = task.works[signer]
     seal = compute_score_commitment(
         committee.network, committee.id, task.id, task.round, signer, item.score, item.salt
     )
@@ -93,7 +94,8 @@ def _count_seats(books: Books, task: Task, candidates: list[bytes]) -> int:
     shrinks instead of taking a non-member in its place, as long as a majority of the seats remain.
     Otherwise a member could fail on purpose, at little cost, to seat a non-member that it controls.
     """
-    is_member, panel = books.committee.is_member, task.terms.panel
+    is_member = books.committee.is_member
+    panel = task.terms.panel
     members = sum(map(is_member, candidates))
     failed = sum(is_member(key) and key != task.executor for key in task.excluded)
     return max(members, panel - failed, panel // 2 + 1)

@@ -108,7 +108,8 @@ class _Standing:
 
 
 def _begin_interval(books: Books, market: Market, interval: int, standing: _Standing) -> None:
-    capability, in_force = market.capability, standing.in_force[market.capability]
+    capability = market.capability
+    in_force = standing.in_force[market.capability]
     is_offered = bool(books.get_sellers().count(capability, ELIGIBLE))
     if market.halted_until_ms is None:
         is_idle = not in_force and capability not in books.queue
@@ -133,9 +134,11 @@ def _move_price(
         return market
     agreements = market.in_force + market.awarded
     target_ppm = books.parameters.price_target_ppm
-    price, used_ppm = market.price, _compute_use(agreements, capacity)
+    price = market.price
+    used_ppm = _compute_use(agreements, capacity)
     for _ in range(1 + min(intervals - 1, INTERVALS_MAX)):
-        former, price = price, compute_price(price, used_ppm, target_ppm)
+        former = price
+        price = compute_price(price, used_ppm, target_ppm)
         if books.rules.bounded_prices:
             price = bound_price(price, former, budget_max)
         used_ppm = _compute_use(in_force, capacity)

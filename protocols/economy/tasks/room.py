@@ -88,11 +88,14 @@ class _Absent:
         return self.find_invitable(cast(bytes, key)) is None
 
     def find_invitable(self, key: bytes) -> Seller | None:
-        books, task = self.unable.books, self.unable.task
+        books = self.unable.books
+        task = self.unable.task
         seller = books.find_free(key, task.capability)
         if seller is None or (seller.buyers and task.requester not in seller.buyers):
             return None
-        return seller if fits(task, seller, seller.bond) and key not in self.unable else None
+        if fits(task, seller, seller.bond) and key not in self.unable:
+            return seller
+        return None
 
 
 def fits(task: Task, seller: Seller, bond: int) -> bool:
@@ -191,7 +194,9 @@ def is_handpicked(books: Books, task: Task) -> bool:
     within a tolerance."""
     if not (task.terms.needs or task.terms.avoid):
         return False
-    capability, requester, terms = task.capability, task.requester, task.terms
+    capability = task.capability
+    requester = task.requester
+    terms = task.terms
     members = books.list_eligible_members(capability, requester, terms.verification)
     usual = len(books.select_able(members, capability, widen(terms)))
     left = len(books.select_able(members, capability, terms))
@@ -211,7 +216,9 @@ def _draw_bidders(
     """Draw bidders from the roll, and any shortfall from the present sellers with capacity. Sellers
     that hold the task's file then replace some of them.
     """
-    sellers, capability, fit = books.get_sellers(), task.capability, partial(fits, task)
+    sellers = books.get_sellers()
+    capability = task.capability
+    fit = partial(fits, task)
     drawn: list[Seller] = []
     asked = (task.requester, task.terms.needs)
     if sellers.count(capability, ("free",)) > count:
@@ -238,7 +245,9 @@ def _explain_wait(books: Books, task: Task, barred: set[bytes]) -> _Outcome:
         return "blocked" if free else "full"
     if _has(books, task, ("paused",), barred):
         return "blocked"
-    return "failed" if _has(books, task, ELIGIBLE, _list_ruled_out(task)) else "blocked"
+    if _has(books, task, ELIGIBLE, _list_ruled_out(task)):
+        return "failed"
+    return "blocked"
 
 
 def check_budget(books: Books, task: Task) -> None:
@@ -278,7 +287,8 @@ def _list_barred(books: Books, task: Task) -> set[bytes]:
 
 
 def _has(books: Books, task: Task, statuses: Iterable[Status], barred: Container[bytes]) -> bool:
-    fit, needs = partial(fits, task), task.terms.needs
+    fit = partial(fits, task)
+    needs = task.terms.needs
     return books.get_sellers().has(task.capability, statuses, fit, barred, task.requester, needs)
 
 
@@ -304,11 +314,10 @@ def draw_shortlist(
     """The eligible sellers among which judges, voters or checking workers are chosen, without the
     `barred` ones. Paused sellers fill a drawn list only where the others are too few.
     """
-    sellers, capability = books.get_sellers(), task.capability
-    fit, barred = (
-        partial(_offers, task.terms.way, 0, task.items > 1),
-        _list_ruled_out(task).union(barred),
-    )
+    sellers = books.get_sellers()
+    capability = task.capability
+    fit = partial(_offers, task.terms.way, 0, task.items > 1)
+    barred = _list_ruled_out(task).union(barred)
     asked = (task.requester, task.terms.needs)
     if not task.rules.drawn_bidders or sellers.count(capability, ELIGIBLE) <= SHORTLIST_MAX:
         return [each.key for each in sellers.find(capability, ELIGIBLE, fit, barred, *asked)]

@@ -45,8 +45,10 @@ def give_key(books: Books, signer: bytes, item: TaskKey) -> None:
         raise Refused("needs_no_key")
     if item.reader in task.keys:
         raise Refused("key_given")
-    rules, terms = books.get_parameters(task), task.terms
-    key_ms, begun_ms = compute_key_ms(rules, terms), task.awarded_ms
+    rules = books.get_parameters(task)
+    terms = task.terms
+    key_ms = compute_key_ms(rules, terms)
+    begun_ms = task.awarded_ms
     if task.stage != "lease" and task.rules.heartbeats:
         begun_ms = task.beats[item.reader] - key_ms
     elif task.stage != "lease":

@@ -252,7 +252,8 @@ def settle_undisputed(
     books: Books, task: Task, verdict: Verdict, judges: tuple[bytes, ...] = ()
 ) -> None:
     """Accept the seller's output, pay it by `verdict`, pay the `judges`, and end the task."""
-    result, executor = get_result(task), task.executor
+    result = get_result(task)
+    executor = task.executor
     assert result is not None
     assert executor is not None
     _accept(books, task, result, task.holders, task.works[executor].pack)

@@ -52,7 +52,8 @@ def open_sample(books: Books, signer: bytes, item: SampleOpening) -> None:
     task = _find_opening(books, signer, item, item.root)
     if task.checking.is_recheck(task):
         raise Refused("too_late")
-    compared, sample = item.compared, task.checking.list_run(task, item.salt)
+    compared = item.compared
+    sample = task.checking.list_run(task, item.salt)
     check = task.checking.read_check(task, signer, item, sample)
     if compared is UNSET:
         if sample:
@@ -130,7 +131,9 @@ def _is_proven(
     """Whether the Merkle paths prove both the checker's and the seller's result for the compared
     item. `is_close` means that the checker finds all results within the tolerance, even if the
     leaves differ."""
-    number, found, claimed = compared.item, compared.found, compared.claimed
+    number = compared.item
+    found = compared.found
+    claimed = compared.claimed
     work = _get_delivery(task)
     assert work.output is not None
     differs = sampling.is_contradiction(found, claimed) and not is_close
@@ -184,7 +187,8 @@ def close_seals(books: Books, task: Task) -> None:
 
 
 def close_delivery(books: Books, task: Task) -> None:
-    executor, work = task.executor, _get_delivery(task)
+    executor = task.executor
+    work = _get_delivery(task)
     assert executor is not None
     if work.output is None:
         pause(books, executor)
@@ -248,7 +252,8 @@ def close_acceptance(books: Books, task: Task) -> None:
     """Settle by the buyer's decision on the disputed items, or by the majority if the buyer is
     silent. If the result is rejected and most checkers contradict it, the task is auctioned again.
     If only the buyer rejects it, the task fails."""
-    executor, votes = task.executor, list_disputes(task)
+    executor = task.executor
+    votes = list_disputes(task)
     assert executor is not None
     outvoted = list_outvoted(task)
     is_accepted = not outvoted if task.answer_ppm is None else task.answer_ppm == PPM
@@ -335,7 +340,8 @@ def _settle(
     """Pay the checkers that were right and fine whoever was outvoted. Then accept the result, or
     auction the task again if items are `wrong`.
     """
-    executor, round_ = task.executor, task.round
+    executor = task.executor
+    round_ = task.round
     assert executor is not None
     outvoted = [
         (party, leaf, result)
@@ -370,7 +376,8 @@ def _list_faults(
     input. A party that gave an output for an item that the others rejected has no fault, because
     its machine may have higher limits."""
     fee = min(task.price, compute_check_fee(books.get_parameters(task), task.terms, task.budget))
-    runs, faults = _count_runs(task), dict[bytes, strikes.Fault]()
+    runs = _count_runs(task)
+    faults = dict[bytes, strikes.Fault]()
     for party, leaf, result in sorted(outvoted, key=lambda each: each[1][0] == REJECTED):
         if party in faults or result[0] != OUTPUT:
             continue

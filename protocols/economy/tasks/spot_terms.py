@@ -23,7 +23,9 @@ def choose_checks(
         return "spot"
     if is_for_members(books, capability, requester, terms):
         return None
-    return "spot_by_workers" if has_comparers(books, capability, requester, terms) else None
+    if has_comparers(books, capability, requester, terms):
+        return "spot_by_workers"
+    return None
 
 
 def assign_checks(books: Books, requester: bytes, spec: TaskSpec) -> TaskSpec:
@@ -35,7 +37,9 @@ def assign_checks(books: Books, requester: bytes, spec: TaskSpec) -> TaskSpec:
         checks = choose_checks(books, spec.capability, requester, spec.terms)
     if checks is None:
         raise Refused("too_few_verifiers")
-    return replace(spec, terms=replace(spec.terms, checks=checks)) if checks else spec
+    if checks:
+        return replace(spec, terms=replace(spec.terms, checks=checks))
+    return spec
 
 
 def has_comparers(books: Books, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:

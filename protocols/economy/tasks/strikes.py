@@ -57,7 +57,9 @@ def is_repeated(books: Books, task: Task, fault: Fault) -> bool:
 def fine(books: Books, task: Task, fault: Fault) -> None:
     """Fine a party for its wrong result, and record a strike if it has none. A wrong rejection of
     the input may come from a temporary fault of the machine, so it is fined without a strike."""
-    party, output, result = fault.party, fault.output, fault.result
+    party = fault.party
+    output = fault.output
+    result = fault.result
     is_strike = not fault.is_rejection and (party, task.capability) not in books.strikes
     if is_strike:
         strike = Strike(party, task.capability, task.id, output, result, books.time_ms)

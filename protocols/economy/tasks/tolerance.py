@@ -94,11 +94,14 @@ def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
 def _note_answer(books: Books, task: Task, refused: Collection[bytes] | None) -> None:
     """Update the awaited checks with the comparing party's answer. `refused` lists the checkers
     whose results it found not to be close; None means that it did not answer."""
-    asked, party = list_asked(task), _choose_comparer(task)
+    asked = list_asked(task)
+    party = _choose_comparer(task)
 
     def answer(check: Check) -> Check:
         outcome = 2 if refused is None else check.party in refused
-        return replace(check, state=_ANSWERED[check.state][outcome]) if check in asked else check
+        if check in asked:
+            return replace(check, state=_ANSWERED[check.state][outcome])
+        return check
 
     task.spot.checks = tuple(map(answer, task.spot.checks))
     named = tuple(sorted(each.party for each in asked if each.party in (refused or ())))
@@ -111,7 +114,9 @@ def _note_answer(books: Books, task: Task, refused: Collection[bytes] | None) ->
 
 def _choose_comparer(task: Task) -> bytes:
     assert task.executor is not None
-    return task.requester if list_asked(task)[0].state == "close" else task.executor
+    if list_asked(task)[0].state == "close":
+        return task.requester
+    return task.executor
 
 
 # --- stages ------------------------------------------------------------------------------------
@@ -136,7 +141,8 @@ def _decide(books: Books, task: Task) -> None:
         task.answer_ppm = None
         time_ms = task.checking.opening_phases * books.get_parameters(task).delivery_phase_ms
         books.enter_stage(task, "acceptance", (_choose_comparer(task),), time_ms)
-        items, due_ms = tuple(sorted({each.item for each in asked})), task.stage_deadline_ms
+        items = tuple(sorted({each.item for each in asked}))
+        due_ms = task.stage_deadline_ms
         books.emit(ItemsDisputed(task=task.id, round=task.round, items=items, deadline_ms=due_ms))
     elif task.spot.checks:
         tally = _count_votes(books, task)
@@ -151,7 +157,8 @@ def _end_unchecked(books: Books, task: Task) -> None:
     """End a round in which the output was delivered but no checker revealed a result. If the buyer
     picked the checkers, the seller is paid; otherwise the round is undecided."""
     if is_handpicked(books, task):
-        items, leaf = encode_item_set(range(task.items)), LEFT_OUT.to_bytes() + bytes(64)
+        items = encode_item_set(range(task.items))
+        leaf = LEFT_OUT.to_bytes() + bytes(64)
         task.spot.checks = (Check(task.verifiers[0], "void", 0, items, b"", 0, leaf, 0, b""),)
         _settle(books, task, _count_votes(books, task))
     else:
@@ -161,7 +168,8 @@ def _end_unchecked(books: Books, task: Task) -> None:
 
 def _is_disputed_by_members(books: Books, task: Task, number: int) -> bool:
     """Whether the item is disputed by more members than the buyer could control."""
-    committee, dissents = books.committee, list_dissents(task)
+    committee = books.committee
+    dissents = list_dissents(task)
     parties = {each.party for each in dissents if number in decode_item_set(each.differing)}
     own_max = max(0, committee.f - committee.is_member(task.requester))
     return sum(map(committee.is_member, parties)) > own_max
@@ -286,7 +294,8 @@ def _pay_verifiers(books: Books, task: Task, tally: _Tally) -> None:
 
 
 def _announce_doubt(books: Books, task: Task, tally: _Tally) -> None:
-    result, first = get_result(task), _list_doubters(task, tally)[0]
+    result = get_result(task)
+    first = _list_doubters(task, tally)[0]
     assert result is not None
     assert task.executor is not None
     is_whole = task.terms.checks == "all_within_tolerance" and task.items not in tally.doubted

@@ -142,7 +142,8 @@ def _reveal_work(
         holders = holders | ({signer} if books.committee.is_member(signer) else set())
         if len(holders) <= books.committee.f:
             raise Refused("output_not_held")
-    committee, pack = books.committee, item.pack or None
+    committee = books.committee
+    pack = item.pack or None
     seal = compute_work_commitment(
         committee.network,
         committee.id,
@@ -156,8 +157,10 @@ def _reveal_work(
     work = task.works[signer]
     if seal != work.commitment:
         raise Refused("commitment_mismatch")
-    work.output, work.output_bytes = item.output, item.output_bytes
-    work.rejection, work.pack = item.rejection or None, pack
+    work.output = item.output
+    work.output_bytes = item.output_bytes
+    work.rejection = item.rejection or None
+    work.pack = pack
     if is_delivery and not item.rejection:
         task.holders = tuple(sorted(holders))
     books.emit(

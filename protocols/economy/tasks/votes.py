@@ -132,7 +132,8 @@ def close(books: Books, task: Task) -> None:
     if task.stage in REVEAL_STAGES:
         _count(books, task)
         return
-    terms, sealed = _get_terms(task), len(task.answers)
+    terms = _get_terms(task)
+    sealed = len(task.answers)
     has_time = (
         books.time_ms + compute_lease_ms(books.get_parameters(task), task.terms) <= task.deadline_ms
     )

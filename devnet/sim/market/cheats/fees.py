@@ -51,7 +51,8 @@ def catch_up(village: Village, days: int) -> None:
 def pay_oneself(village: Village, traffic: list[Said], day: int) -> None:
     """Attack: transfer credits back and forth, so that the members have more fees to share."""
     live_honestly(village, traffic, day)
-    there, back = pay(village, MEMBER, SYBIL), pay(village, SYBIL, MEMBER)
+    there = pay(village, MEMBER, SYBIL)
+    back = pay(village, SYBIL, MEMBER)
     village.order([there, back] * 20)
 
 
@@ -66,7 +67,8 @@ def join_briefly(village: Village, traffic: list[Said], day: int) -> None:
     """Attack: make the second account a member until the treasury is next shared out, so that the
     attacker gets two shares.
     """
-    key, shares = village.keys[SYBIL], village.fees.shares
+    key = village.keys[SYBIL]
+    shares = village.fees.shares
     if not village.state.committee.is_member(key):
         village.order([(SYBIL, JoinCommittee(10_000, SUPPORTED))])
     live_honestly(village, traffic, day)

@@ -29,7 +29,8 @@ from protocols.economy.tasks import room
 
 Lever = Literal["digest", "bond"]
 
-_RIVALS, _FRIENDS = 14, 10
+_RIVALS = 14
+_FRIENDS = 10
 _COSTS = (600, 900)
 _BONDS = (16_384, 32_767)
 _TRIES = 256
@@ -60,10 +61,13 @@ class _Ring:
     the primary's sellers ask for the whole budget when no rival is invited."""
 
     def __init__(self, seed: int) -> None:
-        rng, crowd = random.Random(f"market/{seed}/grinding"), Crowd(seed=seed)
+        rng = random.Random(f"market/{seed}/grinding")
+        crowd = Crowd(seed=seed)
         terms = [(rng.randint(*_BONDS), rng.randint(*_COSTS)) for _ in range(_RIVALS + _FRIENDS)]
         workers = crowd.hire(terms)
-        self.crowd, self.costs, self.friends = crowd, dict(crowd.prices), workers[:_FRIENDS]
+        self.crowd = crowd
+        self.costs = dict(crowd.prices)
+        self.friends = workers[:_FRIENDS]
         quotes = dict.fromkeys(workers, BUDGET) | dict.fromkeys(crowd.members, 2 * BUDGET)
         quote = OfferedQuote(CAPABILITY.id, 0, 0, 0, 0, 0)
         offers = ((key, (replace(quote, base=base),)) for key, base in quotes.items())
@@ -72,7 +76,8 @@ class _Ring:
 
     def sell(self, lever: Lever | None) -> tuple[int, int]:
         """Run one task; return the profit of the primary's sellers, and the task's price."""
-        crowd, log = self.crowd, list[Fact]()
+        crowd = self.crowd
+        log = list[Fact]()
         first, digest = self._grind(lever) if lever else ([], b"")
         crowd.on_facts = log.extend
         crowd.run([*first, *crowd.make_openings(1)], digest=digest)
@@ -111,7 +116,8 @@ class _Ring:
                 tried = ([(richest, Bond(gap + number))], honest_digest)
             books.seed = tried[1]
             if (expected := self._estimate(_predict(trial, task))) > best:
-                best, chosen = expected, tried
+                best = expected
+                chosen = tried
         return chosen
 
     def _find_honest_digest(self) -> bytes:
@@ -120,7 +126,8 @@ class _Ring:
         return trial.state.books.seed
 
     def _copy(self) -> Crowd:
-        trial, state = copy.copy(self.crowd), self.crowd.state
+        trial = copy.copy(self.crowd)
+        state = self.crowd.state
         trial.state = EconomyState.load(state.dump(), trial.genesis, state.committee, check_receipt)
         trial.on_facts = lambda _: None
         return trial

@@ -14,7 +14,8 @@ import msgspec
 from crdt.facts import BiddingOpened, Fact
 from devnet.sim.market.crowd import BUDGET, Crowd
 
-_RIVALS, _RIVAL_BOND = 86, 10_000
+_RIVALS = 86
+_RIVAL_BOND = 10_000
 _OWNER_BOND = 100_000
 """The cheat's total bond: a tenth of all bonds, those of the members included."""
 _KEYS = 100

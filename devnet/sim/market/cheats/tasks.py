@@ -249,7 +249,9 @@ class PickyShill(Shill):
     winning."""
 
     def price(self, duty: Duty, costs: Costs) -> int | None:
-        return self.scale * (25 + 9 * int(self.name[1:])) if self.is_for_friend(duty) else None
+        if self.is_for_friend(duty):
+            return self.scale * (25 + 9 * int(self.name[1:]))
+        return None
 
     def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
         kept: list[AnyBody] = []

@@ -48,7 +48,9 @@ class Refuser(Cheat):
         return not duty.is_check
 
     def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
-        return Failure("underpaid") if duty.is_check else super().find_outcome(world, duty)
+        if duty.is_check:
+            return Failure("underpaid")
+        return super().find_outcome(world, duty)
 
 
 class CryingExecutor(Cheat):
@@ -62,7 +64,9 @@ class CryingExecutor(Cheat):
         return not self.cries(duty)
 
     def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
-        return REJECTION if self.cries(duty) else super().find_outcome(world, duty)
+        if self.cries(duty):
+            return REJECTION
+        return super().find_outcome(world, duty)
 
 
 class CryingVerifier(CryingExecutor):
@@ -96,7 +100,9 @@ class ShySampledLiar(SampledLiar):
     def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
         if duty.is_check:
             return Failure("underpaid")
-        return None if duty.kind == "reveal_work" else super().find_outcome(world, duty)
+        if duty.kind == "reveal_work":
+            return None
+        return super().find_outcome(world, duty)
 
 
 class Staller(Cheat):
@@ -163,7 +169,9 @@ class PriceRaiser(CoverBidder):
     """
 
     def price(self, duty: Duty, costs: Costs) -> int | None:
-        return duty.budget if self.world.errands[duty.input].value == 0 else None
+        if self.world.errands[duty.input].value == 0:
+            return duty.budget
+        return None
 
 
 class Underpayer(Cheat):

@@ -220,4 +220,6 @@ class FakersFriend(PackParty):
 
     def find_leaf(self, task: Task, number: int) -> bytes | None:
         executor = get_executor(self.world, task)
-        return None if executor.is_honest else executor.get_result(task)[1][number]
+        if executor.is_honest:
+            return None
+        return executor.get_result(task)[1][number]

@@ -37,7 +37,8 @@ from protocols.economy.operations.samples import OpenSamples
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld
 
-FOUND, SECRET = "V3 a sampled lie is found", "A4 sealed before opened"
+FOUND = "V3 a sampled lie is found"
+SECRET = "A4 sealed before opened"
 
 
 @dataclass
@@ -97,7 +98,8 @@ class PackReferee(Referee):
         if not isinstance(fact, RoundFact) or not self.fold.jobs[fact.task].is_spot:
             super().check_work_fact(fact, digest)
             return
-        place, job = (fact.task, fact.round), self.fold.jobs[fact.task]
+        place = (fact.task, fact.round)
+        job = self.fold.jobs[fact.task]
         checks = self._checks.setdefault(place, _Checks())
         match fact:
             case DeliveryBegan():
@@ -137,7 +139,8 @@ class PackReferee(Referee):
             raise Breach(SECRET, f"{what} with the checks of {count} members")
 
     def _check_sample(self, fact: SampleOpened, job: Job, checks: _Checks) -> None:
-        committee, who = self.world.committee, [fact.task, fact.round, fact.party]
+        committee = self.world.committee
+        who = [fact.task, fact.round, fact.party]
         root = self._roots[fact.party, fact.salt]
         content = ["econode/work", committee.network, committee.id, *who, root, 0, fact.salt]
         seal = self._seals[fact.task, fact.round].get(fact.party)
@@ -168,7 +171,8 @@ class PackReferee(Referee):
         """Check a spot check's outcome: work out the fine of each party with a wrong leaf for a
         disputed item, and require that the other checkers are paid for their runs.
         """
-        executor, leaves = job.round.executor or b"", checks.leaves
+        executor = job.round.executor or b""
+        leaves = checks.leaves
         disputed = {n for (n, _), leaf in leaves.items() if leaf != leaves[n, executor]}
         wrong = {
             (number, party)

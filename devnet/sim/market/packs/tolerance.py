@@ -49,8 +49,11 @@ from protocols.economy.tasks.tolerance import list_asked
 
 _PAID = "W4 checks pay"
 _RIGHT = b"right"
-_ITEM_COST_MAX, _FEE = 20, 30
-_ITEMS, _TASKS, _WORKERS = (1, 8, 64), 4, 2
+_ITEM_COST_MAX = 20
+_FEE = 30
+_ITEMS = (1, 8, 64)
+_TASKS = 4
+_WORKERS = 2
 
 
 class _Party(PackParty):
@@ -100,7 +103,8 @@ class _Party(PackParty):
             self._samples[name] = tuple(self.run(task, number) for number in numbers)
             if numbers and not self.is_lazy:
                 self.work_spent += len(numbers) * self._get_cost(task.input)
-        leaves, executor = self._samples[name], self.world.by_key[task.executor or b""]
+        leaves = self._samples[name]
+        executor = self.world.by_key[task.executor or b""]
         assert isinstance(executor, _Party)
         if not task.holders:
             return spot.Sample(leaves)
@@ -122,7 +126,8 @@ class _LazyChecker(_Party):
     the tolerance of it. It bids for nothing.
     """
 
-    is_honest, is_lazy = False, True
+    is_honest = False
+    is_lazy = True
 
     def mean(self, task: Task) -> bytes:
         return self.key
@@ -266,7 +271,8 @@ class ToleranceWorld(MarketWorld):
 
 def make_tolerance_plan(seed: int) -> MarketPlan:
     rng = random.Random(f"market/{seed}/tolerance")
-    n, errands = rng.choice(SIZES), []
+    n = rng.choice(SIZES)
+    errands = []
     for number in range(_TASKS):
         items = rng.choice(_ITEMS)
         errand = Errand("r0", 0, 3 * _ITEM_COST_MAX * items // 2, 0, number, tolerance=1)
@@ -280,7 +286,8 @@ def run_tolerance_seed(seed: int) -> tuple[list[str], dict[str, int]]:
     """The violations in all worlds of a seed, and the gain of each attack in `DETERRED`."""
     plan = make_tolerance_plan(seed)
     honest = ToleranceWorld(plan).run()
-    violations, gains = [f"tolerance: {each}" for each in honest.referee.violations], {}
+    violations = [f"tolerance: {each}" for each in honest.referee.violations]
+    gains = {}
     for attack, (name, _) in ATTACKS.items():
         world = ToleranceWorld(plan, attack).run()
         violations += [f"{attack}: {each}" for each in world.referee.violations]

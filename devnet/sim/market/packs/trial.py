@@ -120,10 +120,12 @@ class PackWorld(MarketWorld):
 
 def make_plan(seed: int) -> MarketPlan:
     rng = random.Random(f"market/{seed}/packs")
-    n, errands = rng.choice(SIZES), []
+    n = rng.choice(SIZES)
+    errands = []
     for number in range(TASKS):
         at_ms = number // BUNDLE * SPREAD_MS
-        items, is_spot = rng.choice(ITEMS), bool(rng.randrange(ALL_CHECKED_ONE_IN))
+        items = rng.choice(ITEMS)
+        is_spot = bool(rng.randrange(ALL_CHECKED_ONE_IN))
         errand = Errand("r0", at_ms, 3 * ITEM_COST_MAX * items // 2, 0, number)
         fee = ITEM_COST_MAX * items
         errands.append(replace(errand, check_fee=fee, items=items, is_spot=is_spot))
@@ -135,7 +137,8 @@ def run_pack_seed(seed: int) -> PackVerdict:
     plan = make_plan(seed)
     honest = PackWorld(plan).run()
     violations = [f"honest: {each}" for each in honest.referee.violations]
-    gains, balances = {}, {}
+    gains = {}
+    balances = {}
     for attack in PACK_ATTACKS:
         world = PackWorld(plan, attack).run()
         violations += [f"{attack.name}: {each}" for each in world.referee.violations]
@@ -154,7 +157,9 @@ def _compute_balance(world: MarketWorld, name: str) -> int:
     """
     party = world.parties[name]
     assert isinstance(party, parties.PackParty)
-    balance, prices, fees = party.saved, {}, {}
+    balance = party.saved
+    prices = {}
+    fees = {}
     for fact in world.log:
         burned = (m for m in fact.moves if m.target_bucket == "burned" and m.source == party.key)
         balance -= sum(move.amount for move in burned)

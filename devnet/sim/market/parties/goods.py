@@ -170,8 +170,10 @@ def offer_honestly(party: "Party", view: AuctionView) -> Priced:
 
 
 def make_terms(sale: Sale, scale: int, bidders: tuple[bytes, ...]) -> AuctionTerms:
-    is_english, is_dutch = sale.kind == "english", sale.kind == "dutch"
-    is_forward, is_sealed = sale.direction == "forward", sale.kind in SEALED_KINDS
+    is_english = sale.kind == "english"
+    is_dutch = sale.kind == "dutch"
+    is_forward = sale.direction == "forward"
+    is_sealed = sale.kind in SEALED_KINDS
     limit = (LIMIT if is_forward else BUDGET) * scale
     handover_ms = HANDOVER_MS if sale.is_delivered else 0
     return AuctionTerms(
@@ -217,7 +219,8 @@ def plan_handovers(party: "Party", world: "MarketWorld") -> list[AnyBody]:
     for view in world.state.auctions():
         for agreement in view.agreements:
             winner = agreement.award.winner
-            seller, payer = winner, view.opener
+            seller = winner
+            payer = view.opener
             if view.terms.direction == "forward":
                 seller, payer = payer, seller
             body: AnyBody | None = None
@@ -257,7 +260,9 @@ def _plan_bid(party: "Party", world: "MarketWorld", view: AuctionView) -> AnyBod
                 return None
             priced = party.offer(view)
             if not priced:
-                return CommitAuctionBid(view.auction, None) if view.terms.bidders else None
+                if view.terms.bidders:
+                    return CommitAuctionBid(view.auction, None)
+                return None
             return CommitAuctionBid(view.auction, compute_seal(party, world, view, priced))
         case "auction_reveal" if party.key in view.waiting:
             priced = party.offer(view)
@@ -279,9 +284,13 @@ def _plan_open_bid(party: "Party", world: "MarketWorld", view: AuctionView) -> A
         return None
     if view.terms.direction == "forward":
         price = least * 106 // 100
-        return PlaceBid(view.auction, price) if price <= priced[0].price else None
+        if price <= priced[0].price:
+            return PlaceBid(view.auction, price)
+        return None
     price = least * 94 // 100
-    return PlaceBid(view.auction, price) if price >= priced[0].price else None
+    if price >= priced[0].price:
+        return PlaceBid(view.auction, price)
+    return None
 
 
 def _plan_acceptance(party: "Party", world: "MarketWorld", view: AuctionView) -> AnyBody | None:
@@ -296,7 +305,9 @@ def _plan_acceptance(party: "Party", world: "MarketWorld", view: AuctionView) ->
         world.wake(time_ms)
         return None
     price = party.offer(view)[0].price
-    return AcceptPrice(view.auction, price) if _is_good(party, world, view, world.now_ms) else None
+    if _is_good(party, world, view, world.now_ms):
+        return AcceptPrice(view.auction, price)
+    return None
 
 
 def _find_take(party: "Party", world: "MarketWorld", view: AuctionView) -> int | None:
@@ -307,7 +318,8 @@ def _find_take(party: "Party", world: "MarketWorld", view: AuctionView) -> int |
 
 
 def _is_good(party: "Party", world: "MarketWorld", view: AuctionView, at_ms: int) -> bool:
-    wanted, price = party.offer(view), world.state.quote(view.auction, party.key, at_ms)
+    wanted = party.offer(view)
+    price = world.state.quote(view.auction, party.key, at_ms)
     if price is None or not wanted:
         return False
     if view.terms.direction == "forward":

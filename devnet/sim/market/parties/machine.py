@@ -103,5 +103,6 @@ class Machine:
         idle = self.workers - sum(run.began_ms is not None for run in self.runs.values())
         for run in self.runs.values():
             if idle and run.began_ms is None and now_ms < run.give_up_ms:
-                run.began_ms, idle = now_ms, idle - 1
+                run.began_ms = now_ms
+                idle = idle - 1
                 run.pay()

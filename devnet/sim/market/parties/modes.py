@@ -31,7 +31,8 @@ if TYPE_CHECKING:
 
 ACCEPT_MS = 20_000
 HEARTBEAT_MS = 3_000
-GOOD_SCORE, BAD_SCORE = 90, 5
+GOOD_SCORE = 90
+BAD_SCORE = 5
 
 
 def make_terms(
@@ -58,7 +59,8 @@ def choose_errand_terms(party: "Party", errand: Errand, capability: bytes) -> Ta
     In a plain world (a market without queues) they are fixed. In other worlds a node's real code
     chooses the time limit and the check fee, unless the errand sets them.
     """
-    plan, state = party.world.plan, party.world.state
+    plan = party.world.plan
+    state = party.world.state
     terms = make_terms(errand.mode, plan.n, errand.audit_ppm, plan.seats)
     if errand.check_fee is not None and state.committee.rules.check_fees:
         terms = replace(terms, check_fee=errand.check_fee)
@@ -102,7 +104,8 @@ def make_findings(
         elif duty.kind == "beat" and _is_beat_due(party, world, duty):
             beats[duty.task] = 0
     answers = voting.find_answers(party, world, duties)
-    loads, samples = party.get_loads(world, duties), party.find_samples(world, duties)
+    loads = party.get_loads(world, duties)
+    samples = party.find_samples(world, duties)
     return Findings(scores, receipts, beats, answers=answers, loads=loads, samples=samples)
 
 
@@ -110,7 +113,8 @@ def _is_beat_due(party: "Party", world: "MarketWorld", duty: Duty) -> bool:
     """Whether the party sends a heartbeat now. As in a node, one is due half an interval after the
     last.
     """
-    place, pause_ms = (duty.task, duty.round), duty.beat_interval_ms // 2
+    place = (duty.task, duty.round)
+    pause_ms = duty.beat_interval_ms // 2
     over_ms = max(0, world.state.time_ms - duty.beat_ms)
     due_ms = party.beats_ms.setdefault(place, world.now_ms + pause_ms - over_ms)
     world.wake(due_ms, party)

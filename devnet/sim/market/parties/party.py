@@ -122,9 +122,12 @@ class Party:
 
     def __init__(self, world: "MarketWorld", name: str, trader: Trader | None) -> None:
         plan: MarketPlan = world.plan
-        self.world, self.name, self.key = world, name, make_key(name)
+        self.world = world
+        self.name = name
+        self.key = make_key(name)
         self.rng = random.Random(f"{plan.seed}/{name}")
-        self.trader, self.scale = trader, plan.scale
+        self.trader = trader
+        self.scale = plan.scale
         self.latency_ms = trader.latency_ms if trader else self.rng.randint(5, 150)
         self.secret = hashlib.sha256(f"{plan.seed}/secret/{name}".encode()).digest()
         self.costs: Costs = {each.id: Cost(1) for each in OFFER}
@@ -256,7 +259,9 @@ class Party:
         """The value of these lots to the party, or its cost of providing them; 0 if it is no
         seller.
         """
-        return goods.appraise(self.name, names, self.scale, direction) if self.trader else 0
+        if self.trader:
+            return goods.appraise(self.name, names, self.scale, direction)
+        return 0
 
     def compute_worth(self, view: AuctionView, lots: bytes) -> int:
         """The most that the party would pay for these lots, or the least that it would take."""
@@ -267,7 +272,9 @@ class Party:
 
     def offer(self, view: AuctionView) -> goods.Priced:
         """The party's best bids in a general auction; empty if it does not bid."""
-        return goods.offer_honestly(self, view) if self.trader is not None else ()
+        if self.trader is not None:
+            return goods.offer_honestly(self, view)
+        return ()
 
     def deliver(self, world: "MarketWorld", view: AuctionView, winner: bytes) -> Deliver | None:
         """Make the operation that delivers the goods of `winner`'s award; None means no
@@ -369,11 +376,14 @@ class Party:
         return [ConsentAmendment(each, True) for each in due if world.once(self, each)]
 
     def _plan_consent(self, world: "MarketWorld") -> list[AnyBody]:
-        switch_ms, committee = world.plan.switch_ms, world.state.committee
+        switch_ms = world.plan.switch_ms
+        committee = world.state.committee
         if switch_ms is None or world.now_ms < world.start_ms + switch_ms:
             return []
         is_open = committee.semantics < SUPPORTED and committee.is_member(self.key)
-        return [ConsentUpgrade(SUPPORTED)] if is_open and world.once(self, "consent") else []
+        if is_open and world.once(self, "consent"):
+            return [ConsentUpgrade(SUPPORTED)]
+        return []
 
     def ponders(self, world: "MarketWorld", body: AnyBody) -> bool:
         """Whether the party still delays this bid or reveal, to simulate its time for thinking."""
@@ -432,7 +442,8 @@ class Party:
         The first call adds the run to the queue. A run that would be late is given up early enough
         to report the failure.
         """
-        machine, key = self.machine, _name_run(duty)
+        machine = self.machine
+        key = _name_run(duty)
         if key not in machine.ended and key not in machine.runs:
             due_ms = world.state.books.tasks[duty.task].result_due_ms
             left_ms = max(0, due_ms - max(world.now_ms, world.state.time_ms))

@@ -251,8 +251,11 @@ def draw_errands(
     covers the budget, the bonus, its part of a pool and every fee that may be due."""
     errands: list[Errand] = []
     while len(errands) < count:
-        requester, at_ms = rng.choice(requesters), rng.randint(0, SPREAD_MS)
-        mode, audit_ppm, has_pool = rng.choice(modes), 1_000_000, False
+        requester = rng.choice(requesters)
+        at_ms = rng.randint(0, SPREAD_MS)
+        mode = rng.choice(modes)
+        audit_ppm = 1_000_000
+        has_pool = False
         if extras.audit_one_in and mode == "exact" and not rng.randrange(extras.audit_one_in):
             audit_ppm = rng.choice(extras.audits_ppm)
         if extras.pool_one_in:

@@ -83,7 +83,9 @@ def find_right_value(variable: bytes, round_: int) -> int:
 
 def compute_objective(variable: bytes, round_: int, value: int) -> int:
     """The share of the variable's objective that `value` reaches in this term, in ppm."""
-    return RIGHT_PPM if value == find_right_value(variable, round_) else WRONG_PPM
+    if value == find_right_value(variable, round_):
+        return RIGHT_PPM
+    return WRONG_PPM
 
 
 def measure(party: "Party", variable: Variable) -> int:

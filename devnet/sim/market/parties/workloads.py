@@ -131,7 +131,8 @@ def _add_terms(rng: random.Random, plan: MarketPlan, errand: Errand) -> Errand:
     """
     if errand.mode == "votes":
         return errand
-    budget, fee_max = errand.budget, 2 * plan.scale * BUDGET_MIN // COST_SHARE_MAX
+    budget = errand.budget
+    fee_max = 2 * plan.scale * BUDGET_MIN // COST_SHARE_MAX
     if get_rules(plan.semantics).waiting_for_room and errand.audit_ppm == PPM:
         budget //= BUDGET_SHARE
     value = max(errand.value, 2 * budget + FEES_MAX * fee_max)

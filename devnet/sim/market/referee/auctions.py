@@ -92,7 +92,8 @@ class Sales:
     """
 
     def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
-        self.world, self.fold = world, fold
+        self.world = world
+        self.fold = fold
         self.gains: dict[bytes, int] = {}
         """By party, the value of the lots that it got, minus that of the lots that it gave."""
         self.sold: Counter[tuple[str, str]] = Counter()
@@ -146,7 +147,8 @@ class Sales:
                     raise Breach("A2 recomputed", "a seed that is not of the closing batch")
                 lots = self._open[fact.auction]
                 self._check_heard(fact.auction, "seal", lots, lots.sealed)
-                lots.seed, lots.deadline_ms = fact.seed, fact.deadline_ms
+                lots.seed = fact.seed
+                lots.deadline_ms = fact.deadline_ms
             case AuctionBidRevealed():
                 self._check_opening(fact)
             case BidPlaced():
@@ -183,7 +185,9 @@ class Sales:
             raise Breach("A5 deposits end once", f"{type(fact).__name__} moves what is not due")
 
     def _check_opening_flows(self, fact: AuctionBegan) -> None:
-        terms, opener, due = fact.terms, fact.opener, Flows()
+        terms = fact.terms
+        opener = fact.opener
+        due = Flows()
         most = terms.units if terms.kind == "multi_unit" else len(terms.lots)
         if terms.direction == "reverse":
             _pay(due, opener, "free", opener, "escrow", self._compute_budget(terms))
@@ -212,7 +216,8 @@ class Sales:
         lots.weights[bidder] = weight_ppm
 
     def _check_opening(self, fact: AuctionBidRevealed) -> None:
-        lots, committee = self._open[fact.auction], self.world.committee
+        lots = self._open[fact.auction]
+        committee = self.world.committee
         if lots.seed is None:
             raise Breach("A4 no reveal before the close", fact.bidder.hex()[:8])
         shown = [[each.lots, each.price] for each in fact.bundles]
@@ -227,7 +232,8 @@ class Sales:
 
     def _check_placed(self, fact: BidPlaced) -> None:
         lots = self._open[fact.auction]
-        terms, is_forward = lots.terms, lots.terms.direction == "forward"
+        terms = lots.terms
+        is_forward = lots.terms.direction == "forward"
         self._check_weight(lots, fact.bidder, fact.weight_ppm)
         if fact.bidder == lots.opener:
             raise Breach("A2 recomputed", "the opener bids")
@@ -242,7 +248,8 @@ class Sales:
         deposit = fact.price if is_forward else self._compute_bid_deposit(terms)
         _pay(due, fact.bidder, "free", fact.bidder, "locked", deposit)
         self._check_flows(fact, due)
-        lots.standing, lots.deadline_ms = (fact.bidder, fact.price), fact.deadline_ms
+        lots.standing = (fact.bidder, fact.price)
+        lots.deadline_ms = fact.deadline_ms
 
     def _check_raise(self, fact: BidPlaced, lots: Lots) -> int:
         """Check that a bid in an English auction beats the best so far; return the new deadline."""
@@ -256,12 +263,12 @@ class Sales:
                 is_better = fact.price * weight <= (price - terms.increment) * fact.weight_ppm
             if not is_better:
                 raise Breach("A2 recomputed", "a bid that is not better")
-        now_ms, hard_ms = (
-            self.world.state.time_ms,
-            lots.opened_ms + terms.bid_ms + terms.extend_ms_max,
-        )
+        now_ms = self.world.state.time_ms
+        hard_ms = lots.opened_ms + terms.bid_ms + terms.extend_ms_max
         moved_ms = min(now_ms + terms.extend_ms, hard_ms)
-        return max(lots.deadline_ms, moved_ms) if moved_ms > now_ms else lots.deadline_ms
+        if moved_ms > now_ms:
+            return max(lots.deadline_ms, moved_ms)
+        return lots.deadline_ms
 
     def _check_acceptance(self, fact: BidPlaced, lots: Lots) -> int:
         """Check that a bidder's acceptance of a Dutch auction's price is valid; return the new
@@ -333,10 +340,13 @@ class Sales:
         if lots.standing is not None or not fact.bids:
             word = "put" if fact.terms.kind == "english" else "take"
             self._check_heard(fact.auction, word, lots, ())
-            return [] if lots.standing is None else [(lots.standing[0], b"\x00", lots.standing[1])]
+            if lots.standing is None:
+                return []
+            return [(lots.standing[0], b"\x00", lots.standing[1])]
         if self.world.plan.semantics >= WORK_SINCE or fact.terms.kind == "english":
             raise Breach("A1 timely words count", "a bid wins that never stood")
-        bid, terms = fact.bids[0], fact.terms
+        bid = fact.bids[0]
+        terms = fact.terms
         self._check_weight(lots, bid.bidder, bid.weight_ppm)
         step = (self.world.state.time_ms - lots.opened_ms) // terms.step_ms
         price = _compute_step_price(terms, step, bid.weight_ppm)
@@ -356,13 +366,15 @@ class Sales:
         if fact.terms.kind != "combinatorial" or is_exact:
             return winners.find_awards(sealed)
         best, _, _ = winners.find_best(sealed)
-        gain, taken = 0, 0
+        gain = 0
+        taken = 0
         for winner, lots, price in got:
             bid = next((p for each, p in sealed.bids[winner] if each == lots), None)
             mask = sum(1 << lot for lot in lots)
             if bid is None or taken & mask:
                 raise Breach("A2 recomputed", "winners that may not win together")
-            gain, taken = gain + winners.compute_gain(sealed, winner, lots, bid), taken | mask
+            gain = gain + winners.compute_gain(sealed, winner, lots, bid)
+            taken = taken | mask
             if price > bid if fact.terms.direction == "forward" else price < bid:
                 raise Breach("A2 recomputed", "a winner loses")
         if len({winner for winner, _, _ in got}) < len(got) or (
@@ -376,8 +388,11 @@ class Sales:
     ) -> Flows:
         """The net transfers due at an auction's end: winners pay their prices, bidders that did not
         reveal lose their deposits, and everything else is returned."""
-        terms, opener, due = fact.terms, lots.opener, Flows()
-        is_forward, waits = terms.direction == "forward", terms.delivery_ms > 0
+        terms = fact.terms
+        opener = lots.opener
+        due = Flows()
+        is_forward = terms.direction == "forward"
+        waits = terms.delivery_ms > 0
         won = {winner: price for winner, _, price in awards}
         deposits = self._list_deposits(lots, awards)
         silent = {key for key, seal in lots.sealed.items() if seal is not None} - set(lots.opened)
@@ -434,7 +449,8 @@ class Sales:
         """Add the value of the lots `things` to the gain of the party that receives them, and
         subtract it from that of the party that gives them.
         """
-        terms, party = lots.terms, self.world.by_key[winner]
+        terms = lots.terms
+        party = self.world.by_key[winner]
         value = party.appraise(get_names(terms, things), terms.direction)
         is_forward = terms.direction == "forward"
         one = -LIMIT if is_forward else BUDGET
@@ -457,14 +473,17 @@ class Sales:
             self._give(lots, fact.winner, lots.owed[fact.winner][0])
 
     def _check_delivery_end(self, fact: DeliveryEnded) -> None:
-        lots, winner = self._open[fact.auction], fact.winner
-        terms, is_forward = lots.terms, lots.terms.direction == "forward"
+        lots = self._open[fact.auction]
+        winner = fact.winner
+        terms = lots.terms
+        is_forward = lots.terms.direction == "forward"
         seller, payer = (lots.opener, winner) if is_forward else (winner, lots.opener)
         _, price = lots.owed.pop(winner)
         deposit = (
             self._compute_seller_deposit(terms) if is_forward else self._compute_bid_deposit(terms)
         )
-        due, paid = Flows(), 0
+        due = Flows()
+        paid = 0
         answers = self._answers.get((fact.auction, winner, payer), [])
         if fact.outcome == "undelivered":
             if winner in lots.delivered:
@@ -491,14 +510,17 @@ class Sales:
 
 
 def _compute_step_price(terms: AuctionTerms, step: int, weight_ppm: int) -> int:
-    moved, limit = terms.step * step, terms.lots[0].limit
+    moved = terms.step * step
+    limit = terms.lots[0].limit
     if terms.direction == "forward":
         return min(terms.cap, -(-max(limit, terms.start - moved) * MILLION // weight_ppm))
     return max(1, min(limit, terms.start + moved) * weight_ppm // MILLION)
 
 
 def _meets(terms: AuctionTerms, price: int, limit: int) -> bool:
-    return price <= limit if terms.direction == "forward" else price >= limit
+    if terms.direction == "forward":
+        return price <= limit
+    return price >= limit
 
 
 def _find_first_step(terms: AuctionTerms, limit: int, weight_ppm: int) -> tuple[int, int] | None:

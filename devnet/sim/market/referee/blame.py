@@ -34,7 +34,8 @@ from protocols.economy.operations.operation import Offer, RevealWork
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld
 
-UNFINED, STRIKES = "W5 no sound seller is fined", "W6 one strike, then a ban"
+UNFINED = "W5 no sound seller is fined"
+STRIKES = "W6 one strike, then a ban"
 
 Result = tuple[bytes, int]
 """A result's digest and size."""
@@ -52,7 +53,9 @@ class Blame:
     raise Breach. Call `check` with each fact before `fold.apply`."""
 
     def __init__(self, world: "MarketWorld", fold: LogFold, shown: Shown) -> None:
-        self.world, self.fold, self._shown = world, fold, shown
+        self.world = world
+        self.fold = fold
+        self._shown = shown
         self._strikes: dict[tuple[bytes, bytes], int | None] = {}
         """The strikes, by account and capability. Each value is the time at which the account
         offered the capability again, or None if it has not.
@@ -111,14 +114,16 @@ class Blame:
         """At a batch's end, check that every wrong result that the batch exposed was punished, and
         that every task whose input was rejected has ended.
         """
-        due, self._due = self._due, {}
+        due = self._due
+        self._due = {}
         for (_, party), kind in due.items():
             raise Breach(STRIKES, f"{self._name(party)} is not {kind.__name__.lower()}")
         if any(job.rejection is not None for job in self.fold.jobs.values()):
             raise Breach("A2 recomputed", "a task goes on after its input was rejected")
 
     def _check_rejection(self, fact: InputRejected, job: Job) -> None:
-        shown, result = self._shown.get((job.id, fact.round), {}), make_rejection(fact.code)
+        shown = self._shown.get((job.id, fact.round), {})
+        result = make_rejection(fact.code)
         if any(shown.get(key) != result for key in fact.parties):
             raise Breach("A2 recomputed", "a rejection that its parties did not open")
         if not fact.checked:
@@ -148,10 +153,13 @@ class Blame:
             self._due[job.id, party] = Slashed if is_banned else Outvoted
 
     def _check_fine(self, fact: Outvoted, job: Job) -> None:
-        party, round_, name = fact.party, job.round, self._name(fact.party)
+        party = fact.party
+        round_ = job.round
+        name = self._name(fact.party)
         if self._due.pop((job.id, party), None) is not Outvoted:
             raise Breach(STRIKES, f"{name} is outvoted without cause")
-        opened, key = self._shown[job.id, fact.round][party], (party, job.capability)
+        opened = self._shown[job.id, fact.round][party]
+        key = (party, job.capability)
         is_strike = opened not in self._rejections and key not in self._strikes
         told = (fact.capability, fact.output, fact.result, fact.strike)
         if told != (job.capability, opened[0], self._result[job.id][0], is_strike):
@@ -172,7 +180,8 @@ class Blame:
         """Check the fines of bidders that never revealed their bids. Fine and lost deposit together
         must equal the winning bid, or the minimum bond if that is less.
         """
-        bond_min, round_ = self.world.state.parameters.bond_min, job.round
+        bond_min = self.world.state.parameters.bond_min
+        round_ = job.round
         due = max(0, min(fact.bid, bond_min) - bond_min // 100)
         closed = [key for key, seal in round_.sealed.items() if seal and key not in round_.opened]
         self._expect_fines(fact, dict.fromkeys(closed, due))

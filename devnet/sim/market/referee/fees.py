@@ -37,7 +37,9 @@ class Fees:
     """
 
     def __init__(self, fold: LogFold, fee: int, semantics: int) -> None:
-        self.fold, self.fee, self.is_first = fold, fee, semantics == 1
+        self.fold = fold
+        self.fee = fee
+        self.is_first = semantics == 1
         self._may_excuse = get_rules(semantics).excused_lateness
         self.shares = 0
         """The number of times that the treasury was shared among the members."""
@@ -81,8 +83,10 @@ class Fees:
     def _check_shared(self, fact: FeesShared) -> None:
         """Check that the whole treasury goes in equal shares to the members, except those that are
         banned or have joined since the last sharing."""
-        balances, members = self.fold.balances, self.fold.members
-        treasury, burned = balances[COMMON, "treasury"], balances[COMMON, "burned"]
+        balances = self.fold.balances
+        members = self.fold.members
+        treasury = balances[COMMON, "treasury"]
+        burned = balances[COMMON, "burned"]
         bound = ("minted", "transit", "bonded")
         loose = sum(value for (_, bucket), value in balances.items() if bucket not in bound)
         due = {key for key in members if key not in self.fold.banned | self._newcomers}

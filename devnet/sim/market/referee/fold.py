@@ -158,7 +158,8 @@ class LogFold:
     itself."""
 
     def __init__(self, rules: Parameters | None = None, semantics: int = 1) -> None:
-        self.rules, self.semantics = rules or Parameters(), semantics
+        self.rules = rules or Parameters()
+        self.semantics = semantics
         self.balances: defaultdict[tuple[bytes, str], int] = defaultdict(int)
         self.members: tuple[bytes, ...] = ()
         self.offers: dict[bytes, set[bytes]] = {}
@@ -303,7 +304,8 @@ class LogFold:
             self.scores[fact.account] = 4 * MILLION * MILLION // (5 * MILLION)
 
     def _on_epochbegan(self, fact: EpochBegan) -> None:
-        self.members, self.semantics = fact.members, fact.semantics
+        self.members = fact.members
+        self.semantics = fact.semantics
 
     @property
     def faults(self) -> int:
@@ -350,7 +352,8 @@ class LogFold:
         self.inputs[fact.task] = fact.input
         self.needs.tasks[fact.task] = fact
         escrow = sum(m.amount for m in fact.moves if m.target_bucket == "escrow")
-        terms, under_v5 = fact.terms, self.semantics >= WORK_SINCE
+        terms = fact.terms
+        under_v5 = self.semantics >= WORK_SINCE
         share = fact.budget * self.rules.verifier_fee_ppm // MILLION
         self.jobs[fact.task] = Job(
             fact.task,
@@ -417,11 +420,14 @@ class LogFold:
 
     def _on_inputrejected(self, fact: InputRejected) -> None:
         job = self.jobs[fact.task]
-        job.is_decided, job.rejection, job.is_checked = True, fact.code, fact.checked
+        job.is_decided = True
+        job.rejection = fact.code
+        job.is_checked = fact.checked
 
     def _on_bidsclosed(self, fact: BidsClosed) -> None:
         round_ = self.jobs[fact.task].round
-        round_.seed, round_.reveal_deadline_ms = fact.seed, fact.deadline_ms
+        round_.seed = fact.seed
+        round_.reveal_deadline_ms = fact.deadline_ms
 
     def _on_bidrevealed(self, fact: BidRevealed) -> None:
         self.jobs[fact.task].round.opened[fact.bidder] = fact.price
@@ -429,7 +435,8 @@ class LogFold:
     def _on_awarded(self, fact: Awarded) -> None:
         self.needs.note_award(fact.task, fact.winner)
         round_ = self.jobs[fact.task].round
-        round_.executor, round_.price = fact.winner, fact.price
+        round_.executor = fact.winner
+        round_.price = fact.price
         round_.lease_deadline_ms = fact.deadline_ms
         self.active[fact.winner] += 1
 

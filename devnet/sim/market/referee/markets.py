@@ -63,7 +63,8 @@ class Halts:
     with each fact before `fold.apply`."""
 
     def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
-        self.world, self.fold = world, fold
+        self.world = world
+        self.fold = fold
         self.stalls: defaultdict[bytes, Stall] = defaultdict(Stall)
         self.pools: dict[bytes, Pool] = {}
         self.is_first = world.plan.semantics == 1
@@ -108,14 +109,17 @@ class Halts:
     def _watch(self, capability: bytes, price: int) -> None:
         """Record an award, and note that a halt is due if prices have been far from the mean for
         too long."""
-        stall, rules, now_ms = self.stalls[capability], self.world.state.parameters, self._now()
+        stall = self.stalls[capability]
+        rules = self.world.state.parameters
+        now_ms = self._now()
         if stall.due is not None:
             raise Breach("A2 recomputed", "a market that should have halted goes on")
         if stall.halted_until_ms is not None or not (self.is_first or rules.wants_halts()):
             return
         part_ms = max(1, rules.halt_window_ms // PARTS)
         recent = [p for at_ms, p in stall.awards if at_ms // part_ms > now_ms // part_ms - PARTS]
-        total, count = sum(recent), len(recent)
+        total = sum(recent)
+        count = len(recent)
         distance = abs(price * count - total) * MILLION
         is_off = count >= rules.halt_awards_min and distance > rules.halt_deviation_ppm * total
         since_ms = stall.off_since_ms
@@ -130,7 +134,8 @@ class Halts:
         if (fact.price, fact.total, fact.awards, fact.since_ms) != stall.due:
             got = (fact.price, fact.total, fact.awards, fact.since_ms)
             raise Breach("A2 recomputed", f"a halt by {got}, {stall.due} is due")
-        stall.due, stall.halted_until_ms = None, fact.deadline_ms
+        stall.due = None
+        stall.halted_until_ms = fact.deadline_ms
         if fact.deadline_ms != self._now() + self.world.state.parameters.halt_ms:
             raise Breach("A2 recomputed", "halted for another time")
 
@@ -140,7 +145,8 @@ class Halts:
     # --- posted prices -------------------------------------------------------------------------
 
     def _check_price(self, fact: PricePosted) -> None:
-        stall, rules = self.stalls[fact.capability], self.world.state.parameters
+        stall = self.stalls[fact.capability]
+        rules = self.world.state.parameters
         former = stall.price
         stall.price = fact.price
         eligible = self.fold.list_eligible(rules.bond_min, COMMON, fact.capability)

@@ -23,11 +23,13 @@ class NeedsFold:
 
     def admits(self, key: bytes, task: bytes) -> bool:
         """Whether the seller serves the task's buyer, is not avoided, and meets its needs."""
-        offer, opened = self.offers[key], self.tasks[task]
+        offer = self.offers[key]
+        opened = self.tasks[task]
         served = [each.buyer for each in offer.buyers or () if each.capability == opened.capability]
         if (served and opened.requester not in served) or key in (opened.terms.avoid or ()):
             return False
-        needs, has = opened.terms.needs, offer.resources
+        needs = opened.terms.needs
+        has = offer.resources
         if not needs or not has:
             return not needs
         spare = (has.memory_bytes - needs.memory_bytes, has.cores - needs.cores)

@@ -99,7 +99,8 @@ class Referee(Results):
         self, digest: bytes, operations: Sequence[OrderedOperation], facts: Sequence[Fact]
     ) -> None:
         """Check the facts of one batch, and the state after it."""
-        counted, self.fees.fee = self._take_operations(operations), self.fold.rules.operation_fee
+        counted = self._take_operations(operations)
+        self.fees.fee = self.fold.rules.operation_fee
         for fact in facts:
             try:
                 self._check(fact, digest)
@@ -109,7 +110,8 @@ class Referee(Results):
                 self.report(*breach.args)
             except (KeyError, ValueError) as error:
                 self.report("A2 recomputed", f"{type(fact).__name__} without {error!r}")
-        state, fold = self.world.state, self.fold
+        state = self.world.state
+        fold = self.fold
         try:
             self.fees.check_batch(counted, facts)
             self.blame.check_batch()
@@ -166,7 +168,8 @@ class Referee(Results):
 
     def _reload(self) -> None:
         """Dump the state, load it as another member would, and continue with the loaded copy."""
-        world, data = self.world, self.world.state.dump()
+        world = self.world
+        data = self.world.state.dump()
         loaded = EconomyState.load(
             data, world.genesis, world.committee, world.state.books.check_receipt
         )
@@ -228,7 +231,8 @@ class Referee(Results):
         """Check the deposit that a bid locks. It is a share of the task's budget, or from version 5
         of the rules on a hundredth of the minimum bond.
         """
-        job, rules = self.fold.jobs[fact.task], self.world.state.parameters
+        job = self.fold.jobs[fact.task]
+        rules = self.world.state.parameters
         due = rules.bond_min // 100 if job.under_v5 else job.budget * rules.deposit_ppm // MILLION
         locked = list_flows(fact.moves).get((fact.bidder, "locked"), 0)
         if locked != (0 if fact.commitment is None else due):
@@ -269,7 +273,8 @@ class Referee(Results):
         """Check an award's winner and price (A2, A3). The price is found by search, so that a
         mistake in the real formula is not repeated here.
         """
-        round_, job = self.get_round(fact.task, fact.round), self.fold.jobs[fact.task]
+        round_ = self.get_round(fact.task, fact.round)
+        job = self.fold.jobs[fact.task]
         if round_.sealed.get(fact.winner) is None or round_.seed is None:
             raise Breach("A3 committed before the close", fact.winner.hex()[:8])
         bids = {
@@ -301,7 +306,8 @@ class Referee(Results):
         From version 5 of the rules on, its limit grows with its bond. Tasks that are checked only
         by chance keep the fixed limit, `awards_active_max`.
         """
-        cap, active = self.world.state.parameters.awards_active_max, self.fold.active[key]
+        cap = self.world.state.parameters.awards_active_max
+        active = self.fold.active[key]
         if not job.under_v5:
             return active < cap
         held = (each for each in self.fold.jobs.values() if each.round.executor == key)
@@ -420,7 +426,8 @@ def find_price(
     bids: dict[bytes, int], round_: Round, task: bytes, winner: bytes, budget: int
 ) -> int:
     """The highest price within the budget with which the winner still wins, by bisection."""
-    low, high = bids[winner], budget
+    low = bids[winner]
+    high = budget
     while low < high:
         middle = (low + high + 1) // 2
         if find_winner({**bids, winner: middle}, round_, task) == winner:

@@ -41,7 +41,8 @@ from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld
 
-ROOM, BEATS = "W1 nobody is overbooked", "W2 heartbeats"
+ROOM = "W1 nobody is overbooked"
+BEATS = "W2 heartbeats"
 DRAWN = "W8 few bidders are drawn"
 BIDDERS_MAX = 5
 PREFETCH_MS = 2_000
@@ -51,8 +52,15 @@ run.
 REFUSAL_MS = 600_000
 OVERTAKEN_MS = 60_000
 STAGE_ENDS = (
-    *(VerifiersDrawn, WorkClosed, Accepted, InputRejected, Undecided),
-    *(Settled, Unsold, AgreementCancelled, TaskEnded),
+    VerifiersDrawn,
+    WorkClosed,
+    Accepted,
+    InputRejected,
+    Undecided,
+    Settled,
+    Unsold,
+    AgreementCancelled,
+    TaskEnded,
 )
 """The facts that end a stage of a task, after which it no longer waits for that stage's parties."""
 
@@ -84,7 +92,8 @@ class Room:
     `apply` with each fact, before `fold.apply`."""
 
     def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
-        self.world, self.fold = world, fold
+        self.world = world
+        self.fold = fold
         self._held: dict[bytes, dict[bytes, Held]] = {}
         """The runs that tasks wait for, by task and party."""
         self._delivering: set[bytes] = set()
@@ -112,7 +121,8 @@ class Room:
         """Bounds on how many more tasks of the capability the seller may be awarded."""
         if key in self.fold.paused or capability not in self.fold.offers.get(key, ()):
             return 0, 0
-        cap, slots = self.fold.count_awards_max(key), self._get_slots(key, capability)
+        cap = self.fold.count_awards_max(key)
+        slots = self._get_slots(key, capability)
         least, most = self._count_runs(key, capability)
         left = cap - self.fold.active[key]
         return min(slots - most, left), min(slots - least, left)
@@ -134,7 +144,8 @@ class Room:
         A rank is a pair: whether the member recently gave no result as a checker, and its number of
         runs divided by its slots.
         """
-        now_ms, slots = self._now(), self._get_slots(key, capability)
+        now_ms = self._now()
+        slots = self._get_slots(key, capability)
         least, most = self._count_runs(key, capability)
         first_ms, last_ms = self._refused.get(key, (-REFUSAL_MS, -REFUSAL_MS))
         runs = (held[key] for held in self._held.values() if key in held)
@@ -204,8 +215,10 @@ class Room:
         that has been open for a quarter of the bidding time may have stalled, and may then claim
         nothing.
         """
-        rules, now_ms = self.world.state.parameters, self._now()
-        sure, possible = Counter[bytes](), Counter[bytes]()
+        rules = self.world.state.parameters
+        now_ms = self._now()
+        sure = Counter[bytes]()
+        possible = Counter[bytes]()
         for task in self._bidding:
             other = self.fold.jobs[task]
             if key in other.round.weights:
@@ -216,12 +229,14 @@ class Room:
                     sure[other.capability] += part
         if key in self.fold.paused:
             return Fraction(0), Fraction(0)
-        slots, left = self._get_slots(key, job.capability), self.fold.count_awards_max(key)
+        slots = self._get_slots(key, job.capability)
+        left = self.fold.count_awards_max(key)
         left -= self.fold.active[key]
         fewest, runs = self._count_runs(key, job.capability)
 
         def count(runs: int, held: Counter[bytes]) -> Fraction:
-            own, all_ = Fraction(held[job.capability], 60), Fraction(held.total(), 60)
+            own = Fraction(held[job.capability], 60)
+            all_ = Fraction(held.total(), 60)
             return min(slots - runs - own, left - all_)
 
         return count(runs, possible), count(fewest, sure)
@@ -256,7 +271,8 @@ class Room:
         inventories). Another checker's heartbeat may restart that time, so it is allowed once for
         each run of the task.
         """
-        now_ms, wait_ms = self._now(), self.world.state.parameters.inventory_phase_ms
+        now_ms = self._now()
+        wait_ms = self.world.state.parameters.inventory_phase_ms
         for held in self._held.values():
             for key, run in held.items():
                 if not run.is_late(now_ms):
@@ -271,7 +287,7 @@ class Room:
 
     # --- following the log ---------------------------------------------------------------------
 
-    def apply(self, fact: Fact) -> None:
+    def apply(self, fact: Fact) -> None:  # noqa: C901 (one branch for each type)
         if isinstance(fact, STAGE_ENDS):
             self._end_stage(self.fold.jobs[fact.task], is_opening=isinstance(fact, WorkClosed))
         if isinstance(fact, Awarded | Unsold | TaskEnded):

@@ -23,7 +23,9 @@ class Rounds:
     task. Its methods raise Breach. Call `check` with each fact before `fold.apply`."""
 
     def __init__(self, world: "MarketWorld", fold: LogFold, failed: dict[bytes, set[bytes]]):
-        self.world, self.fold, self._failed = world, fold, failed
+        self.world = world
+        self.fold = fold
+        self._failed = failed
 
     def check(self, fact: Fact) -> None:
         if not isinstance(fact, Unsold | TaskEnded):
@@ -94,6 +96,7 @@ class Rounds:
             is_ordinary = job.budget == errand.budget and job.audit_ppm == MILLION
             if not is_ordinary or job.mode == "votes" or not job.under_v5:
                 continue
-            is_rejected, outcome = job.rejection is not None, self.fold.ended[job.id]
+            is_rejected = job.rejection is not None
+            outcome = self.fold.ended[job.id]
             if is_rejected != (errand.flaw == "rejected") or is_rejected == (outcome == "settled"):
                 raise Breach("W7 honest markets finish", f"errand {errand.number} is {outcome}")

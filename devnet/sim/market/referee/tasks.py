@@ -52,7 +52,8 @@ class Results:
     """
 
     def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
-        self.world, self.fold = world, fold
+        self.world = world
+        self.fold = fold
         self.room = Room(world, fold)
         self.accepted: set[bytes] = set()
         """The inputs for which a right result was accepted."""
@@ -113,7 +114,7 @@ class Results:
         if fact.deadline_ms != end_ms:
             raise Breach("A2 recomputed", f"a lease of {fact.deadline_ms - now_ms} ms")
 
-    def check_work_fact(self, fact: Fact, digest: bytes) -> None:
+    def check_work_fact(self, fact: Fact, digest: bytes) -> None:  # noqa: C901 (one branch for each type)
         match fact:
             case VerifiersDrawn():
                 self._check_audit(fact, digest, is_audited=True)
@@ -178,7 +179,8 @@ class Results:
         """Recompute the draw of checkers (A2): the eligible parties that `_rank` puts first. Equal
         ranks are ordered by a hash of the batch's digest and their key."""
         rules = (job := self.fold.jobs[fact.task]).rules
-        members, is_exact = set(self.fold.members), job.mode == "exact"
+        members = set(self.fold.members)
+        is_exact = job.mode == "exact"
         round_ = self.get_round(fact.task, fact.round)
         seals = self._seals.get((fact.task, fact.round), {})
         if fact.seed != digest or round_.executor not in seals:
@@ -233,14 +235,16 @@ class Results:
         have committed to results to decide the task. Otherwise the task would fail unpaid, after
         the buyer has seen the seller's result.
         """
-        job, seals = self.fold.jobs[fact.task], self._seals.get((fact.task, fact.round), {})
+        job = self.fold.jobs[fact.task]
+        seals = self._seals.get((fact.task, fact.round), {})
         sealed = set(seals) & set(self.fold.members)
         if job.under_v5 and job.mode == "exact" and len(sealed) < max(2, self.fold.faults + 1):
             raise Breach("A4 sealed before opened", f"{len(sealed)} results are opened")
 
     def _check_work(self, fact: WorkRevealed) -> None:
         """Check that the revealed result matches a commitment that contains the party's own key."""
-        committee, seals = self.world.committee, self._seals.get((fact.task, fact.round), {})
+        committee = self.world.committee
+        seals = self._seals.get((fact.task, fact.round), {})
         shown = self._shown.setdefault((fact.task, fact.round), {})
         for output, sealed, size, salt in self._shows.get((fact.task, fact.round, fact.party), ()):
             who = [fact.task, fact.round, fact.party]
@@ -279,7 +283,8 @@ class Results:
     def _check_result(self, fact: Accepted) -> None:
         job = self.fold.jobs[fact.task]
         shown = self._shown.get((fact.task, fact.round), {})
-        result, right = (fact.output, fact.output_bytes), make_output(job.input)
+        result = (fact.output, fact.output_bytes)
+        right = make_output(job.input)
         members = set(self._held.get((fact.task, fact.round), self.fold.members))
         is_verified = job.mode == "exact" and (fact.task, fact.round) not in self._spared
         if is_verified:
@@ -305,7 +310,8 @@ class Results:
         return (has_cause or job.is_hurried) and not self.world.plan.is_plain
 
     def _check_grade(self, fact: Settled) -> None:
-        round_, job = self.get_round(fact.task, fact.round), self.fold.jobs[fact.task]
+        round_ = self.get_round(fact.task, fact.round)
+        job = self.fold.jobs[fact.task]
         party = self.world.by_key[fact.executor]
         is_poor = (
             fact.grade == "poor" and job.mode == "exact" and not self.is_excused(job, party.key)
@@ -355,7 +361,8 @@ class Results:
         """Check that fees go only to checkers with the right result, and to judges near the
         median."""
         job = self.fold.jobs[fact.task]
-        round_, fee = (fact.task, job.round.number), job.fee
+        round_ = (fact.task, job.round.number)
+        fee = job.fee
         right = make_output(job.input).digest
         if job.rejection is not None:
             right = make_rejection(REJECTION.code)[0]

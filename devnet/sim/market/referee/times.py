@@ -38,7 +38,8 @@ class TimeReferee:
     """
 
     def __init__(self, rates: Mapping[bytes, int]) -> None:
-        self._rates, self._jobs = rates, dict[bytes, _Job]()
+        self._rates = rates
+        self._jobs = dict[bytes, _Job]()
         self._due = dict.fromkeys(rates, Fraction(0))
         self.billed = Counter[bytes]()
         """By party, the total of its bills in credits."""
@@ -63,7 +64,9 @@ class TimeReferee:
     def _check_fact(self, job: _Job, fact: Fact, now_ms: int) -> None:
         match fact:
             case Awarded():
-                job.executor, job.price, job.since_ms = fact.winner, fact.price, now_ms
+                job.executor = fact.winner
+                job.price = fact.price
+                job.since_ms = now_ms
             case WorkCommitted():
                 job.times[fact.party] = min(
                     fact.run_us or 0, (now_ms - job.since_ms + 2_000) * 1_000
@@ -92,15 +95,15 @@ class TimeReferee:
             raise Breach("W4 checks pay", "an honest party is paid for less than its time")
 
     def _check_bill(self, job: _Job, fact: Metered) -> None:
-        terms, rate = job.opened.terms, Fraction(self._rates[fact.party], MILLION**2)
+        terms = job.opened.terms
+        rate = Fraction(self._rates[fact.party], MILLION**2)
         quote = ceil(rate * (terms.run_us or 0) * (terms.items or 1))
-        agreed, most = (
-            job.price,
-            max(job.opened.budget, terms.meter.price_max if terms.meter else 0),
-        )
+        agreed = job.price
+        most = max(job.opened.budget, terms.meter.price_max if terms.meter else 0)
         if fact.party != job.executor:
             fee = terms.check_fee or 0
-            agreed, most = min(fee, quote), max(fee, terms.meter.fee_max if terms.meter else 0)
+            agreed = min(fee, quote)
+            most = max(fee, terms.meter.fee_max if terms.meter else 0)
         own = Fraction(floor(rate * fact.run_us * MILLION), MILLION)
         due = min(own * agreed / quote, own + max(0, agreed - quote), Fraction(most))
         self._due[fact.party] += Fraction(floor(due * MILLION), MILLION)

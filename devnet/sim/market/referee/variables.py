@@ -61,7 +61,9 @@ class Terms:
     """The part of the referee that judges variables. Its methods raise Breach."""
 
     def __init__(self, world: "MarketWorld", fold: LogFold, sales: Sales) -> None:
-        self.world, self.fold, self.sales = world, fold, sales
+        self.world = world
+        self.fold = fold
+        self.sales = sales
         self.open: dict[bytes, Term] = {}
         self.gains: dict[bytes, int] = {}
         """By sponsor (the account that pays for a variable), its gain from the terms whose
@@ -155,9 +157,12 @@ class Terms:
             due[winner, "locked"] = term.terms.deposit
         self._check_flows(fact, due)
         term.pool += price
-        term.holder, term.reward_max, term.changes = winner, reward_max, 0
+        term.holder = winner
+        term.reward_max = reward_max
+        term.changes = 0
         term.deadline_ms = fact.deadline_ms
-        term.sealed, term.opened = {}, {}
+        term.sealed = {}
+        term.opened = {}
         if winner is None:
             self._go_on(fact.variable, term)
 
@@ -182,7 +187,8 @@ class Terms:
         term.value = fact.value
 
     def _check_opened(self, fact: ReportRevealed) -> None:
-        term, committee = self._get(fact), self.world.committee
+        term = self._get(fact)
+        committee = self.world.committee
         for objective_ppm, salt in self._notes.get((fact.variable, fact.round, fact.member), ()):
             who = [committee.network, committee.id, fact.variable, fact.round, fact.member]
             seal = hashlib.sha256(
@@ -204,7 +210,8 @@ class Terms:
 
     def _check_ended(self, fact: TermEnded) -> None:
         term = self._get(fact)
-        terms, holder = term.terms, term.holder
+        terms = term.terms
+        holder = term.holder
         if holder is None or (fact.holder, fact.value) != (holder, term.value):
             raise Breach("A2 recomputed", "the term of somebody else ends")
         outcome, median, right = self._judge(fact.variable, term)

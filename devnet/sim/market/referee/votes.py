@@ -30,7 +30,8 @@ class Votes:
     """The part of the referee that checks votes. Its methods raise Breach on a violation."""
 
     def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
-        self.world, self.fold = world, fold
+        self.world = world
+        self.fold = fold
         self._seals: dict[tuple[bytes, bytes], bytes] = {}
         self._opened: dict[bytes, dict[bytes, bytes]] = {}
         self._salts: dict[tuple[bytes, bytes], list[bytes]] = {}
@@ -61,7 +62,8 @@ class Votes:
             job.round = Round(number=fact.round)
         if self._opened.get(fact.task):
             raise Breach("A4 sealed before opened", "somebody votes who has seen answers")
-        rules, drawn = self.world.state.parameters, job.round.verifiers
+        rules = self.world.state.parameters
+        drawn = job.round.verifiers
         pool = [k for k in self.fold.list_eligible(rules.bond_min, job.requester) if k not in drawn]
         pool = [key for key in pool if self.fold.needs.admits(key, job.id)]
         subject = fact.task + len(drawn).to_bytes(2, "big")
@@ -92,7 +94,8 @@ class Votes:
         result = "\n".join(TERMS.form.options[place] for place in found)
         if fact.result != result or {seat.party for seat in fact.seats} != set(said):
             raise Breach("A2 recomputed", f"another result of {len(said)} votes")
-        price, paid = job.budget // self.world.plan.seats[1], 0
+        price = job.budget // self.world.plan.seats[1]
+        paid = 0
         for seat in fact.seats:
             agreed = compute_agreed(said, weights, seat.party)
             due = int(agreed * MILLION) * price // MILLION
@@ -119,7 +122,8 @@ def compute_agreed(said: dict[bytes, bytes], weights: dict[bytes, int], party: b
     others = {key: answers for key, answers in said.items() if key != party}
     if not others:
         return Fraction(0)
-    mine, told = said[party], []
+    mine = said[party]
+    told = []
     for place, answer in enumerate(mine):
         tally: Counter[int] = Counter()
         for key, answers in others.items():

@@ -70,12 +70,14 @@ def _find_price(sealed: Sealed, bids: Mapping[bytes, int], winner: bytes) -> int
     """The worst bid with which `winner` would still win, found by bisection. That is its price in a
     second-price auction.
     """
-    terms, limit = sealed.terms, sealed.terms.lots[0].limit
+    terms = sealed.terms
+    limit = sealed.terms.lots[0].limit
 
     def wins(price: int) -> bool:
         return winner in _rank(sealed, {**bids, winner: price})[: terms.units]
 
-    good, bad = bids[winner], limit - 1 if terms.direction == "forward" else limit + 1
+    good = bids[winner]
+    bad = limit - 1 if terms.direction == "forward" else limit + 1
     while abs(good - bad) > 1:
         middle = (good + bad) // 2
         if wins(middle):
@@ -87,7 +89,8 @@ def _find_price(sealed: Sealed, bids: Mapping[bytes, int], winner: bytes) -> int
 
 def _rank(sealed: Sealed, bids: Mapping[bytes, int]) -> list[bytes]:
     """The bidders, best first, without those whose bids are beyond the limit."""
-    limit, is_forward = sealed.terms.lots[0].limit, sealed.terms.direction == "forward"
+    limit = sealed.terms.lots[0].limit
+    is_forward = sealed.terms.direction == "forward"
     counted = [
         bidder
         for bidder, price in bids.items()

@@ -285,8 +285,13 @@ def list_auctions(
             head = ("task", "state", "capability", "budget", "round", "winner", "price")
             rows = [
                 (
-                    *(shorten(t.id), t.state, t.capability, t.budget, t.round),
-                    *(shorten(t.executor, 16), t.price),
+                    shorten(t.id),
+                    t.state,
+                    t.capability,
+                    t.budget,
+                    t.round,
+                    shorten(t.executor, 16),
+                    t.price,
                 )
                 for t in page.tasks
             ]

@@ -43,13 +43,16 @@ def _split_lot(item: str) -> tuple[str, int]:
             f"{item!r} looks like several lots (items to auction): write {options}"
         )
     if _CLOCK.fullmatch(item.strip()):
-        time, priced = quote(f"{item.strip()}:0"), quote(f"{name.strip()}: {limit.strip()}")
+        time = quote(f"{item.strip()}:0")
+        priced = quote(f"{name.strip()}: {limit.strip()}")
         raise typer.BadParameter(
             f"the lot (item to auction) {item!r} is ambiguous, since it could end with a time of"
             f" day or a limit on the price: write {time} for the time,"
             f" {priced} for a limit of {limit.strip()}"
         )
-    return (_check_name(name), _read_price(limit, item, 0)) if colon else (_check_name(item), 0)
+    if colon:
+        return (_check_name(name), _read_price(limit, item, 0))
+    return (_check_name(item), 0)
 
 
 def parse_bundle(text: str) -> tuple[str, int]:

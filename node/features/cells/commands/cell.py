@@ -252,4 +252,6 @@ def _render(cell: "Cell") -> str:
 
 
 def _render_left(cell: "Cell") -> str:
-    return "until deleted" if cell.left_ms is None else render_duration(cell.left_ms)
+    if cell.left_ms is None:
+        return "until deleted"
+    return render_duration(cell.left_ms)

@@ -124,7 +124,8 @@ def invite(
     with open_client(home) as client:
         if credits is None:
             credits = _fit_credits(choose_credits(open_home(home).load_genesis()), client, json)
-        now, me = client.members(), client.info.peer_id
+        now = client.members()
+        me = client.info.peer_id
         if member and now.gatekeeper in (None, me):
             confirm_growth(now, None, yes)
         may_consent = now.seats_by_consent and any(each.peer_id == me for each in now.members)
@@ -205,7 +206,11 @@ def list_invitations(home: HomeOption = None, json: JsonOption = False) -> None:
     head = ("id", "state", "credits", "left", "returned", "expires")
     rows = [
         (
-            *(each.id, each.state, each.credits, each.left, each.returned),
+            each.id,
+            each.state,
+            each.credits,
+            each.left,
+            each.returned,
             tell_day(each.expires_ms),
         )
         for each in found.invitations

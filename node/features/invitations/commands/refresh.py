@@ -24,7 +24,8 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
     the same invitation.
     """
     home.check_key_kept()
-    me, now_ms = home.load_public_key(), read_clock_ms()
+    me = home.load_public_key()
+    now_ms = read_clock_ms()
     contacts = [KeptContact(x.peer, x.address, now_ms) for x in invitation.contacts if x.peer != me]
     if not contacts:
         raise Problem(
@@ -37,7 +38,8 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
         )
     add_contacts(home.path, contacts)
     named = [f"{compute_peer_id(each.peer)}@{each.address}" for each in contacts]
-    document, is_running = describe_home(home), _is_running(home)
+    document = describe_home(home)
+    is_running = _is_running(home)
     head = f"this home belongs to network {document['network']} already; it now knows the addresses"
     try:
         reply = prepare_reply(home, invitation, may_ask=False)  # this node may have moved

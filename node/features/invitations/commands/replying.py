@@ -35,7 +35,9 @@ def prepare_reply(home: "Home", invitation: "Invitation", *, may_ask: bool) -> s
         set_key(home.config_path, "network", "stun", ask_stun(network))
         network = load_config(home.config_path).network
     hosts = trio.run(list_reply_hosts, invitation, network)
-    return make_reply(invitation, home.load_public_key(), hosts, network) if hosts else None
+    if hosts:
+        return make_reply(invitation, home.load_public_key(), hosts, network)
+    return None
 
 
 def tell_reply(line: str) -> None:

@@ -56,7 +56,8 @@ def take_roles(
         return credits >= needed
 
     rules = home.load_genesis().parameters
-    bond, seat = rules.bond_min, max(rules.member_bond_min, rules.bond_min)
+    bond = rules.bond_min
+    seat = max(rules.member_bond_min, rules.bond_min)
     fees = 2 * rules.operation_fee if offers else 0  # for posting the bond and the offer
     is_seated = member and can_pay(
         seat + rules.operation_fee + fees, "become a member", "member join"
@@ -76,7 +77,8 @@ def _choose_bond(home: "Home", credits: int) -> int:
     from node.home.config_file import load_config
     from node.work.limits import count_workers
 
-    rules, workers = home.load_genesis().parameters, count_workers(load_config(home.config_path))
+    rules = home.load_genesis().parameters
+    workers = count_workers(load_config(home.config_path))
     wanted = -(-min(2 * workers, _TASKS_HELD_MAX) // rules.awards_active_max)
     return rules.bond_min * max(1, min(wanted, credits // 10 // max(1, rules.bond_min)))
 
@@ -86,7 +88,8 @@ def _ask(home: "Home", bond: int, member: bool, offers: Sequence[str], as_json: 
     for a seat."""
     from node.problem import Problem
 
-    me, done = home.load_peer_id(), None
+    me = home.load_peer_id()
+    done = None
     with wait_for_node(home) as client:
         _wait(lambda: any(each.free >= bond for each in client.stake(me).accounts))
         while done is None:

@@ -24,7 +24,9 @@ ServiceOption = Annotated[
         help="Run the node in the background, also after a reboot, as a systemd user service.",
     ),
 ]
-_START_SECONDS_MAX, _LOOK_SECONDS, _CHECK_SECONDS = 600.0, 0.2, 5.0
+_START_SECONDS_MAX = 600.0
+_LOOK_SECONDS = 0.2
+_CHECK_SECONDS = 5.0
 _STOP_SECONDS_MAX = 45.0
 _UNIT = """\
 # Written by `econode up --service`. `econode down --no-service` removes it.
@@ -96,7 +98,8 @@ def start_service(home: "Home") -> None:
         hint(
             "it runs only while you are logged in, until: sudo loginctl enable-linger $USER", False
         )
-    until_s, checked_s = time.monotonic() + _START_SECONDS_MAX, time.monotonic()
+    until_s = time.monotonic() + _START_SECONDS_MAX
+    checked_s = time.monotonic()
     while time.monotonic() < until_s:
         try:
             connect(home).close()
@@ -153,7 +156,8 @@ def _down(
       econode down --no-service
     """
     (node_home := open_home(home)).check_initialised()
-    was_running, unit = _stop(node_home), find_unit(node_home)
+    was_running = _stop(node_home)
+    unit = find_unit(node_home)
     if unit.exists() and no_service:
         _control("disable", "--now", unit.name)
         unit.unlink()

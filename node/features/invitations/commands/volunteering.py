@@ -46,12 +46,14 @@ def settle_volunteering(home: "Home", volunteer: bool | None, *, may_ask: bool) 
     from node.features.seats.file import Request, read_seats, write_seats
     from node.home.config_file import load_config
 
-    genesis, is_light = home.load_genesis(), load_config(home.config_path).network.light
+    genesis = home.load_genesis()
+    is_light = load_config(home.config_path).network.light
     if volunteer and is_light:
         raise typer.BadParameter("a light node holds no ledger: omit --volunteer")
     if volunteer is None and not (may_ask and is_attended()):
         return
-    seats, needs_consent = read_seats(home), bool(genesis.complete_parameters().seats_by_consent)
+    seats = read_seats(home)
+    needs_consent = bool(genesis.complete_parameters().seats_by_consent)
     if volunteer is None:
         is_founder = home.load_public_key() in genesis.get_member_keys()
         if seats.has_asked_owner or seats.request or is_light or is_founder or not needs_consent:

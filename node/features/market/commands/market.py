@@ -122,8 +122,12 @@ def prices(
             names = ("capability", "asks", "recent awards", "check fee", "agents", "market")
             rows = [
                 (
-                    *(item.name or shorten(item.capability), tell_range(item.asks)),
-                    *(tell_range(item.recent), item.check_fee, item.agents, _describe_market(item)),
+                    item.name or shorten(item.capability),
+                    tell_range(item.asks),
+                    tell_range(item.recent),
+                    item.check_fee,
+                    item.agents,
+                    _describe_market(item),
                 )
                 for item in found.prices
             ]
@@ -133,8 +137,13 @@ def prices(
     head = ("position", "time", "price", "before", "agreements", "room", "used", "intervals")
     points = [
         (
-            *(point.position, _render_time(point.time_ms), point.price, point.former),
-            *(point.agreements, point.capacity, f"{point.utilisation_ppm // 10_000} %"),
+            point.position,
+            _render_time(point.time_ms),
+            point.price,
+            point.former,
+            point.agreements,
+            point.capacity,
+            f"{point.utilisation_ppm // 10_000} %",
             point.intervals,
         )
         for point in history.points
@@ -168,8 +177,13 @@ def halts(
     head = ("position", "capability", "price", "mean", "awards", "off since", "until", "state")
     rows = [
         (
-            *(item.position, item.name or shorten(item.capability), item.price, item.mean),
-            *(item.awards, _render_time(item.since_ms), _render_time(item.deadline_ms)),
+            item.position,
+            item.name or shorten(item.capability),
+            item.price,
+            item.mean,
+            item.awards,
+            _render_time(item.since_ms),
+            _render_time(item.deadline_ms),
             "over" if item.is_over else "halted",
         )
         for item in found.halts

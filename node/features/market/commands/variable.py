@@ -161,8 +161,13 @@ def list_variables(
     head = ("name", "value", "state", "round", "pool", "holder", "auction")
     rows = [
         (
-            *(item.name, item.value, item.state, f"{item.round} of {item.rounds}", item.pool),
-            *(item.holder, shorten(item.auction)),
+            item.name,
+            item.value,
+            item.state,
+            f"{item.round} of {item.rounds}",
+            item.pool,
+            item.holder,
+            shorten(item.auction),
         )
         for item in found.variables
     ]
@@ -284,7 +289,8 @@ def _parse_domain(
 
 
 def _describe(found: "Variable") -> list[tuple[str, Any]]:
-    summary, terms = found.summary, found.terms
+    summary = found.summary
+    terms = found.terms
     domain = f"{terms.low} to {terms.high} in steps of {terms.step}"
     pairs: list[tuple[str, Any]] = [
         ("name", summary.name),

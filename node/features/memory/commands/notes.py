@@ -314,7 +314,9 @@ def _read_text(text: str) -> str:
 
 def _read_date(text: str | None) -> int | None:
     try:
-        return None if text is None else round(datetime.fromisoformat(text).timestamp() * 1000)
+        if text is None:
+            return None
+        return round(datetime.fromisoformat(text).timestamp() * 1000)
     except (ValueError, OverflowError):
         raise typer.BadParameter(f"expected a date such as 2026-07-01, got {text!r}") from None
 
@@ -356,10 +358,16 @@ def _list_parts(note: "NoteShown") -> list[tuple[str, Any]]:
     times = {"written": note.written_ms, "valid from": note.valid_from_ms}
     times |= {"valid until": note.valid_until_ms, "expires": note.expires_ms}
     parts = [
-        *(("id", note.id), ("author", note.author), ("state", ", ".join(_list_flags(note)))),
+        ("id", note.id),
+        ("author", note.author),
+        ("state", ", ".join(_list_flags(note))),
         *((name, tell_day(ms)) for name, ms in times.items() if ms is not None),
-        *(("key", note.key), ("thread", note.thread), ("speaker", note.speaker)),
-        *(("tags", ", ".join(note.tags)), ("source", note.source), ("useful to", note.useful)),
+        ("key", note.key),
+        ("thread", note.thread),
+        ("speaker", note.speaker),
+        ("tags", ", ".join(note.tags)),
+        ("source", note.source),
+        ("useful to", note.useful),
         *(("link", f"{link.kind}={link.to}") for link in note.links),
         *(("replaces", each) for each in note.replaces),
         ("value", note.value is not None and json.dumps(note.value, ensure_ascii=False)),

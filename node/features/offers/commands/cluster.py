@@ -34,7 +34,9 @@ SILENT_SECONDS_MAX, LOST_SECONDS_MAX = 3.0, 15.0
 """How long the Dask scheduler may fail to respond. After `SILENT_SECONDS_MAX` the cluster counts as
 having no capacity, and after `LOST_SECONDS_MAX` its runs fail.
 """
-_CONNECT_SECONDS, _RESULT_SECONDS, _END_SECONDS = 5.0, 120.0, 2.0
+_CONNECT_SECONDS = 5.0
+_RESULT_SECONDS = 120.0
+_END_SECONDS = 2.0
 _LOOK_SECONDS = 0.5
 _NEEDS = "the scheduler and each worker need the same releases of Python, Dask and Econode as here"
 
@@ -61,9 +63,12 @@ class Cluster:
     """
 
     def __init__(self, address: str, recipe: Recipe, tell: Callable[[str], None]) -> None:
-        self._address, self._recipe, self._tell = address, recipe, tell
+        self._address = address
+        self._recipe = recipe
+        self._tell = tell
         self._logs: dict[str, _Log] = {}
-        self._lock, self._closing = threading.Lock(), threading.Event()
+        self._lock = threading.Lock()
+        self._closing = threading.Event()
         self._sample: tuple[bytes, str | None] | None = None
         self._trials: dict[str, Any] = {}
         self._verdicts: dict[str, bool] = {}
@@ -71,7 +76,8 @@ class Cluster:
         that runs `_follow` uses this and `_trials`, so they need no lock.
         """
         self._fit: frozenset[str] = frozenset()
-        self._room, self._heard_at = 0, time.monotonic()
+        self._room = 0
+        self._heard_at = time.monotonic()
         self._has_judged = False
         for handler in logging.getLogger("distributed").handlers:
             handler.setLevel(logging.CRITICAL)  # `tell` reports failures, without tracebacks
@@ -114,7 +120,9 @@ class Cluster:
 
     def count_room(self) -> int:
         """The total number of threads of the workers that take runs now."""
-        return self._room if time.monotonic() - self._heard_at < SILENT_SECONDS_MAX else 0
+        if time.monotonic() - self._heard_at < SILENT_SECONDS_MAX:
+            return self._room
+        return 0
 
     def close(self) -> None:
         self._closing.set()
@@ -146,7 +154,9 @@ class Cluster:
     def _compute(self, function: Callable[[], Any], key: str) -> Any:
         """Run `function` as a Dask task, and wait for it. Raises RunFailed. Dask's own errors count
         as the cluster's fault, never as a rejection of the input."""
-        client, control, woken = self._client, get_control(), threading.Event()
+        client = self._client
+        control = get_control()
+        woken = threading.Event()
         workers = None if self._sample is None else self._fit
         future = None
         try:
@@ -199,8 +209,12 @@ class Cluster:
                     self._drop()
 
     def _drop(self) -> None:
-        client, self._client = self._client, None
-        self._room, self._fit, self._trials, self._verdicts = 0, frozenset(), {}, {}
+        client = self._client
+        self._client = None
+        self._room = 0
+        self._fit = frozenset()
+        self._trials = {}
+        self._verdicts = {}
         if client is not None:
             with suppress(Exception):  # the connection is lost already
                 client.close(_END_SECONDS)
@@ -209,7 +223,8 @@ class Cluster:
         if client.status != "running":
             raise ConnectionError("it closed the connection")
         ask = partial(client.sync, callback_timeout=LOST_SECONDS_MAX)
-        present, running = ask(client.scheduler.ncores), ask(client.scheduler.ncores_running)
+        present = ask(client.scheduler.ncores)
+        running = ask(client.scheduler.ncores_running)
         self._verdicts = {x: verdict for x, verdict in self._verdicts.items() if x in present}
         self._trials = {x: future for x, future in self._trials.items() if x in present}
         if self._sample is not None:

@@ -23,7 +23,8 @@ from node.work.limits import read_limits
 IDLE_SECONDS_MAX = 600.0
 """A program's processes end after this long without a run: the `econode serve` that started them
 may have been killed."""
-_LOOK_SECONDS, _TELL_SECONDS = 0.2, 1.0
+_LOOK_SECONDS = 0.2
+_TELL_SECONDS = 1.0
 _NEWS_BYTES_MAX = 4_096
 _ENDING = ("closing", "closed", "failed")
 
@@ -58,10 +59,14 @@ class Job:
     """
 
     def __init__(self, recipe: Recipe, key: str, data: bytes, is_judge: bool = False) -> None:
-        self._recipe, self._key, self._data, self._is_judge = recipe, key, data, is_judge
+        self._recipe = recipe
+        self._key = key
+        self._data = data
+        self._is_judge = is_judge
 
     def __call__(self) -> Outcome:
-        worker, control = get_worker(), Control()
+        worker = get_worker()
+        control = Control()
         try:
             with self._watching(worker, control), _use(self._recipe, worker) as program:
                 run = program.judge if self._is_judge else program.run
@@ -80,7 +85,9 @@ class Job:
         has_ended = threading.Event()
 
         def watch() -> None:
-            offset, progress, told_at = 0, 0, time.monotonic()
+            offset = 0
+            progress = 0
+            told_at = time.monotonic()
             while not has_ended.wait(_LOOK_SECONDS):
                 task = worker.state.tasks.get(self._key)
                 if task is None or task.state == "cancelled" or worker.status.name in _ENDING:
@@ -88,10 +95,12 @@ class Job:
                     return
                 if time.monotonic() - told_at >= _TELL_SECONDS:
                     start, text = control.errors.read(offset, _NEWS_BYTES_MAX)
-                    before, progress = progress, control.read_progress()
+                    before = progress
+                    progress = control.read_progress()
                     if text or progress != before:
                         worker.log_event(self._recipe.session, (self._key, start, text, progress))
-                    offset, told_at = start + len(text), time.monotonic()
+                    offset = start + len(text)
+                    told_at = time.monotonic()
 
         threading.Thread(target=watch, daemon=True).start()
         try:
@@ -106,16 +115,20 @@ class _Started:
     """
 
     def __init__(self, recipe: Recipe, worker: Any) -> None:
-        self._recipe, self._worker = recipe, worker
-        self._stack, self._starting = ExitStack(), threading.Lock()
+        self._recipe = recipe
+        self._worker = worker
+        self._stack = ExitStack()
+        self._starting = threading.Lock()
         self._program: Program | None = None
-        self.users, self.needed_until = 0, 0.0
+        self.users = 0
+        self.needed_until = 0.0
 
     def start(self) -> Program:
         """Start the program, unless it is running, and return it. Raises CannotServe."""
         with self._starting:
             if self._program is None:
-                recipe, jobs = self._recipe, self._worker.state.nthreads
+                recipe = self._recipe
+                jobs = self._worker.state.nthreads
                 folder = recipe.folder if recipe.folder.is_dir() else Path.cwd()
                 limits = read_limits(recipe.settings, recipe.own)
                 given = (recipe.kind, list(recipe.targets), jobs, limits, recipe.own, folder)

@@ -75,8 +75,13 @@ class _Lease:
         as_json: bool,
         count_room: Callable[[], int] | None = None,
     ) -> None:
-        self._count_room, self._jobs_max, self._room = count_room, wanted.jobs, -1
-        self._home, self._host, self._wanted, self._as_json = home, host, wanted, as_json
+        self._count_room = count_room
+        self._jobs_max = wanted.jobs
+        self._room = -1
+        self._home = home
+        self._host = host
+        self._wanted = wanted
+        self._as_json = as_json
         self._client: NodeClient | None = None
         self._obstacle = self._warning = ""
         self.offer: Offer | None = None
@@ -117,7 +122,9 @@ class _Lease:
             hint(f"it gets no work now: {offer.obstacle}", self._as_json)
         if offer.warning and offer.warning != self._warning:
             hint(f"warning: {offer.warning}", self._as_json)
-        self.offer, self._obstacle, self._warning = offer, offer.obstacle, offer.warning
+        self.offer = offer
+        self._obstacle = offer.obstacle
+        self._warning = offer.warning
 
     def withdraw(self) -> int:
         """Stop taking work. Returns the number of tasks under way; repeat the call until it is
@@ -138,7 +145,8 @@ class _Lease:
         """Set the offer's `jobs` to the cluster's current capacity. Returns False if that is 0."""
         if self._count_room is None:
             return True
-        before, self._room = self._room, min(self._count_room(), self._jobs_max)
+        before = self._room
+        self._room = min(self._count_room(), self._jobs_max)
         self._wanted = msgspec.structs.replace(self._wanted, jobs=max(self._room, 1))
         if self._room != before:
             none = "the cluster has no room: the offer is withdrawn until it has"
@@ -161,7 +169,9 @@ class _Session:
     withdraws the program when the user stops the command."""
 
     def __init__(self, lease: _Lease, events: Events, as_json: bool) -> None:
-        self._lease, self._events, self._as_json = lease, events, as_json
+        self._lease = lease
+        self._events = events
+        self._as_json = as_json
         self._done = self._failed = 0
 
     def run(self, sample: OfferSample | None) -> dict[str, Any]:
@@ -259,4 +269,6 @@ def _describe(ended: Ended) -> str:
         return f"input rejected: {ended.failure}"
     if ended.limit:
         return f"failed: {ended.failure}; raise it with --limit {ended.limit}=VALUE"
-    return f"failed: {ended.failure}" if ended.failure else f"{ended.output_bytes} bytes out"
+    if ended.failure:
+        return f"failed: {ended.failure}"
+    return f"{ended.output_bytes} bytes out"

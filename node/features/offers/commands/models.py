@@ -114,7 +114,8 @@ def sell(home: Home, table: ModelServer, as_json: bool) -> None:
     with closing(Discovery(table.url, _read_key(), table.models, table.name)) as discovery:
         stock = discovery.take_stock(is_strict=True)
         wanted = make_offer(table, discovery.key, stock)
-        stop, lease = threading.Event(), _Lease(home, as_json)
+        stop = threading.Event()
+        lease = _Lease(home, as_json)
         lease.renew(wanted, is_first=True)
         with stop_on_signal(stop.set):
             pairs = _describe(wanted, (*stock.left_out, *lease.state.left_out))
@@ -141,7 +142,10 @@ class _Watch:
     def __init__(
         self, discovery: Discovery, stock: Stock, stop: threading.Event, as_json: bool
     ) -> None:
-        self._discovery, self.stock, self._stop, self._as_json = discovery, stock, stop, as_json
+        self._discovery = discovery
+        self.stock = stock
+        self._stop = stop
+        self._as_json = as_json
 
     def run(self) -> None:
         told = _tell_stock(self.stock)
@@ -166,7 +170,9 @@ class _Lease:
     """
 
     def __init__(self, home: Home, as_json: bool) -> None:
-        self._home, self._as_json, self._is_away = home, as_json, False
+        self._home = home
+        self._as_json = as_json
+        self._is_away = False
         self.state = ModelOffer(0, 0, 0, 0, 0, "")
 
     def renew(self, wanted: ModelOfferRequest, *, is_first: bool = False) -> bool:
@@ -186,14 +192,16 @@ class _Lease:
             hint("the node is back: offered again", self._as_json)
         elif not is_first and not self._as_json:
             show(None, False, lambda: _tell(self.state, now))
-        self.state, self._is_away = now, False
+        self.state = now
+        self._is_away = False
         return True
 
 
 def _tell(before: ModelOffer, now: ModelOffer) -> list[str]:
     lines = []
     if now.tokens_in > before.tokens_in or now.done > before.done:
-        read, written = now.tokens_in - before.tokens_in, now.tokens_out - before.tokens_out
+        read = now.tokens_in - before.tokens_in
+        written = now.tokens_out - before.tokens_out
         lines.append(f"{now.done - before.done} answered, {read} tokens in, {written} out")
     if now.failed > before.failed:
         lines.append(f"{now.failed - before.failed} failed: {' '.join(now.failure.split())}")

@@ -342,7 +342,8 @@ def _run(
     data: bytes,
     context: RunContext = NO_TASK,
 ) -> bytes:
-    control, scope = get_control(), trio.CancelScope()
+    control = get_control()
+    scope = trio.CancelScope()
     if control.task == CALL:
         context = replace(context, emit=partial(_pass_on, control))
     with control.stopped_by(lambda: token.run_sync_soon(scope.cancel)):

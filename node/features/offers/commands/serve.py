@@ -359,7 +359,8 @@ def _offer(
     kind, target, judge, tool, dask, limits, command, sample_path = source
     if command and (dask or judge or terms["answers"]):
         raise typer.BadParameter("a command with files takes no --dask, --judge or --answers")
-    own, cluster = read_own_limits(home, kind, limits), None
+    own = read_own_limits(home, kind, limits)
+    cluster = None
     with ExitStack() as stack:
         if dask is None:
             opened = open_program(

@@ -93,7 +93,9 @@ def _exec(
         is_confirmed=yes,
         home=home,
     )
-    return starting.list_files(given) if dry_run else starting.execute(given)
+    if dry_run:
+        return starting.list_files(given)
+    return starting.execute(given)
 
 
 def _logs(

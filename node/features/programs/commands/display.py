@@ -16,7 +16,8 @@ from protocols.programs.manifest import Kind
 from protocols.programs.messages import STDERR, STDOUT
 
 _NAMED_MAX = 5
-_TERMINAL_SECONDS, _LOG_SECONDS = 0.25, 15.0
+_TERMINAL_SECONDS = 0.25
+_LOG_SECONDS = 15.0
 
 
 class Display:

@@ -179,7 +179,8 @@ class Each:
     def _start_machines(self) -> None:
         launch = self._launch
         program = inputs.fill(self._options.argv, self._items[0].text, 1)[0][0]
-        able, problems = [], []
+        able = []
+        problems = []
         for bid in launch.list_bids():
             try:
                 launch.check(bid, program)
@@ -381,7 +382,9 @@ class Each:
         if outcome.exit_code:
             return f"exit code {outcome.exit_code}"
         has_clash = CHANGED_HERE in report.set_aside.values()
-        return "it changed a file that another run has changed too" if has_clash else ""
+        if has_clash:
+            return "it changed a file that another run has changed too"
+        return ""
 
     def _give_up_if_idle(self, seller: Seller, began_s: float, away_s: float) -> None:
         ran_s = time.monotonic() - began_s - away_s

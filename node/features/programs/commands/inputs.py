@@ -81,7 +81,8 @@ def _refer_to_variables(script: str) -> str:
     closers = [""]  # the character that ends each open quote or substitution
 
     def rewrite(found: re.Match[str]) -> str:
-        token, closer = found[0], closers[-1]
+        token = found[0]
+        closer = closers[-1]
         if found[1] is not None:
             reference = f"${{{_VARIABLES[found[1]]}}}"
             return {'"': reference, "'": f"'\"{reference}\"'"}.get(closer, f'"{reference}"')

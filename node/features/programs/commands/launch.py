@@ -36,7 +36,8 @@ from node.text.quantities import Unclear
 from protocols.programs.manifest import Kind, count_bytes, list_parents
 from protocols.programs.messages import Done, Order, Probe
 
-_PROBE_SECONDS, _NOTICE_SECONDS = 15.0, 2.0
+_PROBE_SECONDS = 15.0
+_NOTICE_SECONDS = 2.0
 _ELF_MACHINES = {b">\0": "x86_64", b"\xb7\0": "aarch64", b"(\0": "arm", b"\x03\0": "i386"}
 _MACH_O = (b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 
@@ -98,7 +99,8 @@ class Launch:
 
     def list_bids(self) -> list[CommandBid]:
         """The bids of the sellers that `--on` allows, the best first."""
-        first, self._first_bids = self._first_bids, None
+        first = self._first_bids
+        self._first_bids = None
         known = self.project.history.read("sellers")
 
         def rank(bid: CommandBid) -> tuple[bool, bool, bool, float]:
@@ -219,7 +221,9 @@ def _guess_mistake(program: str) -> str:
         return "for a line of shell, write: -- sh -c 'LINE'"
     if "=" in program:
         return "give variables by --env NAME=VALUE"
-    return f"{program} is not in your folder either" if program.startswith(".") else ""
+    if program.startswith("."):
+        return f"{program} is not in your folder either"
+    return ""
 
 
 def _is_named(bid: CommandBid, text: str) -> bool:

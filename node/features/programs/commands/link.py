@@ -28,7 +28,8 @@ from protocols.programs import messages
 
 _T = TypeVar("_T")
 _WINDOW = 6
-_RETRY_SECONDS, _NOTICE_SECONDS = 0.25, 3.0
+_RETRY_SECONDS = 0.25
+_NOTICE_SECONDS = 3.0
 _PASSING = ("seller-away", "not-running", "not-ready", "cancelled")
 
 

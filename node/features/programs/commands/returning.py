@@ -85,7 +85,8 @@ def fetch(prefix: str, accepts: bool, home: Path | None) -> int:
         name = shorten(job.id)
         project = _open_project(job)
         with closing(project.history), explain_delivery(name):
-            report, state = Report(), "accepted"
+            report = Report()
+            state = "accepted"
             is_delivered = project.history.get(f"job {name}", b"base") == b""
             has_aside = is_delivered and project.history.read(f"job {name} aside")
             if not (accepts and (job.command is None or has_aside)):

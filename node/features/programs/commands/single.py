@@ -21,7 +21,8 @@ from node.problem import Problem
 from node.schemas.needs import tell_count
 from protocols.programs.messages import BATCH_BYTES, STDOUT, Done, Input, Interrupt, Order
 
-_BID_SECONDS, _BIDS_BEFORE_QUEUEING = 2.0, 30
+_BID_SECONDS = 2.0
+_BIDS_BEFORE_QUEUEING = 30
 _SCANS_MAX = 3
 _PIPE_SECONDS = 1.0
 _INTERRUPTED = 128 + signal.SIGINT
@@ -53,7 +54,8 @@ def run_single(launch: Launch) -> int:
 def _choose(launch: Launch) -> CommandBid:
     """The best seller that can run the command. If all are busy, it queues at the best one."""
     for round_number in count():
-        busy, problems = [], []
+        busy = []
+        problems = []
         for bid in launch.list_bids():
             try:
                 launch.check(bid, launch.options.argv[0])
@@ -198,7 +200,8 @@ class _Attendant:
 
 
 def _attend(launch: Launch, command: RemoteCommand, order: Order) -> int:
-    display, seller = launch.display, command.seller
+    display = launch.display
+    seller = command.seller
     attendant = _Attendant(command)
     if order.has_input:
         start_thread(attendant.forward_input)

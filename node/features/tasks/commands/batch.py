@@ -39,8 +39,11 @@ class Batch:
     """
 
     def __init__(self, files: Sequence[Path], note: "Note") -> None:
-        self.files, self.note, self.is_begun = files, note, note.asked_at is not None
-        self.is_well, self._places = True, list(_place(files))
+        self.files = files
+        self.note = note
+        self.is_begun = note.asked_at is not None
+        self.is_well = True
+        self._places = list(_place(files))
         self._marks: dict[int, bytes] = {}
 
     def mark(self, number: int) -> bytes:

@@ -71,7 +71,9 @@ class Uploads:
     def __init__(
         self, client: "NodeClient", files: Sequence[Path], sealed: bool, show: Callable[[str], None]
     ) -> None:
-        self._client, self._sealed, self._meter = client, sealed, Meter(show)
+        self._client = client
+        self._sealed = sealed
+        self._meter = Meter(show)
         self._left = {file: measure(file) for file in files}
         self.done, self._total = 0, sum(self._left.values())
 
@@ -96,7 +98,8 @@ def show_sending(client: "NodeClient", show: Callable[[str], None]) -> Iterator[
     from node.features.files.routes import LIST
     from node.problem import Problem
 
-    has_ended, meter = threading.Event(), Meter(show)
+    has_ended = threading.Event()
+    meter = Meter(show)
 
     def watch() -> None:
         first = last = None
@@ -125,4 +128,6 @@ def find_returned(result: bytes) -> "NamedFile | None":
     from econode.formats.file_list import encode_with_files
 
     files = find_files(result)
-    return files[0] if len(files) == 1 and encode_with_files(files, b"") == result else None
+    if len(files) == 1 and encode_with_files(files, b"") == result:
+        return files[0]
+    return None

@@ -50,7 +50,9 @@ def read_file(file: Path, questions: int = 1) -> bytes:
     from node.problem import Problem
 
     try:
-        return normalise_list(file.read_bytes()) if questions > 1 else file.read_bytes()
+        if questions > 1:
+            return normalise_list(file.read_bytes())
+        return file.read_bytes()
     except OSError as error:
         raise Problem(
             "no-file", f"cannot read the input file: {error.strerror}", where=str(file)

@@ -55,12 +55,14 @@ def logs(
     from crdt.tasks import REJECTED
     from econode.formats import failure_codes
 
-    text, last = "", None
+    text = ""
+    last = None
     with open_client(home, committee) as client:
         for piece in _read(client, task, follow, json):
             if not json:
                 _show(piece, last)
-            text, last = (text + piece.text)[-JSON_CHARS_MAX:], piece
+            text = (text + piece.text)[-JSON_CHARS_MAX:]
+            last = piece
         assert last is not None
         found = client.task(task) if last.failure else None
     code = failure_codes.choose_code(found.reason_code, found.reason) if found else ""
@@ -85,12 +87,15 @@ def _read(client: "NodeClient", task: str, follow: bool, as_json: bool) -> "Iter
     its seller is unreachable."""
     from node.problem import Problem
 
-    agent, offset, told = None, 0, ""
+    agent = None
+    offset = 0
+    told = ""
     while True:
         try:
             for _ in range(PIECES_MAX):
                 piece = client.task_log(task, agent, offset)
-                agent, offset = piece.agent, piece.offset
+                agent = piece.agent
+                offset = piece.offset
                 yield piece
                 if not piece.more:
                     break

@@ -51,7 +51,8 @@ class Saved:
         from node.text.outputs import OutputFolder
 
         self._folder = OutputFolder(folder, replaces=replaces)
-        self._path, self._paid = folder, frozenset(paid)
+        self._path = folder
+        self._paid = frozenset(paid)
         self._saved: dict[int, str] = {}
         self._results = Results()
         self._names = [

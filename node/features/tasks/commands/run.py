@@ -134,7 +134,8 @@ def run(
     import econode
     from econode.graphs import check_names
 
-    source, terms = _read_script(script), _make_terms(budget, deadline, sealed, checks)
+    source = _read_script(script)
+    terms = _make_terms(budget, deadline, sealed, checks)
     terms.update(cast("Terms", read_fit(needs, avoid)))
     program = _Program(source, [script.name, *(arguments or ())], data, files or [], fuel)
     try:
@@ -250,7 +251,9 @@ def _read_script(path: Path) -> str | bytes:
             where=str(path),
             remedy=remedy,
         )
-    return code if is_module else decode_text(code, str(path), SCRIPT_BYTES_MAX)
+    if is_module:
+        return code
+    return decode_text(code, str(path), SCRIPT_BYTES_MAX)
 
 
 def _read(path: Path | str) -> bytes:
@@ -275,14 +278,16 @@ def _save(written: Mapping[str, bytes | Path], label: str, out: Path | None, for
         if written:
             hint(f"it wrote {', '.join(written)}: --out DIR saves them", False)
         return
-    folder, refusal = OutputFolder(out, replaces=force), None
+    folder = OutputFolder(out, replaces=force)
+    refusal = None
     files = {Path(name): content for name, content in written.items()}
     try:
         for name in files:
             folder.check(name)
     except Problem as problem:
         aside = out / label
-        folder, refusal = OutputFolder(aside, replaces=False), problem
+        folder = OutputFolder(aside, replaces=False)
+        refusal = problem
         problem.remedy = f"the script's files are in {aside} instead; --force replaces files"
     for name, content in files.items():
         folder.write(name, content)

@@ -89,7 +89,8 @@ def run_native(
             spooled.write_bytes(given)
             given = spooled
         try:
-            stdin, shared = pool.share(given), {path.name: pool.share(path) for path in files}
+            stdin = pool.share(given)
+            shared = {path.name: pool.share(path) for path in files}
         except OSError as error:
             detail = f"cannot read the file: {error.strerror}"
             raise Problem("no-file", detail, where=str(error.filename)) from None

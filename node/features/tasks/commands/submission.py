@@ -86,9 +86,15 @@ class _Submission:
     def __init__(
         self, client: NodeClient, terms: Terms, wanted: Wanted, batch: Batch, call: bytes | None
     ) -> None:
-        self._client, self._terms, self._wanted, self._call = client, terms, wanted, call
-        self._batch, self._files, self._json = batch, batch.files, wanted.json
-        self._progress, self._sent = Progress("submitting", len(batch.files)), Sent()
+        self._client = client
+        self._terms = terms
+        self._wanted = wanted
+        self._call = call
+        self._batch = batch
+        self._files = batch.files
+        self._json = wanted.json
+        self._progress = Progress("submitting", len(batch.files))
+        self._sent = Sent()
         self._uploads = Uploads(client, batch.files, terms.sealed, self._progress.note)
         self._ids: dict[int, str] = {}
         self._ended: dict[int, Task] = {}
@@ -98,7 +104,9 @@ class _Submission:
     def run(self, is_anywhere: bool) -> bool:
         """Submit the files, wait if asked to, and show the outcome. Returns whether all went
         well."""
-        client, files, json = self._client, self._files, self._json
+        client = self._client
+        files = self._files
+        json = self._json
         try:
             if self._terms.funded_by in (None, client.committee):
                 with explain(self._batch.note):
@@ -117,8 +125,12 @@ class _Submission:
         return is_well
 
     def _run_job(self, is_anywhere: bool) -> None:
-        client, terms, wanted, batch = self._client, self._terms, self._wanted, self._batch
-        total, name = len(self._files), wanted.name or terms.capability
+        client = self._client
+        terms = self._terms
+        wanted = self._wanted
+        batch = self._batch
+        total = len(self._files)
+        name = wanted.name or terms.capability
         order = {"name": name, "key": batch.note.key, "total": total, "budget": wanted.budget}
         record = Record(client.caller, self._tell, kind="submit", **order)
         if batch.is_begun:
@@ -138,7 +150,10 @@ class _Submission:
         pace = Pace(is_run_again and total > AHEAD and not wanted.hurry)
         request = {"budget": terms.budget, "duration_ms": terms.duration_ms}
         feeder = Feeder(
-            *(client.caller, terms.capability, range(total), self._read),
+            client.caller,
+            terms.capability,
+            range(total),
+            self._read,
             {**request, "options": msgspec.to_builtins(terms.options)},
             sealed=terms.sealed,
             key=None,
@@ -146,8 +161,11 @@ class _Submission:
             hurry=wanted.hurry,
         )
         feeder.join(record, Scheduler(pace), batch.mark)
-        feeder.count_put, feeder.hear = lambda: self._uploads.done, self._hear
-        was_begun, batch.is_begun, has_answer = batch.is_begun, True, True
+        feeder.count_put = lambda: self._uploads.done
+        feeder.hear = self._hear
+        was_begun = batch.is_begun
+        batch.is_begun = True
+        has_answer = True
         try:
             self._follow(feeder, record) if wanted.wait else self._leave(feeder)
         except Error as error:
@@ -168,7 +186,8 @@ class _Submission:
                 self._progress.advance(len(self._note_opened(parcel)))
 
     def _follow(self, feeder: Feeder[int], record: Record) -> None:
-        client, progress = self._client, self._progress
+        client = self._client
+        progress = self._progress
         watch = Watch(client, progress)
         sending = nullcontext() if self._call is None else show_sending(client, progress.note_idly)
         events: Any = iterate(drive(feeder, watch.follower))
@@ -211,17 +230,22 @@ class _Submission:
 
     def _count(self) -> dict[str, Any]:
         reasons = [task.reason for task in self._ended.values() if task.state not in DONE]
-        failed, last = len(reasons), "".join(reasons[-1:])
+        failed = len(reasons)
+        last = "".join(reasons[-1:])
         return {"done": len(self._ended) - failed, "failed": failed, "reason": last}
 
     def _fund(self) -> None:
         """Submit with credits from another committee; the tasks open when the credits arrive."""
-        client, sent, files, wanted = self._client, self._sent, self._files, self._wanted
+        client = self._client
+        sent = self._sent
+        files = self._files
+        wanted = self._wanted
         name, budget, duration_ms, options, payer, sealed = self._terms
         self._saved = plan_saving(wanted.out, wanted.force, files, wanted.folder)
         with client.together(), self._progress:
             while sent.count < len(files):
-                part, size = [], 0
+                part = []
+                size = 0
                 for number in range(sent.count, min(len(files), sent.count + TASKS_PER_REQUEST)):
                     if size < REQUEST_BYTES_MAX or options.pool:
                         part.append(number)
@@ -264,8 +288,11 @@ class _Submission:
         show({"tasks": document}, self._json, lambda: render_table(("task", "input"), rows))
 
     def _tell_stopped(self, error: Problem | KeyboardInterrupt) -> None:
-        sent, ids, files = self._sent, self._ids, self._files
-        sent.ids, sent.stopped = [task for _, task in sorted(ids.items())], error
+        sent = self._sent
+        ids = self._ids
+        files = self._files
+        sent.ids = [task for _, task in sorted(ids.items())]
+        sent.stopped = error
         sent.count, is_noted = (
             sent.count or len(ids),
             self._batch.note.is_kept and not sent.fundings,

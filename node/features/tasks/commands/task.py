@@ -223,8 +223,14 @@ def list_tasks(
     head = ("task", "state", "capability", "budget", "price", "grade", "paid", "opened")
     rows = [
         (
-            *(shorten(task.id), task.state, task.capability, task.budget, task.price, task.grade),
-            *(task.paid, tell_day(task.opened_ms)),
+            shorten(task.id),
+            task.state,
+            task.capability,
+            task.budget,
+            task.price,
+            task.grade,
+            task.paid,
+            tell_day(task.opened_ms),
         )
         for task in page.tasks
     ]
@@ -283,7 +289,9 @@ def show_task(
 
 def _tell(value: Any) -> str:
     """Format one element of a list field: a key, or a judge with its score."""
-    return f"{value['judge']} {value['score']}" if isinstance(value, dict) else str(value)
+    if isinstance(value, dict):
+        return f"{value['judge']} {value['score']}"
+    return str(value)
 
 
 @app.command("result")

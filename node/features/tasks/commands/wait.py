@@ -26,7 +26,8 @@ class Watch:
         for halt in client.status().halts:
             hint(f"halted: {tell_halt(halt)}", False)
         self.follower = Follower(client.caller, self._hear, is_whole=True)
-        self.phases, self._progress = Phases(()), progress
+        self.phases = Phases(())
+        self._progress = progress
 
     def _hear(self, fact: Any) -> None:
         if fact and fact["kind"] == "market_halted":
@@ -83,7 +84,9 @@ class Progress:
 
     def __init__(self, text: str, total: int) -> None:
         self._bar: Any = None
-        self._text, self._total, self._done = text, total, 0
+        self._text = text
+        self._total = total
+        self._done = 0
         self._told_s = time.monotonic()
         self._note = self._idle_note = ""
         if sys.stderr.isatty():
@@ -122,7 +125,8 @@ class Progress:
         """Set the progress text, and count `count` more tasks as done."""
         if self._bar is not None:
             self._bar.update(self._task, description=text)
-        is_new, self._text = text != self._text, text
+        is_new = text != self._text
+        self._text = text
         self.advance(count)
         if is_new:
             self._print()
@@ -147,7 +151,8 @@ class Progress:
             self._print()
 
     def _print(self) -> None:
-        now_s, note = time.monotonic(), self._note or self._idle_note
+        now_s = time.monotonic()
+        note = self._note or self._idle_note
         if self._bar is None and (self._total > 1 or note) and now_s - self._told_s >= LINE_S:
             self._told_s = now_s
             parts = (f"progress: {self._done} of {self._total}", self._text, note)

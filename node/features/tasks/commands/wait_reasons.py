@@ -13,7 +13,9 @@ if TYPE_CHECKING:
 def tell_waiting(task: "Task") -> str:
     """Why nobody works on the task yet, and until when; empty for a task that does not wait."""
     until_ms = task.waiting_until_ms
-    return task.waiting if until_ms is None else f"{task.waiting} until {tell_clock(until_ms)}"
+    if until_ms is None:
+        return task.waiting
+    return f"{task.waiting} until {tell_clock(until_ms)}"
 
 
 def count_waiting(tasks: "Iterable[Task]") -> list[str]:
@@ -33,7 +35,8 @@ def tell_halt_fact(fact: dict[str, Any]) -> str:
 
 def tell_delivery(fact: dict[str, Any]) -> str:
     """The message for an `output_held` event: the buyer should accept or reject the result."""
-    task, until = fact["task"][:12], tell_clock(fact["deadline_ms"])
+    task = fact["task"][:12]
+    until = tell_clock(fact["deadline_ms"])
     return (
         f"delivered: run `econode task accept {task}`, or reject it; from {until} on it is paid in"
         " full"

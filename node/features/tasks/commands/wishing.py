@@ -53,7 +53,8 @@ def await_seller(
     from node.problem import Problem
 
     order = schemas.WishOrder(terms.capability, specification, terms.budget, terms.options)
-    until, told = time.monotonic() + wait_ms / 1000, ""
+    until = time.monotonic() + wait_ms / 1000
+    told = ""
 
     def find_lack() -> str:
         try:
