@@ -5,15 +5,15 @@
 #   sh install.sh --uninstall    removes the program, and keeps the node's home
 #
 # Each installation gets an environment of its own, with the hash-locked versions. PYTHON names the
-# interpreter.
+# interpreter; if the system has no fit one, requirements/python.sh downloads one.
 set -eu
 
 source=$(cd "$(dirname "$0")" && pwd)
 top=$HOME/.local/share/econode
 command=$HOME/.local/bin/econode
 USUAL_EXTRAS="native mcp meaning"
-# Each further extra, with a module that shows whether it is installed.
-FURTHER_EXTRAS="scripts:wasmtime a2a:a2a dask:distributed otel:opentelemetry.sdk market:ortools"
+# Each further extra, with a package folder that shows whether it is installed.
+FURTHER_EXTRAS="scripts:wasmtime a2a:a2a dask:distributed otel:opentelemetry/sdk market:ortools"
 
 fail() {
     echo "install: $1" >&2
@@ -24,18 +24,34 @@ is_our_command() {
     [ "$(readlink "$command" || :)" = "$top/current/bin/econode" ]
 }
 
+is_running() {
+    case "$(ps -A -ww -o args= 2>/dev/null)" in
+    *"$top/releases/"*) return 0 ;;
+    *) return 1 ;;
+    esac
+}
+
+# This needs no Python, so it also works if an upgrade of the system has broken the installation.
+remove_services() {
+    for unit in "${XDG_CONFIG_HOME:-$HOME/.config}"/systemd/user/econode*.service; do
+        grep -qsF -e "ExecStart=\"$command\"" -e "ExecStart=\"$top/" "$unit" || continue
+        systemctl --user disable --now "${unit##*/}" ||
+            fail "cannot stop $unit: log in directly, not through su or sudo, and uninstall again"
+        rm "$unit"
+        systemctl --user daemon-reload
+    done
+}
+
 uninstall() {
+    remove_services
+    if [ -f "${ECONODE_HOME:-$HOME/.econode}/node.json" ]; then
+        "$top/current/bin/econode" down || : # the next check reports a node that has not stopped
+    fi
+    if is_running; then
+        fail "a node or a command of Econode still runs: end it with Ctrl-C or \
+\`econode down --home HOME\`, and uninstall again. To find it: pgrep -af '$top/releases/'"
+    fi
     if is_our_command; then
-        if [ -f "${ECONODE_HOME:-$HOME/.econode}/node.key" ]; then
-            "$command" down --no-service
-        fi
-        remedy="run \`econode down --no-service --home HOME\` for it, and uninstall again"
-        case "$(ps -A -ww -o args= 2>/dev/null)" in
-        *"$top/releases/"*) fail "a node or a command of Econode still runs: $remedy" ;;
-        esac
-        for unit in "${XDG_CONFIG_HOME:-$HOME/.config}"/systemd/user/econode*.service; do
-            [ ! -e "$unit" ] || fail "$unit still starts a node: $remedy"
-        done
         rm "$command"
     fi
     rm -rf "$top"
@@ -50,9 +66,9 @@ choose_extras() {
         extras="$extras $name"
     done
     for pair in $FURTHER_EXTRAS; do
-        if "$top/current/bin/python" -I -c "import ${pair#*:}" 2>/dev/null; then
-            extras="$extras ${pair%:*}"
-        fi
+        for folder in "$top"/current/lib/python3.*/site-packages/"${pair#*:}"; do
+            [ ! -d "$folder" ] || extras="$extras ${pair%:*}"
+        done
     done
 }
 

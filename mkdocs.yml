@@ -89,6 +89,7 @@ nav:
           - reference/recovery.md
           - reference/successor.md
           - reference/upgrading.md
+          - reference/installing.md
           - reference/deploy.md
       - Monitoring:
           - reference/monitoring.md

@@ -12,23 +12,10 @@ set -eu
 cd "$(dirname "$0")/.."
 
 VENV=${ECONODE_VENV:-.venv}
-PYTHON_WANTED="Python 3.11 to 3.14"
 
 fail() {
     echo "setup: $1" >&2
     exit 1
-}
-
-find_python() {
-    for name in ${PYTHON:-python3 python3.11 python3.12 python3.13 python3.14}; do
-        if "$name" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' \
-            >/dev/null 2>&1; then
-            echo "$name"
-            return
-        fi
-    done
-    fail "no suitable ${PYTHON:-python3} found: Econode needs $PYTHON_WANTED. \
-Install one, or name it: export PYTHON=/path/to/python3.11"
 }
 
 install() {
@@ -56,9 +43,7 @@ check)
     fi
     ;;
 run)
-    python=$(find_python)
-    "$python" -c 'import ensurepip, venv' 2>/dev/null ||
-        fail "$python has no venv module. On Debian or Ubuntu: apt-get install python3-venv"
+    python=$(sh requirements/python.sh)
     echo "setup: $("$python" --version), $(grep -c '==' requirements/requirements.lock)" \
         "locked packages into $VENV (about a minute)"
     rm -rf "$VENV"

@@ -78,7 +78,7 @@ def test_setup_and_doctor_accept_the_pythons_of_the_package():
     minors = [n for n in range(30) if f"3.{n}" in SpecifierSet(PROJECT["requires-python"])]
     assert ((3, minors[0]), (3, minors[-1])) == (doctor.PYTHON_MIN, doctor.PYTHON_MAX)
     check = f"(3, {minors[0]}) <= sys.version_info < (3, {minors[-1] + 1})"
-    assert check in (ROOT / "requirements" / "install.sh").read_text()
+    assert check in (ROOT / "requirements" / "python.sh").read_text()
 
 
 def test_pipx_gets_the_locked_versions():

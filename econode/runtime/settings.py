@@ -21,6 +21,9 @@ from econode.runtime.library_settings import Chosen, apply_chosen, read_chosen
 
 _ZONES = "/usr/share/zoneinfo"
 
+_LIMITS_DIGITS = hasattr(sys, "get_int_max_str_digits")
+"""False in the Python 3.11.0rc1 of Ubuntu 22.04, which prints integers of any length."""
+
 
 class Settings(NamedTuple):
     """A snapshot of a process's settings.
@@ -69,7 +72,8 @@ class Settings(NamedTuple):
 
     def _apply_to_python(self) -> None:
         sys.setrecursionlimit(self.limits[0])
-        sys.set_int_max_str_digits(self.limits[1])
+        if _LIMITS_DIGITS:
+            sys.set_int_max_str_digits(self.limits[1])
         decimal.setcontext(decimal.Context(*self.decimals))
 
     def apply_to_libraries(self) -> None:
@@ -101,7 +105,7 @@ def read_settings(variables: Iterable[str], with_argv: bool) -> Settings:
         _read_zone(os.environ.get("TZ")),
         {name: os.environ.get(name) for name in variables},
         sys.argv[:] if with_argv else [""],
-        (sys.getrecursionlimit(), sys.get_int_max_str_digits()),
+        (sys.getrecursionlimit(), sys.get_int_max_str_digits() if _LIMITS_DIGITS else 0),
         (context.prec, context.rounding, context.Emin, context.Emax, 1, context.clamp, [], traps),
         filters,
         _read_levels(),

@@ -123,7 +123,9 @@ def give_agents_a_memory(ann, bob):
 def test_two_commands_each_then_the_three_tutorials():
     namespaces.require()
     _, up, *_ = list_shown(ROOT / "docs" / "pool.md")
-    (install,) = re.findall(r"`(uv pip install .*?)`", (ROOT / "docs" / "install.md").read_text())
+    (install,) = re.findall(
+        r"`(uv pip install .*?)`", (ROOT / "docs/reference/installing.md").read_text()
+    )
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory()))
         folder.chmod(0o755)

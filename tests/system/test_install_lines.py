@@ -49,7 +49,7 @@ def paste(owner, line, folder, **more):
 @pytest.mark.skipif(not os.path.exists(PYTHON), reason=f"there is no system Python at {PYTHON}")
 def test_two_owners_paste_the_lines_and_run_the_readmes_program():
     namespaces.require()
-    from_clone, from_url, client, uninstall, _ = list_blocks(ROOT / "docs" / "install.md")
+    from_clone, from_url, client, uninstall = list_blocks(ROOT / "docs" / "install.md")
     readme = (ROOT / "README.md").read_text()
     assert all(line.strip() in readme for line in (from_clone, client))
     program = next(x for x in list_shown(ROOT / "README.md") if "Executor()" in x)

@@ -4,7 +4,6 @@ import hashlib
 import os
 import shutil
 import subprocess
-import sys
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -12,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from node.commands.common import HomeOption, JsonOption, hint, open_home, show
+from node.features.invitations.commands.service_unit import list_variables, render_unit
 from node.problem import Problem
 
 if TYPE_CHECKING:
@@ -28,25 +28,6 @@ _START_SECONDS_MAX = 600.0
 _LOOK_SECONDS = 0.2
 _CHECK_SECONDS = 5.0
 _STOP_SECONDS_MAX = 45.0
-_UNIT = """\
-# Written by `econode up --service`. `econode down --no-service` removes it.
-[Unit]
-Description=Econode, a peer-to-peer node
-
-[Service]
-ExecStart={command}
-Environment={path}
-Restart=on-failure
-RestartSec=5
-TimeoutStopSec=40
-# Only the node gets SIGTERM: a task's program that ends with an error would reject its input.
-KillMode=mixed
-# A run that the kernel kills for its memory must not take the node with it.
-OOMPolicy=continue
-
-[Install]
-WantedBy=default.target
-"""
 
 
 def find_unit(home: "Home") -> Path:
@@ -58,25 +39,15 @@ def find_unit(home: "Home") -> Path:
     return settings / "systemd" / "user" / f"econode{mark}.service"
 
 
-def render_unit(home: "Home") -> str:
-    words = [*_find_program(), "start", "--home", str(home.path.resolve())]
-    command = " ".join(_quote(word).replace("$", "$$") for word in words)
-    return _UNIT.format(command=command, path=_quote(f"PATH={os.environ.get('PATH', os.defpath)}"))
+def _write_unit(unit: Path, home: "Home") -> None:
+    from node.machine.files import write_atomic
 
-
-def _find_program() -> list[str]:
-    """The command that starts Econode. The `econode` link is preferred, because it stays valid when
-    an upgrade replaces the environment behind it."""
-    if os.path.basename(sys.argv[0]) == "econode":
-        return [os.path.abspath(sys.argv[0])]
-    return [sys.executable, "-P", "-m", "node.cli"]
-
-
-def _quote(word: str) -> str:
-    """One word of a unit's line, as systemd.syntax(7) reads it."""
-    for special, escaped in (("\\", "\\\\"), ('"', '\\"'), ("\n", "\\n"), ("%", "%%")):
-        word = word.replace(special, escaped)
-    return f'"{word}"'
+    previous = os.fsdecode(unit.read_bytes()) if unit.exists() else ""
+    text = render_unit(home.path, os.environ, previous)
+    unit.parent.mkdir(parents=True, exist_ok=True)
+    write_atomic(unit, os.fsencode(text), mode=0o600)  # a proxy's address may hold a password
+    if settings := [name for name in list_variables(text) if name != "PATH"]:
+        hint(f"the service keeps your settings {', '.join(settings)}", False)
 
 
 def require_systemd() -> None:
@@ -87,11 +58,10 @@ def require_systemd() -> None:
 def start_service(home: "Home") -> None:
     """Install and start the home's service, and wait until its node responds. Raises Problem."""
     from node.client.client import connect
-    from node.machine.files import write_atomic
 
     home.load_key(_refuse_passphrase)
-    (unit := find_unit(home)).parent.mkdir(parents=True, exist_ok=True)
-    write_atomic(unit, os.fsencode(render_unit(home)), mode=0o644)
+    unit = find_unit(home)
+    _write_unit(unit, home)
     _control("daemon-reload")
     _control("enable", "--now", unit.name)
     if _run("loginctl", "--no-ask-password", "enable-linger").returncode:
