@@ -253,6 +253,10 @@ deploy-check: ## Check the manifests and the unit in deploy/ with kubernetes-val
 debian-test: ## Test and devnet in a bare Debian root (needs root and debootstrap)
 	@bash .ci/bare-debian
 
+.PHONY: guest-test
+guest-test: ## Services, a reboot, an upgrade and removal in an emulated Debian (needs root, qemu and debootstrap)
+	@bash .ci/guest-test
+
 image-test: ## Build the image and run four containers (needs root, buildah, podman and debootstrap)
 	@bash .ci/image-test
 

@@ -52,6 +52,15 @@ class HeldTime:
         unserved_ns = passed_ns - used_ns / self._cores
         return max(0, min(self._waited_ns, unserved_ns)) / 1e9
 
+    @property
+    def cpu_s(self) -> float:
+        """The CPU time that the processes had used at the last reading."""
+        return max(self._ran_ns, self._ticked_ns) / 1e9
+
+    def list_thread_ids(self) -> list[int]:
+        """The threads that the last reading has found, parents first."""
+        return [int(os.path.basename(folder)) for folder in self._threads]
+
     def read_memory_bytes(self) -> int:
         """The private memory of the processes that the last reading has found."""
         pages = 0

@@ -95,13 +95,7 @@ def find_parent_group() -> Path | None:
     make a group. The search stops at a group that limits CPU or memory, because moving a process
     out of that group would lift the limit.
     """
-    try:
-        lines = [line.split(":", 2) for line in MEMBERSHIP.read_text().splitlines()]
-    except OSError:
-        return None
-    paths = {name: path for _, names, path in lines for name in names.split(",")}
-    tree = "cpu" if "cpu" in paths else ""  # version 2 has one tree, without a name
-    own = PurePosixPath(paths.get(tree, "/").lstrip("/"))
+    tree, own = _read_own_group()
     found = None
     for left, parent in zip((own, *own.parents), own.parents, strict=False):
         if any(_read(CGROUPS / tree / left / name) not in ("", "max", "-1") for name in _LIMITS):
@@ -111,6 +105,26 @@ def find_parent_group() -> Path | None:
         if shares_cpu and os.access(folder / "cgroup.procs", os.W_OK):
             found = folder
     return found
+
+
+def yields_to_all_programs() -> bool:
+    """Whether the idle priority ranks a process below every other program of the machine.
+
+    It does not if the process must stay within a user's, a service's or a container's group: that
+    group gets its full share beside the others.
+    """
+    tree, own = _read_own_group()
+    root = CGROUPS / tree
+    is_container = (root / "cgroup.type").exists()  # the machine's own root lacks this file
+    return not is_container and (not own.parts or find_parent_group() == root)
+
+
+def _read_own_group() -> tuple[str, PurePosixPath]:
+    """The name of the tree that distributes CPU time, and this process's group in it."""
+    lines = [line.split(":", 2) for line in _read(MEMBERSHIP, whole=True).splitlines()]
+    paths = {name: path for _, names, path in lines for name in names.split(",")}
+    tree = "cpu" if "cpu" in paths else ""  # version 2 has one tree, without a name
+    return tree, PurePosixPath(paths.get(tree, "/").lstrip("/"))
 
 
 def _read(path: Path, *, whole: bool = False) -> str:

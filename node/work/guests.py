@@ -17,9 +17,11 @@ from econode.machine.machine_size import read_memory_bytes
 from node.home.config import Config
 from node.machine.held_time import HeldTime
 from node.machine.memory import read_available_bytes
-from node.machine.priority import NORMAL, Priority
+from node.machine.owner_load import STAT
+from node.machine.priority import NORMAL, Priority, yields_to_all_programs
 from node.work.context import RunContext
 from node.work.limits import count_workers
+from node.work.throttle import Affinity, Throttle
 
 RESERVE_PART = 10
 """Guests must leave 1/RESERVE_PART of the machine's memory available to the owner."""
@@ -36,7 +38,9 @@ Another machine will be faster, and a buyer that cancels pays for all the time s
 LONG_SECONDS = 10.0
 """After this much run time, a run whose buyer waits outlasts a pause and the owner's load."""
 _PAUSE = "pause"
+_OWNERS_LOAD = "load"
 _POLL_SECONDS = 0.1
+_KEEPS_BUSY = "the machine's owner keeps it busy"
 _NEEDS_MEMORY = "the machine's owner needs the memory"
 
 
@@ -89,6 +93,9 @@ class _Watch:
     frozen_before_s: float
     counted_s: float = 0.0
     began_s: float = field(default_factory=trio.current_time)
+    affinity: Affinity = field(default_factory=Affinity)
+    displaced_since_s: float | None = None
+    """Since when the owner's programs have needed every core; None while they do not."""
 
     @property
     def frozen_s(self) -> float:
@@ -97,6 +104,32 @@ class _Watch:
     def is_starved(self) -> bool:
         passed_s = trio.current_time() - self.began_s - self.frozen_s
         return self.counted_s > max(STARVED_SECONDS, STARVED_SHARE * passed_s)
+
+    def is_long_displaced(self) -> bool:
+        if self.displaced_since_s is None:
+            return False
+        return trio.current_time() - self.displaced_since_s > STARVED_SECONDS
+
+    def follow(self, throttle: Throttle | None) -> None:
+        """Leave the owner's cores, and freeze if no core is left. None undoes both."""
+        if self.meter is None:
+            return
+        if throttle is None:
+            self.affinity.restore(self.meter.list_thread_ids())
+        else:
+            self.affinity.follow(throttle, self.meter.list_thread_ids())
+        is_displaced = throttle is not None and throttle.is_machine_full
+        if not is_displaced:
+            self.displaced_since_s = None
+        elif self.displaced_since_s is None:
+            self.displaced_since_s = trio.current_time()
+        turn = self.visit.context.turn
+        if turn is not None and turn.may_freeze:
+            turn.set_frozen(_OWNERS_LOAD, is_displaced)
+
+    @property
+    def cpu_s(self) -> float:
+        return 0.0 if self.meter is None else self.meter.cpu_s
 
     def count_held_time(self) -> None:
         if self.meter is None:
@@ -124,6 +157,8 @@ class Guests:
         """The calls that are being metered, the oldest first."""
         self._watching = trio.Event()
         self._crowded_until_s = self._short_until_s = -inf
+        self._throttle: Throttle | None = None
+        self._ended_calls_cpu_s = 0.0
 
     def configure(self, settings: Config) -> None:
         """Runs that start from now on follow these settings."""
@@ -131,7 +166,11 @@ class Guests:
         whole = read_memory_bytes()
         cpus = sorted(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else []
         is_narrowed = is_idle and 0 < settings.agent.cores < len(cpus)
-        self.priority = Priority(is_idle, tuple(cpus[-settings.agent.cores :] * is_narrowed))
+        if is_narrowed:
+            cpus = cpus[-settings.agent.cores :]
+        self.priority = Priority(is_idle, tuple(cpus) if is_narrowed else ())
+        needs_throttle = is_idle and STAT.exists() and not yields_to_all_programs()
+        self._throttle = Throttle(cpus) if needs_throttle else None
         self._memory_bytes_max = settings.agent.memory_bytes or (whole // 2 if is_idle else 0)
         self._reserve_bytes = whole // RESERVE_PART
         self._slots.total_tokens = self._workers = count_workers(settings)
@@ -140,7 +179,9 @@ class Guests:
         """Why such a run must not start now; empty if it may."""
         if not self._is_guest(context):
             return ""
-        return self.absence or _NEEDS_MEMORY * (trio.current_time() < self._short_until_s)
+        if not self.absence and trio.current_time() < self._short_until_s:
+            return _NEEDS_MEMORY
+        return self.absence
 
     def _is_guest(self, context: RunContext) -> bool:
         return context.buyer not in (b"", self.owner) and not context.is_owed
@@ -208,6 +249,8 @@ class Guests:
         finally:
             self._watches.remove(watch)
             watch.count_held_time()
+            watch.follow(None)
+            self._ended_calls_cpu_s += watch.cpu_s
 
     async def run(self) -> None:
         """Until cancelled, hand back runs that get too little processor time or use too much
@@ -221,11 +264,22 @@ class Guests:
                     continue
                 watch.count_held_time()
                 if watch.is_starved() and not watch.visit.is_worth_keeping:
-                    self._end(watch.visit, "the machine's owner keeps it busy")
+                    self._end(watch.visit, _KEEPS_BUSY)
+            self._leave_owners_cores()
             self._guard_memory()
             if trio.current_time() > self._crowded_until_s:
                 self._slots.total_tokens = self._workers
                 self._watching = self._watching if self._watches else trio.Event()
+
+    def _leave_owners_cores(self) -> None:
+        if self._throttle is not None:
+            running_cpu_s = sum(watch.cpu_s for watch in self._watches)
+            self._throttle.measure_if_due(self._ended_calls_cpu_s + running_cpu_s)
+        for watch in self._watches:
+            if self._is_guest(watch.visit.context):
+                watch.follow(self._throttle)
+            if watch.is_long_displaced() and not watch.visit.is_worth_keeping:
+                self._end(watch.visit, _KEEPS_BUSY)
 
     def _guard_memory(self) -> None:
         """Hand back the newest run if guests use too much memory, so that the oldest can finish.

@@ -52,7 +52,7 @@ _RELEASED_MAX = 512
 _RELEASED_BYTES_MAX = 32 << 20
 _STALLS = {
     None: "cannot be reached; its calls go on there, and their results come when it is back",
-    "pause": "has frozen its calls while its owner pauses sharing; that time is free",
+    "pause": "has frozen its calls while its owner needs the machine; that time is free",
     "credit": "has frozen its calls until this account can pay for more; see `econode status`",
     "ceiling": "has frozen a call that has used its share of the budget",
 }

@@ -16,7 +16,7 @@ from protocols.programs.messages import BATCH_BYTES, LOG_HEAD, Input, Outcome, s
 
 INPUT_AHEAD_BYTES_MAX = 2 << 20
 """The standard input that is taken before the command reads it, unless it is spooled."""
-_FROZEN = "it is frozen at no cost: the owner has paused sharing, or the credits have run out"
+_FROZEN = "it is frozen at no cost: its owner needs the machine, or the credits have run out"
 _TAIL_BYTES = 64 << 10
 
 

@@ -104,6 +104,9 @@ def test_guests_rise_to_the_highest_group_but_leave_no_limit(
     monkeypatch.setattr(priority, "CGROUPS", tmp_path)
     monkeypatch.setattr(priority, "MEMBERSHIP", tmp_path / "self")
     assert priority.find_parent_group() == (expected and tmp_path / expected)
+    assert priority.yields_to_all_programs() == (expected == "." or membership == "0::/")
+    lay_out(tmp_path, {"cgroup.type": "domain"})
+    assert not priority.yields_to_all_programs()
 
 
 def test_only_the_wait_for_the_processor_is_held_time():
@@ -156,7 +159,11 @@ def machine(monkeypatch):
     found = SimpleNamespace(available=8 * GIB, slots=trio.CapacityLimiter(3), ended=[])
     monkeypatch.setattr(guests, "read_memory_bytes", lambda: 16 * GIB)
     monkeypatch.setattr(guests, "read_available_bytes", lambda: found.available)
-    monkeypatch.setattr(guests, "HeldTime", lambda *_: SimpleNamespace(read_s=lambda _: 1.0))
+    meter = SimpleNamespace(read_s=lambda _: 1.0, cpu_s=0.0, list_thread_ids=list)
+    monkeypatch.setattr(guests, "HeldTime", lambda *_: meter)
+    found.throttle = MagicMock(is_machine_full=False, choose_cpus=lambda usual: usual)
+    monkeypatch.setattr(guests, "Throttle", lambda _: found.throttle)
+    monkeypatch.setattr(guests, "yields_to_all_programs", lambda: False)
     found.guests = Guests(found.slots)
     found.guests.owner = b"owner"
     found.guests.configure(Config(sharing=Sharing(priority="idle"), agent=Agent(workers=3)))
@@ -209,6 +216,27 @@ def start_turn(machine, nursery, buyer, used_s=60, may_freeze=True):
     turn.rewind(used_s)
     nursery.start_soon(machine.run, RunContext(buyer, turn=turn), GIB)
     return turn
+
+
+async def test_guests_freeze_while_the_owner_needs_every_core(
+    machine, nursery, monkeypatch, autojump_clock
+):
+    monkeypatch.setattr(guests, "STARVED_SECONDS", 2)
+    nursery.start_soon(machine.guests.run)
+    turns = [
+        start_turn(machine, nursery, b"long"),
+        start_turn(machine, nursery, b"short", used_s=0),
+        start_turn(machine, nursery, b"task", may_freeze=False),
+        start_turn(machine, nursery, b"owner"),
+    ]
+    machine.throttle.is_machine_full = True
+    await trio.sleep(1)
+    assert [turn.is_frozen for turn in turns] == [True, True, False, False]
+    await trio.sleep(2)
+    assert sorted(machine.ended) == [(b"short", True), (b"task", True)]
+    machine.throttle.is_machine_full = False
+    await trio.sleep(1)
+    assert not any(turn.is_frozen for turn in turns)
 
 
 async def test_a_pause_freezes_long_runs_whose_buyers_wait(machine, nursery, autojump_clock):
