@@ -24,19 +24,19 @@ def list_accounts(fact: Fact) -> list[bytes]:
     return sorted(found)
 
 
-def _collect(named: Any, found: set[bytes]) -> None:
-    kind = type(named)
+def _collect(value: Any, accounts: set[bytes]) -> None:
+    kind = type(value)
     if kind is Move:  # the most common case
-        found.add(named.source)
-        found.add(named.target)
+        accounts.add(value.source)
+        accounts.add(value.target)
     elif kind is bytes:
-        found.add(named)
+        accounts.add(value)
     elif kind is tuple:
-        for each in named:
-            _collect(each, found)
-    elif named is not None and named is not msgspec.UNSET:
-        for field in list_naming(named.__class__):
-            _collect(getattr(named, field), found)
+        for element in value:
+            _collect(element, accounts)
+    elif value is not None and value is not msgspec.UNSET:
+        for field in list_naming(value.__class__):
+            _collect(getattr(value, field), accounts)
 
 
 @cache
@@ -51,8 +51,8 @@ def list_naming(kind: type[msgspec.Struct], *, mentioned: bool = False) -> tuple
         field
         for field in kind.__struct_fields__
         if any(
-            held == KEY or list_naming(held, mentioned=mentioned)
-            for held in _list_held(hints[field], mentioned)
+            inner_type == KEY or list_naming(inner_type, mentioned=mentioned)
+            for inner_type in _list_held(hints[field], mentioned)
         )
     )
 
@@ -62,10 +62,10 @@ def _list_held(hint: Any, mentioned: bool) -> Iterator[Any]:
     hold.
     """
     if get_origin(hint) is Annotated:
-        held, *marks = get_args(hint)
-        if KEY not in marks:
-            yield from _list_held(held, mentioned)
-        elif mentioned or MENTIONED not in marks:
+        inner_type, *annotations = get_args(hint)
+        if KEY not in annotations:
+            yield from _list_held(inner_type, mentioned)
+        elif mentioned or MENTIONED not in annotations:
             yield KEY
     elif isinstance(hint, type) and issubclass(hint, msgspec.Struct):
         yield hint

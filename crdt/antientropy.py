@@ -105,6 +105,10 @@ PAUSE_TICKS_MAX = 16
 Sends = list[tuple[bytes, AntiEntropyMessage]]
 """(peer, message) pairs, to be sent in this order."""
 _ANYWAY = -1
+"""Stands for the length of a peer's log in a pull that is sent however long our log is."""
+_LINE_BYTES = 96
+_MARK_BYTES = 34
+"""The approximate encoded sizes of a line without marks, and of one mark."""
 
 
 @dataclass(slots=True)
@@ -172,12 +176,12 @@ class AntiEntropy:
         if peer in self._peers:
             return True
         if len(self._peers) >= PEERS_MAX:
-            leaver = self._find_leaver(is_urgent=True) if peer in self.preferred else None
-            if leaver is None:
+            evicted = self._find_leaver(is_urgent=True) if peer in self.preferred else None
+            if evicted is None:
                 if peer in self._waiting or len(self._waiting) < WAITING_MAX:
                     self._waiting[peer] = self._ticks
                 return False
-            self.remove_peer(leaver)
+            self.remove_peer(evicted)
         self._waiting.pop(peer, None)
         self._peers[peer] = _Peer(self._ticks, since=self._ticks, heard_tick=self._ticks)
         return True
@@ -189,18 +193,20 @@ class AntiEntropy:
     def _take_turns(self) -> None:
         """Forget peers that are gone. The peer that has waited longest replaces one that had its
         turn."""
-        silent = self._ticks - SILENT_TICKS
-        for gone in [key for key, peer in self._peers.items() if peer.heard_tick < silent]:
-            self.remove_peer(gone)
+        silence_cutoff = self._ticks - SILENT_TICKS
+        for silent_peer in [
+            key for key, peer in self._peers.items() if peer.heard_tick < silence_cutoff
+        ]:
+            self.remove_peer(silent_peer)
         for key, asked_tick in list(self._waiting.items()):
             if asked_tick < self._ticks - TURN_TICKS:
                 del self._waiting[key]
                 continue
             if len(self._peers) >= PEERS_MAX:
-                leaver = self._find_leaver(is_urgent=False)
-                if leaver is None:
+                evicted = self._find_leaver(is_urgent=False)
+                if evicted is None:
                     return
-                self.remove_peer(leaver)
+                self.remove_peer(evicted)
             self.add_peer(key)
 
     def _find_leaver(self, *, is_urgent: bool) -> bytes | None:
@@ -209,15 +215,16 @@ class AntiEntropy:
         is no such peer.
         """
         for key, peer in self._peers.items():  # in the order they came
-            if key not in self.preferred and (
-                is_urgent or (peer.since <= self._ticks - TURN_TICKS and not peer.is_busy())
-            ):
+            if key in self.preferred:
+                continue
+            had_turn = peer.since <= self._ticks - TURN_TICKS
+            if is_urgent or (had_turn and not peer.is_busy()):
                 return key
         return None
 
     def remove_peer(self, peer: bytes) -> None:
         self._peers.pop(peer, None)
-        for author in [each for each, (owner, _) in self._open.items() if owner == peer]:
+        for author in [wanted for wanted, (owner, _) in self._open.items() if owner == peer]:
             del self._open[author]
 
     def tick(self) -> Sends:
@@ -245,8 +252,8 @@ class AntiEntropy:
 
     def _choose_interval(self, peer: _Peer) -> int:
         # A silent peer may have given our slot away, and drops waiting peers after TURN_TICKS.
-        is_heard = self._ticks <= peer.heard_tick + IDLE_TICKS + EQUAL_TICKS
-        if is_heard and peer.equal_ticks > IDLE_AFTER_TICKS:
+        is_responsive = self._ticks <= peer.heard_tick + IDLE_TICKS + EQUAL_TICKS
+        if is_responsive and peer.equal_ticks > IDLE_AFTER_TICKS:
             return IDLE_TICKS
         return EQUAL_TICKS
 
@@ -309,29 +316,31 @@ class AntiEntropy:
     def _handle_ranges(self, peer: bytes, state: _Peer, message: LogRanges) -> Sends:
         asked = set(state.asked)
         sends = Sends()
-        for told in message.ranges:
-            if told.prefix not in asked:
+        for peer_range in message.ranges:
+            if peer_range.prefix not in asked:
                 continue
-            asked.remove(told.prefix)
-            if told.shorts:
-                self._compare(state, told)
-            elif not all(locate(line.author).startswith(told.prefix) for line in told.lines):
+            asked.remove(peer_range.prefix)
+            if peer_range.shorts:
+                self._compare(state, peer_range)
+            elif not all(
+                locate(line.author).startswith(peer_range.prefix) for line in peer_range.lines
+            ):
                 raise InvalidSchema("a line outside of its range")
             else:
-                sends += self._take_lines(peer, state, told.lines)
+                sends += self._take_lines(peer, state, peer_range.lines)
         if len(asked) < len(state.asked):
             state.stack += [prefix for prefix in state.asked if prefix in asked]
             state.asked = []
         return [*sends, *self._advance(peer, state)]
 
-    def _compare(self, state: _Peer, told: Range) -> None:
-        if len(told.shorts) != SHORTS_BYTES or len(told.prefix) == PLACE_DIGITS:
+    def _compare(self, state: _Peer, peer_range: Range) -> None:
+        if len(peer_range.shorts) != SHORTS_BYTES or len(peer_range.prefix) == PLACE_DIGITS:
             raise InvalidSchema("not the fingerprints of a range")
-        ours = shorten(state.salt, self._replica.get_ranges().split(told.prefix))
+        ours = shorten(state.salt, self._replica.get_ranges().split(peer_range.prefix))
         for index, digit in enumerate(DIGITS):
-            at = slice(index * SHORT_BYTES, (index + 1) * SHORT_BYTES)
-            if ours[at] != told.shorts[at] and len(state.stack) < STACK_MAX:
-                state.stack.append(told.prefix + digit)
+            span = slice(index * SHORT_BYTES, (index + 1) * SHORT_BYTES)
+            if ours[span] != peer_range.shorts[span] and len(state.stack) < STACK_MAX:
+                state.stack.append(peer_range.prefix + digit)
 
     def _take_lines(self, peer: bytes, state: _Peer, lines: tuple[HeadLine, ...]) -> Sends:
         """Compare a peer's lines with our logs, and queue the entries to pull from it. If some of
@@ -341,7 +350,7 @@ class AntiEntropy:
         contradicted: list[HeadLine] = []
         for line in lines:
             conflict = self._find_conflict(line)
-            is_short = len(line.marks) == 1 < line.count
+            is_short = len(line.marks) == 1 and line.count > 1
             if conflict is not None and is_short and len(contradicted) < CONFLICTS_MAX:
                 contradicted.append(self._make_line(line.author, with_marks=True))
             pull = self._find_pull(line, conflict)
@@ -368,9 +377,11 @@ class AntiEntropy:
         """
         count = self._replica.get_count(line.author)
         fork = self._replica.get_fork(line.author)
-        lead = find_generation(line.count, line.fork) - self._replica.get_generation(line.author)
-        if lead:
-            return (count, _ANYWAY) if lead > 0 else None
+        generations_ahead = find_generation(line.count, line.fork) - self._replica.get_generation(
+            line.author
+        )
+        if generations_ahead:
+            return (count, _ANYWAY) if generations_ahead > 0 else None
         if conflict is not None:
             return conflict, _ANYWAY
         if line.fork is not None and (fork is None or line.fork < fork.position):
@@ -382,7 +393,8 @@ class AntiEntropy:
     def _advance(self, peer: bytes, state: _Peer) -> Sends:
         """Ask for the next entries and the next ranges, as far as the bounds allow."""
         sends: Sends = []
-        if state.pulls and 2 * state.open <= state.open_max and (wants := self._pick(peer, state)):
+        has_capacity = 2 * state.open <= state.open_max
+        if state.pulls and has_capacity and (wants := self._pick(peer, state)):
             sends.append((peer, LogWant(tuple(wants))))
         if state.stack and not state.asked and len(state.pulls) < PULLS_PAUSE:
             state.asked = state.stack[-RANGES_MAX:]
@@ -431,8 +443,10 @@ class AntiEntropy:
 
     def _is_overdue(self, author: bytes) -> bool:
         peer, tick = self._open[author]
-        heard = max(tick, self._peers[peer].given_tick)
-        return heard <= self._ticks - WANT_TICKS or tick <= self._ticks - WANT_TICKS_MAX
+        last_progress_tick = max(tick, self._peers[peer].given_tick)
+        return (
+            last_progress_tick <= self._ticks - WANT_TICKS or tick <= self._ticks - WANT_TICKS_MAX
+        )
 
     def _close(self, author: bytes) -> None:
         peer, _ = self._open.pop(author)
@@ -444,7 +458,7 @@ class AntiEntropy:
 
     def _answer_ask(self, state: _Peer, message: LogAsk) -> list[LogRanges]:
         ranges = self._replica.get_ranges()
-        told = list[Range]()
+        answers = list[Range]()
         size = 0
         for ask in message.ranges:
             if size > ANSWER_BYTES_MAX or state.bytes_sent > PEER_BYTES_TICK_MAX:
@@ -454,21 +468,23 @@ class AntiEntropy:
             # sending the lines at once saves round trips.
             if count <= LIST_ALWAYS or (count <= LINES_MAX and 2 * ask.count <= count):
                 authors = ranges.list_authors(ask.prefix)
-                told.append(Range(ask.prefix, b"", tuple(map(self._make_line, authors))))
-                added = sum(96 + 34 * len(line.marks) for line in told[-1].lines)
+                answers.append(Range(ask.prefix, b"", tuple(map(self._make_line, authors))))
+                added = sum(
+                    _LINE_BYTES + _MARK_BYTES * len(line.marks) for line in answers[-1].lines
+                )
             else:
                 shorts = shorten(message.salt, ranges.split(ask.prefix))
-                told.append(Range(ask.prefix, shorts, ()))
+                answers.append(Range(ask.prefix, shorts, ()))
                 added = SHORTS_BYTES
             size += added
             state.bytes_sent += added
-        return [LogRanges(tuple(told))] if told else []
+        return [LogRanges(tuple(answers))] if answers else []
 
     def _answer_wants(self, state: _Peer, message: LogWant) -> list[LogEntries]:
         answers: list[LogEntries] = []
-        room = min(REPLY_BYTES_MAX, PEER_BYTES_TICK_MAX - state.bytes_sent)
+        bytes_left = min(REPLY_BYTES_MAX, PEER_BYTES_TICK_MAX - state.bytes_sent)
         for want in message.wants:
-            if room <= 0:
+            if bytes_left <= 0:
                 break
             begin = self._replica.get_begin(want.author)
             if begin is not None and want.start >= self._replica.get_start(want.author):
@@ -477,16 +493,16 @@ class AntiEntropy:
             # entry that says where the log now begins. A peer of an older release cannot use that,
             # so only one further entry is sent with it.
             entries = self._replica.entries_since(
-                want.author, want.start, count_max=1 if begin else ENTRIES_MAX, bytes_max=room
+                want.author, want.start, count_max=1 if begin else ENTRIES_MAX, bytes_max=bytes_left
             )
             fork = self._replica.get_fork(want.author)
             proof = fork.encode() if fork else None
             size = sum(proven.count_bytes() for proven in entries) + len(proof or b"")
             size += begin.count_bytes() if begin else 0
-            room -= size
+            bytes_left -= size
             state.bytes_sent += size
             if entries or proof:
-                carried = tuple(CarriedEntry(each.entry, each.proof) for each in entries)
+                carried = tuple(CarriedEntry(proven.entry, proven.proof) for proven in entries)
                 count = self._replica.get_count(want.author)
                 start = CarriedEntry(begin.entry, begin.proof) if begin else None
                 answers.append(LogEntries(want.author, count, carried, proof, start))
@@ -497,7 +513,7 @@ class AntiEntropy:
         replica = self._replica
         if author in self._open and self._open[author][0] == peer:
             self._close(author)
-        before = replica.get_count(author)
+        count_before = replica.get_count(author)
         try:
             if message.fork is not None:
                 self._merge_fork(author, message.fork, state)
@@ -509,15 +525,15 @@ class AntiEntropy:
             return []
         if state is self._strangers:
             return []
-        start = self._find_rest(message, before)
+        start = self._find_rest(message, count_before)
         if start is not None and self._ask(peer, state, author):
             return [(peer, LogWant((Want(author, start),))), *self._advance(peer, state)]
         return self._advance(peer, state)
 
-    def _find_rest(self, message: LogEntries, before: int) -> int | None:
+    def _find_rest(self, message: LogEntries, count_before: int) -> int | None:
         """The position from which to pull further entries, or None.
 
-        We held `before` entries before this message.
+        We held `count_before` entries before this message.
         """
         author = message.author
         count = self._replica.get_count(author)
@@ -528,7 +544,7 @@ class AntiEntropy:
             # The peer's entry does not link to our last one, so the log may have forked. Fetch the
             # peer's entry at our last position, to compare the two.
             return count - 1
-        return count if before < count < message.count else None
+        return count if count_before < count < message.count else None
 
     def _merge_fork(self, author: bytes, fork: bytes, state: _Peer) -> None:
         known = self._replica.get_fork(author)
@@ -565,7 +581,9 @@ def _take(author: bytes, carried: CarriedEntry) -> ProvenEntry:
 def read_count(message: LogRanges, author: bytes) -> int | None:
     """The length of `author`'s log at the sender; None if the message does not state it."""
     digits = locate(author)
-    for told in message.ranges:
-        if not told.shorts and digits.startswith(told.prefix):
-            return max((line.count for line in told.lines if line.author == author), default=0)
+    for peer_range in message.ranges:
+        if not peer_range.shorts and digits.startswith(peer_range.prefix):
+            return max(
+                (line.count for line in peer_range.lines if line.author == author), default=0
+            )
     return None

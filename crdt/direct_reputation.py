@@ -64,8 +64,8 @@ class WorkTally(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
         calls = max(self.delivered + self.failed, CALLS_COUNTED)
         good = min(PPM * self.delivered * CALLS_COUNTED // calls, self.paid)
         bad = BAD_POOR * self.failed * CALLS_COUNTED // calls + BAD_OFFENCE * self.wrong
-        whole = max(good + bad, allowance, 1)
-        return Masses(good * allowance // whole, bad * allowance // whole)
+        divisor = max(good + bad, allowance, 1)
+        return Masses(good * allowance // divisor, bad * allowance // divisor)
 
 
 class WorkSummary(msgspec.Struct, frozen=True):
@@ -77,7 +77,7 @@ class WorkSummary(msgspec.Struct, frozen=True):
 def decode_summary(data: bytes) -> WorkSummary:
     """Decode a published summary. Raises InvalidBytes."""
     summary = schema.decode(data, WorkSummary, size_max=SUMMARY_BYTES_MAX)
-    sellers = {each.seller for each in summary.tallies}
+    sellers = {tally.seller for tally in summary.tallies}
     if len(sellers) != len(summary.tallies):
         raise InvalidSchema(f"expected {len(summary.tallies)} sellers, got {len(sellers)}")
     return summary
@@ -86,7 +86,7 @@ def decode_summary(data: bytes) -> WorkSummary:
 def share_allowances(credits: Mapping[bytes, int], me: bytes) -> dict[bytes, int]:
     """Each rater's allowance at the node `me`, from the credits that the raters and `me` hold."""
     total = max(1, sum(credits.values()))
-    shares = {rater: SHARED_ALLOWANCE * held // total for rater, held in credits.items()}
+    shares = {rater: SHARED_ALLOWANCE * balance // total for rater, balance in credits.items()}
     return shares | {me: OWN_ALLOWANCE}
 
 
@@ -94,11 +94,13 @@ def compute_masses(
     summaries: Mapping[bytes, Iterable[WorkTally]], allowances: Mapping[bytes, int], now_ms: int
 ) -> dict[bytes, Masses]:
     """Each seller's masses, from the tallies of each rater. Nobody rates itself."""
-    found: dict[bytes, Masses] = {}
+    masses: dict[bytes, Masses] = {}
     for rater, tallies in summaries.items():
         for tally in tallies:
-            given = tally.decay(now_ms).weigh(allowances[rater])
-            if tally.seller != rater and (given.good or given.bad):
-                before = found.get(tally.seller, Masses())
-                found[tally.seller] = Masses(before.good + given.good, before.bad + given.bad)
-    return found
+            contribution = tally.decay(now_ms).weigh(allowances[rater])
+            if tally.seller != rater and (contribution.good or contribution.bad):
+                before = masses.get(tally.seller, Masses())
+                masses[tally.seller] = Masses(
+                    before.good + contribution.good, before.bad + contribution.bad
+                )
+    return masses

@@ -116,8 +116,8 @@ class _Author:
     data_bytes: int = 0
 
     def list_places(self) -> Iterator[Place]:
-        for namespace, found in self.data.items():
-            yield from (Place(namespace, key) for key in found)
+        for namespace, registers in self.data.items():
+            yield from (Place(namespace, key) for key in registers)
 
 
 class Directory:
@@ -156,7 +156,7 @@ class Directory:
         if header.position != author.count:
             raise ValueError(f"entry {header.position} comes after {author.count} entries")
         author.count += 1
-        card = False
+        card_changed = False
         places = set()
         for data in entry.items:
             try:
@@ -164,24 +164,24 @@ class Directory:
             except InvalidBytes:  # an unknown or invalid item is skipped
                 continue
             _apply_item(author, item, header)
-            card = card or isinstance(item, Card)
+            card_changed = card_changed or isinstance(item, Card)
             if isinstance(item, Data):
                 places.add(Place(item.namespace, item.key))
         begin = read_begin(entry)
         if begin is not None:
-            had_card, gone = _forget(author, begin)
-            card = card or had_card
-            places = places | gone
-        return Touched(header.author, card, frozenset(places))
+            had_card, dropped = _forget(author, begin)
+            card_changed = card_changed or had_card
+            places = places | dropped
+        return Touched(header.author, card_changed, frozenset(places))
 
     def begin(self, author: bytes, position: int) -> Touched:
         """Record that `author` has discarded its log before `position`, and forget the card,
         receipts and data from that part.
         """
-        found = self._authors.setdefault(author, _Author())
-        card, places = _forget(found, position)
-        found.count = max(found.count, position)
-        return Touched(author, card, frozenset(places))
+        state = self._authors.setdefault(author, _Author())
+        card_changed, places = _forget(state, position)
+        state.count = max(state.count, position)
+        return Touched(author, card_changed, frozenset(places))
 
     def freeze(self, author: bytes, entries: Iterable[log.Entry]) -> Touched:
         """Recompute the state of an `author` that forked its log, from the remaining `entries`."""
@@ -199,8 +199,8 @@ class Directory:
         return sorted(self._authors)
 
     def is_frozen(self, author: bytes) -> bool:
-        found = self._authors.get(author)
-        return found is not None and found.is_frozen
+        state = self._authors.get(author)
+        return state is not None and state.is_frozen
 
     def get_offer(self, agent: bytes) -> Offer | None:
         """The seller's newest card, even if it has expired or its log is frozen."""
@@ -212,6 +212,7 @@ class Directory:
         return offer.card if offer else None
 
     def is_good(self, offer: Offer, now_ms: int) -> bool:
+        """Whether the offer is valid: it has not expired, and its seller's log is not frozen."""
         return offer.card.expires_ms > now_ms and not self.is_frozen(offer.agent)
 
     def find(
@@ -221,61 +222,63 @@ class Directory:
 
         The best score comes first, then the lowest price hint.
         """
-        found = []
+        matches = []
         for agent, author in self._authors.items():
             offer = author.offer
             if offer is not None and self.is_good(offer, now_ms):
                 standing = get_standing(agent)
                 if query.matches(offer.card, standing):
-                    found.append((offer, standing))
-        return sorted(
-            found, key=lambda each: (-each[1].score_ppm, each[0].card.price_hint, each[0].agent)
-        )
+                    matches.append((offer, standing))
+        return sorted(matches, key=lambda pair: _rank_offer(*pair))
 
     def get_receipts(self, author: bytes) -> tuple[WorkReceipt, ...]:
         """Receipts that `author` gave, oldest first."""
-        found = self._authors.get(author)
-        return tuple(receipt for _, receipt in found.receipts) if found else ()
+        state = self._authors.get(author)
+        return tuple(receipt for _, receipt in state.receipts) if state else ()
 
     def get_data(self, author: bytes, namespace: str, key: str) -> Register | None:
-        found = self._authors.get(author)
-        return found.data.get(namespace, {}).get(key) if found else None
+        state = self._authors.get(author)
+        return state.data.get(namespace, {}).get(key) if state else None
 
     def list_data(self, author: bytes) -> Mapping[Place, Register]:
         """The author's data by (namespace, key), ascending."""
-        found = self._authors.get(author)
-        places = sorted(found.list_places()) if found else []
-        return {place: found.data[place.namespace][place.key] for place in places if found}
+        state = self._authors.get(author)
+        places = sorted(state.list_places()) if state else []
+        return {place: state.data[place.namespace][place.key] for place in places if state}
 
     def list_namespace(self, author: bytes, namespace: str) -> Mapping[str, Register]:
         """The author's data in one namespace by key, ascending."""
-        found = self._authors.get(author)
-        if found:
-            return dict(sorted(found.data.get(namespace, {}).items()))
+        state = self._authors.get(author)
+        if state:
+            return dict(sorted(state.data.get(namespace, {}).items()))
         return {}
 
     def count_data_bytes(self, author: bytes) -> int:
         """Bytes of the author's values."""
-        found = self._authors.get(author)
-        return found.data_bytes if found else 0
+        state = self._authors.get(author)
+        return state.data_bytes if state else 0
 
     def list_said(self, author: bytes) -> list[tuple[int, Item]]:
         """The author's current card and data as log items, each with the position of the entry that
         wrote it, sorted by that position.
         """
-        found = self._authors.get(author) or _Author()
-        said: list[tuple[int, Item]] = [
+        state = self._authors.get(author) or _Author()
+        items: list[tuple[int, Item]] = [
             (register.position, Data(namespace, key, register.value))
-            for namespace, keys in found.data.items()
+            for namespace, keys in state.data.items()
             for key, register in keys.items()
         ]
-        if found.offer is not None:
-            said.append((found.offer.position, found.offer.card))
-        return sorted(said, key=lambda each: each[0])
+        if state.offer is not None:
+            items.append((state.offer.position, state.offer.card))
+        return sorted(items, key=lambda pair: pair[0])
 
     def has_room(self, author: bytes, place: Place, size: int) -> bool:
         """Whether a value of `size` bytes at `place` is within the author's limits."""
         return _has_room(self._authors.get(author) or _Author(), place, size)
+
+
+def _rank_offer(offer: Offer, standing: Standing) -> tuple[int, int, bytes]:
+    return -standing.score_ppm, offer.card.price_hint, offer.agent
 
 
 def _has_room(author: _Author, place: Place, size: int) -> bool:
@@ -311,7 +314,9 @@ def _forget(author: _Author, position: int) -> tuple[bool, set[Place]]:
     had_card = author.offer is not None and author.offer.position < position
     if had_card:
         author.offer = None
-    author.receipts = [each for each in author.receipts if each[0] >= position]
+    author.receipts = [
+        (written_at, receipt) for written_at, receipt in author.receipts if written_at >= position
+    ]
     places = {
         Place(namespace, key)
         for namespace, keys in author.data.items()

@@ -97,15 +97,17 @@ class Document:
             balances = tuple(balances)
             self._stake = StakeView()
             self._stake.restore(balances, ())
-            given = {(account, bucket): None for account, bucket, _ in balances}
-            self._write_stakes({**dict.fromkeys(former), **given})
+            restored = {(account, bucket): None for account, bucket, _ in balances}
+            self._write_stakes({**dict.fromkeys(former), **restored})
             self._write_scores(scores)
-            for task in [t for t, r in self._tasks.items() if r.state not in ENDED_STATES]:
+            for task in [
+                task_id for task_id, shown in self._tasks.items() if shown.state not in ENDED_STATES
+            ]:
                 del self._tasks[task]
                 self._remove("tasks", task.hex())
-            found = {row.task: row for row in tasks}
-            self._tasks.update(found)
-            self._write_tasks(found)
+            open_tasks = {row.task: row for row in tasks}
+            self._tasks.update(open_tasks)
+            self._write_tasks(open_tasks)
 
     def apply_card(self, agent: bytes, card: Card | None) -> None:
         """Show a seller's newest card; None removes it."""
@@ -120,7 +122,10 @@ class Document:
             row = self._rows[("directory", agent.hex())]
             row["addresses"] = Array(list(card.addresses))
             row["capabilities"] = Array(
-                [f"{each.name} {each.version} {each.id.hex()}" for each in card.capabilities]
+                [
+                    f"{capability.name} {capability.version} {capability.id.hex()}"
+                    for capability in card.capabilities
+                ]
             )
 
     def apply_data(self, author: bytes, namespace: str, key: str, value: bytes | None) -> None:
@@ -158,10 +163,10 @@ class Document:
         The callback runs inside the call that changes the document and must not raise.
         """
 
-        def hear(event: TransactionEvent) -> None:
+        def on_transaction(event: TransactionEvent) -> None:
             callback(event.update)
 
-        return self._doc.observe(hear)
+        return self._doc.observe(on_transaction)
 
     def unobserve(self, subscription: Subscription) -> None:
         self._doc.unobserve(subscription)
@@ -227,12 +232,12 @@ class Document:
 
     def _get_data_map(self, path: tuple[str, ...]) -> Map[Any]:
         """The map at (author,) or (author, namespace), made where it is missing."""
-        found = self._data_maps.get(path)
-        if found is None:
-            above = self._roots["data"] if len(path) == 1 else self._get_data_map(path[:-1])
-            found = self._data_maps[path] = Map()
-            above[path[-1]] = found
-        return found
+        data_map = self._data_maps.get(path)
+        if data_map is None:
+            parent = self._roots["data"] if len(path) == 1 else self._get_data_map(path[:-1])
+            data_map = self._data_maps[path] = Map()
+            parent[path[-1]] = data_map
+        return data_map
 
     def _remove_data(self, owner: tuple[str, str], key: str) -> None:
         """Remove a key of application data, and its namespace's and author's maps if they become

@@ -82,8 +82,8 @@ class Explanation:
         elif isinstance(fact, Snapshot):
             if fact.covers(self._agent):
                 self._close(position, fact)
-        elif (made := make_rating(fact)) is not None:
-            agent, rating = made
+        elif (rated := make_rating(fact)) is not None:
+            agent, rating = rated
             self._ratings.append(rating)
             if agent == self._agent:
                 self._reasons.append(Reason(position, item, _get_amount(fact), rating))
@@ -97,29 +97,37 @@ class Explanation:
     def _close(self, position: int, fact: Snapshot) -> None:
         period = self._make_period(fact.number, position)
         score = find_score(fact, self._agent)
-        told = (0, 0, 0) if score is None else (score.good, score.bad, score.score_ppm)
-        if told != (period.after.good, period.after.bad, period.score_ppm):
-            raise InvalidSnapshot(f"snapshot {fact.number} says {told} of {self._agent.hex()[:8]}")
+        stated = (0, 0, 0) if score is None else (score.good, score.bad, score.score_ppm)
+        if stated != (period.after.good, period.after.bad, period.score_ppm):
+            raise InvalidSnapshot(
+                f"snapshot {fact.number} says {stated} of {self._agent.hex()[:8]}"
+            )
         self._periods.append(period)
         self._masses = period.after
         self._reasons = []
         self._ratings = []
 
     def _make_period(self, number: int | None, position: int | None) -> Period:
-        handed = compute_handed(self._ratings)
+        rater_totals = compute_handed(self._ratings)
         reasons = tuple(
-            replace(reason, rating=count_rating(reason.rating, handed)) for reason in self._reasons
+            replace(reason, rating=count_rating(reason.rating, rater_totals))
+            for reason in self._reasons
         )
         after = self._masses.fold([reason.rating for reason in reasons])
-        raters = {r: handed[r] for reason in reasons if (r := reason.rating.rater) is not None}
+        raters = {
+            rater: rater_totals[rater]
+            for reason in reasons
+            if (rater := reason.rating.rater) is not None
+        }
         return Period(number, position, self._masses, reasons, raters, after, after.score_ppm())
 
 
 def find_score(snapshot: Snapshot, agent: bytes) -> Score | None:
     """A seller's score in a snapshot, or None. The scores are sorted by `agent`."""
     index = bisect_left(snapshot.scores, agent, key=lambda score: score.agent)
-    found = snapshot.scores[index : index + 1]
-    return found[0] if found and found[0].agent == agent else None
+    if index < len(snapshot.scores) and snapshot.scores[index].agent == agent:
+        return snapshot.scores[index]
+    return None
 
 
 def _get_amount(fact: Fact) -> int:

@@ -27,6 +27,7 @@ NO_COMMITTEE = bytes(envelope.COMMITTEE_ID_BYTES)
 peer's head.
 """
 
+_AUTHOR_SIZES = (envelope.COMMITTEE_ID_BYTES, PUBLIC_KEY_BYTES)
 HEAD_BYTES_MAX = 256
 PROOF_BYTES_MAX = 64 * 1024
 FORK_BYTES_MAX = 2 * PROOF_BYTES_MAX + 64
@@ -80,8 +81,12 @@ class Prover:
         if context != (log.HEAD_KIND, committee):
             raise InvalidCertificate("not its committee's certificate of a head")
         epoch = certificate.context.epoch
-        known = (each for each in self.committees.get(committee, ()) if each.epoch == epoch)
-        voters = next(known, None)
+        matching = (
+            candidate
+            for candidate in self.committees.get(committee, ())
+            if candidate.epoch == epoch
+        )
+        voters = next(matching, None)
         if voters is None:
             raise InvalidCertificate(f"committee {committee.hex()} is not known at epoch {epoch}")
         head = schema.decode(certificate.payload, log.Head, size_max=HEAD_BYTES_MAX)
@@ -127,7 +132,7 @@ def check_fork(data: bytes, prover: Prover) -> ForkProof:
     author signed two different heads for one position.
     """
     match cbor.decode(data, size_max=FORK_BYTES_MAX):
-        case [bytes(author), [bytes(one), bytes(other)]] if len(author) in (16, 32):
+        case [bytes(author), [bytes(one), bytes(other)]] if len(author) in _AUTHOR_SIZES:
             pass
         case _:
             raise InvalidSignature("a fork proof is [author, [proof, proof]]")

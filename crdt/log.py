@@ -80,7 +80,8 @@ def hash_pairs(level: list[bytes]) -> list[bytes]:
         hashlib.sha256(b"\x01" + level[i] + level[i + 1]).digest()
         for i in range(0, len(level) - 1, 2)
     ]
-    return paired + level[len(level) & ~1 :]
+    unpaired = level[2 * len(paired) :]
+    return paired + unpaired
 
 
 def compute_root(items: Sequence[bytes]) -> bytes:
@@ -105,7 +106,7 @@ def compute_paths(items: Sequence[bytes], indexes: Sequence[int]) -> list[tuple[
     height = 0
     while len(level) > 1:
         for path, index in zip(paths, indexes, strict=True):
-            sibling = index >> height ^ 1
+            sibling = (index >> height) ^ 1
             if sibling < len(level):
                 path.append(level[sibling])
         level = hash_pairs(level)
@@ -121,7 +122,8 @@ def verify_path(item: bytes, index: int, count: int, path: Sequence[bytes], root
     width = count
     rest = list(path)
     while width > 1:
-        if index ^ 1 < width:
+        has_sibling = (index ^ 1) < width
+        if has_sibling:
             if not rest:
                 return False
             sibling = rest.pop(0)

@@ -87,11 +87,11 @@ class OwnLog:
         self._folded_count = count
         return self._directory.follow(self._replica, change)
 
-    def lacks_entries(self, held: int) -> bool:
-        """Whether to fetch from a peer whose copy of this log has length `held` before writing."""
+    def lacks_entries(self, peer_count: int) -> bool:
+        """Whether to fetch, before writing, from a peer whose copy has `peer_count` entries."""
         if self._before_fork is not None:
-            return find_generation(held) > self._replica.get_generation(self._me)
-        return held > self._replica.get_count(self._me)
+            return find_generation(peer_count) > self._replica.get_generation(self._me)
+        return peer_count > self._replica.get_count(self._me)
 
     def append(self, items: Sequence[bytes], now_ms: int) -> int:
         """Sign the next entry, and return its position. Raises ReplicaFull."""
@@ -110,8 +110,8 @@ class OwnLog:
         first, *others = _cut_entries([encode_item(item) for item in items])
         entry = log.append(self._me, position, _NO_PREVIOUS, now_ms, first)
         self._sign(entry, self._replica.merge_begin)
-        for each in others:
-            self.append(each, now_ms)
+        for entry_items in others:
+            self.append(entry_items, now_ms)
 
     def may_renew(self, timer_ms: int) -> bool:
         """Whether another renewal is within RENEWALS_MAX. `timer_ms` is a monotonic time."""
@@ -138,7 +138,9 @@ class OwnLog:
         end = self.unstored[0].entry.header.position
         if message.begin is not None and message.begin.entry.header.position >= end:
             return LogEntries(self._me, message.count, ())
-        stored = tuple(each for each in message.entries if each.entry.header.position < end)
+        stored = tuple(
+            carried for carried in message.entries if carried.entry.header.position < end
+        )
         return replace(message, entries=stored, fork=None)
 
     def _list_current(self) -> list[Item]:

@@ -55,11 +55,11 @@ class _Node:
         """
         if len(self.lines) <= BUCKET_LINES_MAX:
             return
-        lots: list[_Lines] = [{} for _ in DIGITS]
+        subranges: list[_Lines] = [{} for _ in DIGITS]
         for digits, line in self.lines.items():
-            lots[int(digits[depth], 16)][digits] = line
+            subranges[int(digits[depth], 16)][digits] = line
         self.lines = {}
-        self.children = [_Node(lot) for lot in lots]
+        self.children = [_Node(subrange) for subrange in subranges]
         for child in self.children:
             child.split(depth + 1)
 
@@ -93,9 +93,10 @@ class Ranges:
             depth += 1
         is_new = digits not in node.lines
         node.lines[digits] = (author, digest)
-        for each in path:
-            each.digest = None
-            each.count += is_new
+        for ancestor in path:
+            ancestor.digest = None
+            if is_new:
+                ancestor.count += 1
         node.split(depth)
 
     def count(self, prefix: str) -> int:
@@ -132,4 +133,6 @@ def shorten(salt: bytes, fingerprints: list[bytes]) -> bytes:
 
     Two different fingerprints look equal with a chance of 2^-64, independently for each salt.
     """
-    return b"".join(hashlib.sha256(salt + each).digest()[:SHORT_BYTES] for each in fingerprints)
+    return b"".join(
+        hashlib.sha256(salt + fingerprint).digest()[:SHORT_BYTES] for fingerprint in fingerprints
+    )

@@ -169,7 +169,8 @@ class _Author:
     def get_proof(self, position: int) -> bytes:
         if position < self.count:
             return self.chain[position - self.start].proof
-        return self.orphans[position][1].proof
+        _, orphan = self.orphans[position]
+        return orphan.proof
 
     def is_next(self, header: log.Header) -> bool:
         """Whether the entry extends the chain.
@@ -304,7 +305,7 @@ class Replica:
             author.let_go(begin)
             author.begin = proven
             author.begin_bytes = size
-        for position in [each for each in author.orphans if each < begin]:
+        for position in [buffered for buffered in author.orphans if buffered < begin]:
             self._drop_orphan(author, position)
         if author.get_hash(header.position) is None:
             if author.is_next(header):  # must not depend on space among the orphans
@@ -366,74 +367,76 @@ class Replica:
 
     def get_authors(self) -> list[bytes]:
         """Every author with an entry or a fork proof, ascending."""
-        return sorted(key for key, each in self._authors.items() if each.chain or each.fork)
+        return sorted(key for key, author in self._authors.items() if author.chain or author.fork)
 
     def get_count(self, author: bytes) -> int:
         """The position of the author's next entry: the length of its log, discarded entries
         included."""
-        found = self._authors.get(author)
-        return found.count if found else 0
+        author_log = self._authors.get(author)
+        return author_log.count if author_log else 0
 
     def get_start(self, author: bytes) -> int:
         """The position of the first entry that is here: its author discarded those before."""
-        found = self._authors.get(author)
-        return found.start if found else 0
+        author_log = self._authors.get(author)
+        return author_log.start if author_log else 0
 
     def get_begin(self, author: bytes) -> ProvenEntry | None:
         """The author's entry that says where its log begins; None where that is position 0."""
-        found = self._authors.get(author)
-        return found.begin if found else None
+        author_log = self._authors.get(author)
+        return author_log.begin if author_log else None
 
     def is_whole(self, author: bytes) -> bool:
         """Whether all current items of the log are held.
 
         False after `merge_begin`, until the chain reaches the entry that declared the beginning.
         """
-        found = self._authors.get(author)
-        return found is None or not found.begin_bytes
+        author_log = self._authors.get(author)
+        return author_log is None or not author_log.begin_bytes
 
     def find_start(self, author: bytes, entries_max: int, bytes_max: int) -> int:
         """The lowest position from which the rest of the author's log has at most `entries_max`
         entries and `bytes_max` bytes.
         """
-        found = self._authors.get(author) or _Author()
-        ends = [found.size_before, *found.sizes]
+        author_log = self._authors.get(author) or _Author()
+        ends = [author_log.size_before, *author_log.sizes]
         index = bisect_left(ends, ends[-1] - bytes_max)
-        return max(found.start + index, found.count - entries_max)
+        return max(author_log.start + index, author_log.count - entries_max)
 
     def get_bytes(self, author: bytes) -> int:
         """How many bytes of the author's log are here, of the LOG_BYTES_MAX it may have."""
-        found = self._authors.get(author)
-        return found.chain_bytes if found else 0
+        author_log = self._authors.get(author)
+        return author_log.chain_bytes if author_log else 0
 
     def get_hash(self, author: bytes, position: int) -> bytes | None:
         """The hash of the author's entry at `position`, or None."""
-        found = self._authors.get(author)
-        if found is None or not found.start <= position < found.count:
+        author_log = self._authors.get(author)
+        if author_log is None or not author_log.start <= position < author_log.count:
             return None
-        return found.hashes[position - found.start]
+        return author_log.hashes[position - author_log.start]
 
     def get_head(self, author: bytes) -> bytes:
         """The hash that the author's next entry links to."""
-        found = self._authors.get(author)
-        if found and found.hashes:
-            return found.hashes[-1]
+        author_log = self._authors.get(author)
+        if author_log and author_log.hashes:
+            return author_log.hashes[-1]
         return log.GENESIS_PREVIOUS
 
     def get_fork(self, author: bytes) -> ForkProof | None:
-        found = self._authors.get(author)
-        return found.fork if found else None
+        author_log = self._authors.get(author)
+        return author_log.fork if author_log else None
 
     def get_forks(self) -> list[ForkProof]:
         return [author.fork for _, author in sorted(self._authors.items()) if author.fork]
 
     def list_former_forks(self) -> list[ForkProof]:
         """For each author, the latest known fork in a generation that no longer counts."""
-        return [each.former_fork for _, each in sorted(self._authors.items()) if each.former_fork]
+        return [
+            author.former_fork for _, author in sorted(self._authors.items()) if author.former_fork
+        ]
 
     def get_generation(self, author: bytes) -> int:
-        found = self._authors.get(author)
-        return found.generation if found else 0
+        author_log = self._authors.get(author)
+        return author_log.generation if author_log else 0
 
     def heads(self) -> dict[bytes, tuple[int, bytes]]:
         """Count of entries and head hash of each author that has entries, ascending."""
@@ -449,22 +452,22 @@ class Replica:
         """The author's entries from `position` on, at most `count_max` entries and `bytes_max`
         bytes. The first entry is returned even if it alone exceeds `bytes_max`.
         """
-        found = self._authors.get(author)
-        taken: list[ProvenEntry] = []
+        author_log = self._authors.get(author)
+        if author_log is None:
+            return []
+        entries: list[ProvenEntry] = []
         size = 0
-        start = found.start if found else 0
-        for index in range(max(position - start, 0), len(found.chain) if found else 0):
-            assert found is not None
-            size += found.chain[index].count_bytes()
-            if len(taken) >= count_max or (taken and size > bytes_max):
+        for index in range(max(position - author_log.start, 0), len(author_log.chain)):
+            size += author_log.chain[index].count_bytes()
+            if len(entries) >= count_max or (entries and size > bytes_max):
                 break
-            taken.append(found.chain[index])
-        return taken
+            entries.append(author_log.chain[index])
+        return entries
 
     def iterate(self, author: bytes) -> Iterator[log.Entry]:
         """The author's entries in order, up to where it is frozen."""
-        found = self._authors.get(author)
-        return (proven.entry for proven in (found.chain if found else ()))
+        author_log = self._authors.get(author)
+        return (proven.entry for proven in (author_log.chain if author_log else ()))
 
     def _check_entry(self, proven: ProvenEntry, head: log.Head) -> None:
         header = proven.entry.header
@@ -523,11 +526,11 @@ class Replica:
         added = size - freed
         if freed and added <= 0:
             return True
-        own = author.chain_bytes + added
-        if author.count - begin >= LOG_ENTRIES_MAX or own > LOG_BYTES_MAX:
+        log_bytes = author.chain_bytes + added
+        if author.count - begin >= LOG_ENTRIES_MAX or log_bytes > LOG_BYTES_MAX:
             return False
         bytes_max = REPLICA_BYTES_MAX + (PREFERRED_BYTES_MAX if key in self.preferred else 0)
-        return own <= LOG_BYTES_RESERVED or self._bytes + added <= bytes_max
+        return log_bytes <= LOG_BYTES_RESERVED or self._bytes + added <= bytes_max
 
     @contextmanager
     def _changing(self, key: bytes, author: _Author) -> Iterator[None]:
@@ -571,7 +574,8 @@ class Replica:
         self._orphan_bytes += size
 
     def _drop_orphan(self, author: _Author, position: int) -> None:
-        size = author.orphans.pop(position)[1].count_bytes()
+        _, orphan = author.orphans.pop(position)
+        size = orphan.count_bytes()
         author.orphan_bytes -= size
         self._orphans -= 1
         self._orphan_bytes -= size
@@ -597,6 +601,6 @@ class Replica:
                 author.clear()
             elif fork.position < author.count:
                 author.cut(fork.position)
-        for position in [each for each in author.orphans if each >= fork.position]:
+        for position in [buffered for buffered in author.orphans if buffered >= fork.position]:
             self._drop_orphan(author, position)
         return Change(fork=fork)

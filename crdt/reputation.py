@@ -190,8 +190,8 @@ def make_rating(fact: Fact) -> tuple[bytes, Rating] | None:
             # The grade "byzantine" has no mass here. It is followed by a `Slashed` fact, which adds
             # the mass of the offence.
             if (good or bad) and fact.rater != fact.executor:
-                about = (fact.task, fact.round, grade)
-                return fact.executor, Rating(*about, good, bad, fact.rater, fact.allowance)
+                rating = Rating(fact.task, fact.round, grade, good, bad, fact.rater, fact.allowance)
+                return fact.executor, rating
         case Slashed():
             return fact.offender, Rating(fact.task, -1, "byzantine", 0, BAD_OFFENCE)
     return None
@@ -199,13 +199,13 @@ def make_rating(fact: Fact) -> tuple[bytes, Rating] | None:
 
 def compute_handed(ratings: Iterable[Rating]) -> dict[bytes, Handed]:
     """Sum up, for each rater, the mass that it gave to all sellers in these ratings."""
-    found: dict[bytes, Handed] = {}
+    totals: dict[bytes, Handed] = {}
     for rating in ratings:
         if (rater := rating.rater) is not None:
-            former = found.get(rater) or Handed(0, rating.allowance)
+            former = totals.get(rater) or Handed(0, rating.allowance)
             mass = former.mass + rating.good + rating.bad
-            found[rater] = Handed(mass, min(former.allowance, rating.allowance))
-    return found
+            totals[rater] = Handed(mass, min(former.allowance, rating.allowance))
+    return totals
 
 
 def count_rating(rating: Rating, handed: Mapping[bytes, Handed]) -> Rating:
@@ -233,11 +233,11 @@ def split_snapshot(snapshot: Snapshot) -> list[Snapshot]:
     return [
         msgspec.structs.replace(
             snapshot,
-            scores=scores[at : at + size],
-            first_agent=scores[at].agent if at else msgspec.UNSET,
-            next_agent=scores[at + size].agent if at + size < len(scores) else msgspec.UNSET,
+            scores=scores[start : start + size],
+            first_agent=scores[start].agent if start else msgspec.UNSET,
+            next_agent=scores[start + size].agent if start + size < len(scores) else msgspec.UNSET,
         )
-        for at in range(0, max(1, len(scores)), size)
+        for start in range(0, max(1, len(scores)), size)
     ]
 
 
@@ -276,8 +276,8 @@ class ReputationView:
             return
         if isinstance(fact, Settled):
             self.settled_since += 1
-        if (made := make_rating(fact)) is not None:
-            self._add(*made)
+        if (rated := make_rating(fact)) is not None:
+            self._add(*rated)
         elif isinstance(fact, Snapshot):
             self._apply_snapshot(fact)
         elif isinstance(fact, Minted) and fact.founder:
@@ -321,16 +321,18 @@ class ReputationView:
 
     def _compute_next(self) -> Snapshot:
         scores = []
-        handed = self._compute_handed()
+        rater_totals = self._compute_handed()
         for agent, record in sorted(self._records.items()):
-            counted = [count_rating(rating, handed) for rating in record.since]
+            counted = [count_rating(rating, rater_totals) for rating in record.since]
             masses = Masses(record.good, record.bad).fold(counted)
             scores.append(Score(agent, masses.good, masses.bad, masses.score_ppm()))
         root = compute_root([schema.encode(score) for score in scores])
         return Snapshot(number=self.number + 1, root=root, scores=tuple(scores))
 
     def _compute_handed(self) -> dict[bytes, Handed]:
-        return compute_handed(each for record in self._records.values() for each in record.since)
+        return compute_handed(
+            rating for record in self._records.values() for rating in record.since
+        )
 
     def dump(self) -> list[Any]:
         """The whole view as plain lists, for the state's encoding."""
@@ -340,11 +342,11 @@ class ReputationView:
             [
                 [
                     agent,
-                    [r.good, r.bad, r.score_ppm],
-                    list(map(_dump_rating, r.ratings)),
-                    list(map(_dump_rating, r.since)),
+                    [record.good, record.bad, record.score_ppm],
+                    list(map(_dump_rating, record.ratings)),
+                    list(map(_dump_rating, record.since)),
                 ]
-                for agent, r in sorted(self._records.items())
+                for agent, record in sorted(self._records.items())
             ],
         ]
 
@@ -352,14 +354,14 @@ class ReputationView:
     def load(cls, plain: Any) -> "ReputationView":
         """The inverse of `dump`. Raises InvalidSchema."""
         view = cls()
-        told = schema.convert(plain, ReputationRow)
-        view.number = told.number
-        view.settled_since = told.settled_since
-        for row in told.records:
+        dumped = schema.convert(plain, ReputationRow)
+        view.number = dumped.number
+        view.settled_since = dumped.settled_since
+        for row in dumped.records:
             record = _Record(*row.masses)
             ratings = row.ratings[-RATINGS_MAX:]
-            record.ratings = tuple(Rating(*msgspec.structs.astuple(each)) for each in ratings)
-            record.since.extend(Rating(*msgspec.structs.astuple(each)) for each in row.since)
+            record.ratings = tuple(Rating(*msgspec.structs.astuple(rating)) for rating in ratings)
+            record.since.extend(Rating(*msgspec.structs.astuple(rating)) for rating in row.since)
             view._records[row.agent] = record
         return view
 
@@ -367,9 +369,9 @@ class ReputationView:
         """`scores` as columns: agents, good masses, bad masses and scores."""
         agents = self._ascending.list_keys(self._records)
         records = [self._records[agent] for agent in agents]
-        good = [each.good for each in records]
-        bad = [each.bad for each in records]
-        return agents, good, bad, [each.score_ppm for each in records]
+        good = [record.good for record in records]
+        bad = [record.bad for record in records]
+        return agents, good, bad, [record.score_ppm for record in records]
 
     def pack_uncounted(self) -> bytes:
         """The ratings that the next snapshot will count, packed into rows of fixed size, in the
@@ -388,15 +390,18 @@ class ReputationView:
             raise InvalidSchema(
                 f"{len(uncounted)} bytes of ratings, which have {_RATING.size} each"
             )
-        self._records = {s.agent: _Record(s.good, s.bad, s.score_ppm) for s in scores}
+        self._records = {
+            score.agent: _Record(score.good, score.bad, score.score_ppm) for score in scores
+        }
         self._ascending = Ascending()
         self.forget_counted()
         for row in _RATING.iter_unpack(uncounted):
             agent, task, rater, round_, grade, good, bad, allowance = row
             if grade >= len(_GRADES):
                 raise InvalidSchema(f"a rating has grade {grade}, and there are {len(_GRADES)}")
-            about = (None if task == _NOBODY else task, round_, _GRADES[grade], good, bad)
-            self._add(agent, Rating(*about, None if rater == _NOBODY else rater, allowance))
+            task = None if task == _NOBODY else task
+            rater = None if rater == _NOBODY else rater
+            self._add(agent, Rating(task, round_, _GRADES[grade], good, bad, rater, allowance))
 
     def _add(self, agent: bytes, rating: Rating) -> None:
         self._records.setdefault(agent, _Record()).since.append(rating)
@@ -405,25 +410,27 @@ class ReputationView:
         self._next = None
 
     def _apply_snapshot(self, fact: Snapshot) -> None:
-        whole = self.compute_snapshot()
-        parts = self._parts or (split_snapshot(whole) if fact.next_agent else [whole])
+        expected = self.compute_snapshot()
+        parts = self._parts
+        if not parts:
+            parts = split_snapshot(expected) if fact.next_agent else [expected]
         if fact != parts[0]:
-            raise InvalidSnapshot(f"snapshot {fact.number}: {whole.number} follows otherwise")
+            raise InvalidSnapshot(f"snapshot {fact.number}: {expected.number} follows otherwise")
         self._parts = parts[1:]
         if self._parts:
             return
-        handed = self._compute_handed()
+        rater_totals = self._compute_handed()
         self.number = fact.number
         self.settled_since = 0
         self._uncounted.clear()
         self._next = None
-        for score in whole.scores:
+        for score in expected.scores:
             record = self._records[score.agent]
             record.good = score.good
             record.bad = score.bad
             record.score_ppm = score.score_ppm
             if self._keeps_counted:
-                counted = (count_rating(rating, handed) for rating in record.since)
+                counted = (count_rating(rating, rater_totals) for rating in record.since)
                 record.ratings = (*record.ratings, *counted)[-RATINGS_MAX:]
             record.since.clear()
 

@@ -49,13 +49,13 @@ class StakeView:
 
     def apply(self, fact: Fact) -> None:
         """Apply all moves of a fact, or none: raises Unbalanced and changes nothing."""
-        done: list[Move] = []
+        applied: list[Move] = []
         try:
             for move in fact.moves:
                 self._apply(move)
-                done.append(move)
+                applied.append(move)
         except Unbalanced:
-            for move in reversed(done):
+            for move in reversed(applied):
                 self._revert(move)
             raise
 
@@ -67,8 +67,12 @@ class StakeView:
         self, without: Container[Bucket] = ()
     ) -> tuple[tuple[bytes, Bucket, int], ...]:
         """`balances` as rows of account, bucket and credits, except those of some buckets."""
-        items = self._balances.items()
-        return tuple(sorted([(*key, n) for key, n in items if n and key[1] not in without]))
+        rows = [
+            (account, bucket, amount)
+            for (account, bucket), amount in self._balances.items()
+            if amount and bucket not in without
+        ]
+        return tuple(sorted(rows))
 
     def list_held(self, accounts: Iterable[bytes], bucket: Bucket) -> list[int]:
         """Returns each account's credits in the bucket, in the order of `accounts`."""
@@ -78,7 +82,9 @@ class StakeView:
         self, balances: Iterable[tuple[bytes, Bucket, int]], accounts: Iterable[bytes]
     ) -> None:
         """Load the `balances` and `accounts` of another view."""
-        self._balances = defaultdict(int, {(a, bucket): value for a, bucket, value in balances})
+        self._balances = defaultdict(
+            int, {(account, bucket): value for account, bucket, value in balances}
+        )
         self._accounts, self._ascending = dict.fromkeys(accounts), Ascending()
         self._totals = self.totals()
 
@@ -111,12 +117,13 @@ class StakeView:
             raise Unbalanced("nothing is ever moved back to the mint")
         if move.source_bucket == "minted":
             balances[source] += move.amount
-        elif (held := balances.get(source, 0)) < move.amount:
+        elif (balance := balances.get(source, 0)) < move.amount:
             raise Unbalanced(
-                f"{move.source.hex()[:8]} has {held} {move.source_bucket}, {move.amount} are needed"
+                f"{move.source.hex()[:8]} has {balance} {move.source_bucket},"
+                f" {move.amount} are needed"
             )
         else:
-            balances[source] = held - move.amount
+            balances[source] = balance - move.amount
         balances[target] += move.amount
         if move.source_bucket != move.target_bucket:
             self._count(move, move.amount)

@@ -128,7 +128,9 @@ def find_code(row: TaskRow) -> str:
     """The stable failure code for the row's `reason`; empty if the task had no failure. Also
     recognises the wordings that earlier releases stored.
     """
-    code = next((each for text, each in _CODES.items() if row.reason.startswith(text)), "")
+    code = next(
+        (candidate for prefix, candidate in _CODES.items() if row.reason.startswith(prefix)), ""
+    )
     return failure_codes.choose_code(code, row.reason)
 
 
@@ -279,8 +281,10 @@ def _open_row(fact: facts.TaskOpened, time_ms: int) -> TaskRow:
 def drop_repeated_scores(row: TaskRow) -> TaskRow:
     """Remove duplicate scores. Earlier releases listed a judge twice after a second draw."""
     scores = row.scores if isinstance(row.scores, bytes) else b""  # a damaged file holds anything
-    entries = (scores[at : at + _SCORE_BYTES] for at in range(0, len(scores), _SCORE_BYTES))
-    kept = b"".join(dict.fromkeys(entries))
-    if kept == scores:
+    entries = (
+        scores[offset : offset + _SCORE_BYTES] for offset in range(0, len(scores), _SCORE_BYTES)
+    )
+    unique = b"".join(dict.fromkeys(entries))
+    if unique == scores:
         return row
-    return msgspec.structs.replace(row, scores=kept)
+    return msgspec.structs.replace(row, scores=unique)

@@ -42,16 +42,17 @@ def plan_begin(
         begin = replica.find_start(author, ENTRIES_KEPT_MAX // 2, bytes_max // 2)
     else:
         return []
-    again: list[tuple[int, bytes]] = []
+    repeated: list[tuple[int, bytes]] = []
     size = 0
     for position, item in directory.list_said(author):
         if position >= begin:
             break
-        again.append((position, encode_item(item)))
-        size += len(again[-1][1]) + ITEM_OVERHEAD
+        encoded = encode_item(item)
+        repeated.append((position, encoded))
+        size += len(encoded) + ITEM_OVERHEAD
         if size > AGAIN_BYTES_MAX:
             begin = position
     if begin <= start:
         return []
     items: list[Item] = [Begin(begin)]
-    return [*map(encode_item, items), *(data for position, data in again if position < begin)]
+    return [*map(encode_item, items), *(data for position, data in repeated if position < begin)]

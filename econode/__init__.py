@@ -127,8 +127,8 @@ class _FormerModules:
 
     def find_spec(self, name: str, *_: object) -> "ModuleSpec | None":
         package, _dot, module = name.partition(".")
-        places = (os.path.join(__path__[0], folder, f"{module}.py") for folder in _FOLDERS)
-        if package != "econode" or not any(map(os.path.exists, places)):
+        paths = (os.path.join(__path__[0], folder, f"{module}.py") for folder in _FOLDERS)
+        if package != "econode" or not any(map(os.path.exists, paths)):
             return None
         if not os.path.isdir(os.path.join(__path__[0], "legacy")):
             return None  # only the light client is installed, which never had those names

@@ -100,10 +100,10 @@ class AsyncNode:
             TaskFailed: The task ended without a result. The subclass `InputRejected` means that the
                 capability rejected the input.
         """
-        with trace_call(f"run {capability}") as tell_task:
+        with trace_call(f"run {capability}") as record_task_id:
             tasks, start = await work.submit(self._caller, capability, [data], terms, key)
             result = await work.wait_behind(self._caller, tasks[0], accept, start)
-            tell_task(result.task)
+            record_task_id(result.task)
             return result
 
     def map(
@@ -264,9 +264,9 @@ class AsyncNode:
         Returns:
             The task's id, for `wait`, `watch`, `task` and `cancel`.
         """
-        with trace_call(f"submit {capability}") as tell_task:
+        with trace_call(f"submit {capability}") as record_task_id:
             tasks, _ = await work.submit(self._caller, capability, [data], terms, key)
-            tell_task(tasks[0])
+            record_task_id(tasks[0])
             return tasks[0]
 
     async def wait(self, task: str, *, accept: Accept | None = None) -> Result:
@@ -284,9 +284,9 @@ class AsyncNode:
             TaskFailed: The task ended without a result. The subclass `InputRejected` means that the
                 capability rejected the input.
         """
-        with trace_call("wait") as tell_task:
+        with trace_call("wait") as record_task_id:
             result = await work.wait(self._caller, task, accept)
-            tell_task(result.task)
+            record_task_id(result.task)
             return result
 
     async def ask_for(
@@ -323,9 +323,9 @@ class AsyncNode:
             TaskFailed: The task ended without a result. The subclass `InputRejected` means that the
                 capability rejected the input.
         """
-        with trace_call(f"ask {capability}") as tell_task:
+        with trace_call(f"ask {capability}") as record_task_id:
             result = await asking.ask_for(self._caller, capability, data, wishes, accept, key)
-            tell_task(result.task)
+            record_task_id(result.task)
             return result
 
     async def plan_ask(
@@ -366,14 +366,14 @@ class AsyncNode:
         Yields:
             The current status, then the new one whenever `state`, `reason` or `waiting` changes.
         """
-        told = None
+        last_summary = None
         while True:
-            found = await self.task(task)
-            news = (found["state"], found["reason"], found["waiting"])
-            if news != told:
-                told = news
-                yield found
-                if found["state"] in FINAL_STATES:
+            status = await self.task(task)
+            summary = (status["state"], status["reason"], status["waiting"])
+            if summary != last_summary:
+                last_summary = summary
+                yield status
+                if status["state"] in FINAL_STATES:
                     return
             await self._caller.sleep(LOOK_S)
 
@@ -580,10 +580,10 @@ class AsyncNode:
         Returns:
             The executed operation and its `position` in the committee's log.
         """
-        each = [{"to": to, "amount": amount} for to, amount in payments.items()]
+        transfers = [{"to": to, "amount": amount} for to, amount in payments.items()]
         return cast(
             responses.Executed,
-            await self.ask("POST", "/v1/payments", body={"payments": each}, key=key),
+            await self.ask("POST", "/v1/payments", body={"payments": transfers}, key=key),
         )
 
     async def set_data(
@@ -602,10 +602,10 @@ class AsyncNode:
         params = {"namespace": namespace, "key": key}
         method = "DELETE" if value is None else "PUT"
         content = value or b""
-        done: responses.DataWritten = await self._caller.ask_json(
+        response: responses.DataWritten = await self._caller.ask_json(
             method, "/v1/data", params, content=content
         )
-        return done
+        return response
 
     async def get_data(
         self, namespace: str, key: str, peer: str | None = None
@@ -691,14 +691,14 @@ class AsyncNode:
             Refused: The cell's revision is not `expected`; the error's type is `wrong-revision`.
         """
         content = value.encode() if isinstance(value, str) else value
-        wanted = {"name": name, "owner": owner, "expected": expected}
+        params = {"name": name, "owner": owner, "expected": expected}
         if seconds is not None and not seconds > 0:
             detail = f"expected more than 0 seconds, got {seconds}"
             remedy = "pass None to keep it"
             raise Error("invalid-option", detail, "seconds", remedy)
-        wanted["lasts_ms"] = None if seconds is None else max(1, round(seconds * 1000))
-        done = await self._caller.ask_json("PUT", CELL, wanted, content=content, key=key)
-        revision: int = done["revision"]
+        params["lasts_ms"] = None if seconds is None else max(1, round(seconds * 1000))
+        response = await self._caller.ask_json("PUT", CELL, params, content=content, key=key)
+        revision: int = response["revision"]
         return revision
 
     async def delete_cell(
@@ -729,12 +729,12 @@ class AsyncNode:
             The cell as `get_cell` returns it: at once, and then whenever its revision changes.
         """
         cell = Cell(self._caller, name, owner)
-        found = await cell.read()
+        current = await cell.read()
         while True:
-            revision = found["revision"]
-            yield found
-            while found["revision"] == revision:
-                found = await cell.watch(revision, Patience(None))
+            revision = current["revision"]
+            yield current
+            while current["revision"] == revision:
+                current = await cell.watch(revision, Patience(None))
 
     def lock(
         self,

@@ -120,8 +120,8 @@ class _Entered(Node):
 def connect_anew(node: Node | None) -> Connection:
     """Return a new client of the same node as `node`, or of the default node if that is None. The
     new client stays usable after `node` is closed."""
-    found = node._connection if isinstance(node, _Entered) else node
-    if found is not None and not isinstance(found, Connection):
-        got = type(found).__name__
-        raise TypeError(f"expected `econode.connect()` as `node`, without `await`, got {got}")
-    return (found or Connection(None, None, None, None)).copy()
+    connection = node._connection if isinstance(node, _Entered) else node
+    if connection is not None and not isinstance(connection, Connection):
+        type_name = type(connection).__name__
+        raise TypeError(f"expected `econode.connect()` as `node`, without `await`, got {type_name}")
+    return (connection or Connection(None, None, None, None)).copy()

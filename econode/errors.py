@@ -36,8 +36,8 @@ class Error(Exception):
         return copyreg.__newobj__, (type(self), *self.args), vars(self)  # type: ignore[attr-defined]
 
     def __str__(self) -> str:
-        place = f" ({self.where})" if self.where else ""
-        return f"{self.detail}{place}" + (f"; {self.remedy}" if self.remedy else "")
+        location = f" ({self.where})" if self.where else ""
+        return f"{self.detail}{location}" + (f"; {self.remedy}" if self.remedy else "")
 
 
 class NotRunning(Error):
@@ -205,13 +205,15 @@ def read_refusal(status: int, content: bytes) -> Refused:
         document = json.loads(content)
     except ValueError:
         document = None
-    known = isinstance(document, dict) and str(document.get("type", "")).startswith(TYPE_PREFIX)
-    if not known:
+    is_from_node = isinstance(document, dict) and str(document.get("type", "")).startswith(
+        TYPE_PREFIX
+    )
+    if not is_from_node:
         detail = f"expected an Econode node's response, got status {status} from another program"
         return Refused(status, "unexpected-answer", detail, "", "check the node's address")
-    told = {key: str(document.get(key, "")) for key in ("type", "detail", "where", "remedy")}
-    type_ = told.pop("type").removeprefix(TYPE_PREFIX)
-    is_unknown_route = status in (404, 405) and "openapi.json" in told["remedy"]
-    if is_unknown_route or "unknown field" in told["detail"]:
-        told["remedy"] = "; ".join(filter(None, (told["remedy"], _OLDER_NODE)))
-    return Refused(status, type_, **told)
+    fields = {key: str(document.get(key, "")) for key in ("type", "detail", "where", "remedy")}
+    type_ = fields.pop("type").removeprefix(TYPE_PREFIX)
+    is_unknown_route = status in (404, 405) and "openapi.json" in fields["remedy"]
+    if is_unknown_route or "unknown field" in fields["detail"]:
+        fields["remedy"] = "; ".join(filter(None, (fields["remedy"], _OLDER_NODE)))
+    return Refused(status, type_, **fields)

@@ -26,6 +26,7 @@ Job = str | os.PathLike[str] | Mapping[str, Any]
 FILES_MAX = 1_000
 """The most files that one `files` pattern of a graph may match."""
 LOOK_S = 0.5
+"""Seconds between two polls of a graph's state."""
 ENDED = frozenset({"done", "failed", "cancelled"})
 
 
@@ -90,33 +91,33 @@ def list_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
     Raises Error if a file is missing or two files conflict. The node validates the rest of the
     graph.
     """
-    found = list(_list_named(graph, folder))
-    whole = {named.mention: named for named in found if not named.is_list}
-    apart = {named.mention for named in found if named.is_apart}
-    for named in found:
-        if named.mention in apart and not named.is_apart:
-            detail = f"{named.mention!r} is also named by a step with `as_files`"
-            raise Error("invalid-graph", detail, named.where, f"write './{named.mention}' here")
-        if named.is_list and (other := whole.get(named.mention)):  # one upload must serve both uses
-            if named.read() != other.read().replace(b"\r\n", b"\n"):  # the node ignores CR LF too
+    files = list(_list_named(graph, folder))
+    unsplit = {file.mention: file for file in files if not file.is_list}
+    sent_separately = {file.mention for file in files if file.is_apart}
+    for file in files:
+        if file.mention in sent_separately and not file.is_apart:
+            detail = f"{file.mention!r} is also named by a step with `as_files`"
+            raise Error("invalid-graph", detail, file.where, f"write './{file.mention}' here")
+        if file.is_list and (other := unsplit.get(file.mention)):  # one upload must serve both uses
+            if file.read() != other.read().replace(b"\r\n", b"\n"):  # the node ignores CR LF too
                 detail = (
-                    f"the file {named.mention!r} is used by two steps that need different bytes:"
+                    f"the file {file.mention!r} is used by two steps that need different bytes:"
                     " it is read as a list here (converted to UTF-8), but unchanged at"
                     f" {other.where}"
                 )
                 remedy = "save it as UTF-8 without a byte order mark, or give one step a copy"
-                raise Error("invalid-graph", detail, named.where, remedy)
-            yield named._replace(is_list=False)
+                raise Error("invalid-graph", detail, file.where, remedy)
+            yield file._replace(is_list=False)
         else:
-            yield named
+            yield file
 
 
 def check_names(paths: Iterable[Path], where: str) -> None:
     """Raise Error if two files that are sent along with a script have the same name, because the
     script receives all of them in one directory."""
-    first: dict[str, Path] = {}
+    path_by_name: dict[str, Path] = {}
     for path in paths:
-        if (other := first.setdefault(path.name, path)).resolve() != path.resolve():
+        if (other := path_by_name.setdefault(path.name, path)).resolve() != path.resolve():
             detail = (
                 f"the files {str(other)!r} and {str(path)!r} would both arrive as {path.name!r} in"
                 " the script's directory"
@@ -126,19 +127,29 @@ def check_names(paths: Iterable[Path], where: str) -> None:
 
 def _list_named(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
     steps = graph.get("step")
-    for name, step in steps.items() if isinstance(steps, dict) else ():
-        for key, value in step.items() if isinstance(step, dict) else ():
+    if not isinstance(steps, dict):
+        return
+    for name, step in steps.items():
+        if not isinstance(step, dict):
+            continue
+        for key, value in step.items():
             where = f"step.{name}.{key}"
             is_apart = step.get("as_files") is True
             if key in ("file", "script") and isinstance(value, str):
                 is_list = key == "file" and step.get("each") in ("line", "member")
                 yield _find(value, where, folder)._replace(is_list=is_list, is_apart=is_apart)
             elif key == "attach" and isinstance(value, list):
-                attached = [_find(each, where, folder) for each in value if isinstance(each, str)]
-                check_names((each.path for each in attached), where)
+                attached = [
+                    _find(attachment, where, folder)
+                    for attachment in value
+                    if isinstance(attachment, str)
+                ]
+                check_names((attachment.path for attachment in attached), where)
                 yield from attached
             elif key == "files" and isinstance(value, str):
-                yield from (x._replace(is_apart=is_apart) for x in _match(value, where, folder))
+                yield from (
+                    file._replace(is_apart=is_apart) for file in _match(value, where, folder)
+                )
 
 
 def _find(name: str, where: str, folder: Path) -> Named:
@@ -148,21 +159,23 @@ def _find(name: str, where: str, folder: Path) -> Named:
     return Named(name, where, path.name, path)
 
 
-def _explain_absence(path: Path, why: str, where: str) -> Error:
+def _explain_absence(path: Path, reason: str, where: str) -> Error:
     remedy = "paths are relative to the folder of the graph's file"
-    return Error("no-file", f"cannot read {str(path)!r}: {why}", where, remedy)
+    return Error("no-file", f"cannot read {str(path)!r}: {reason}", where, remedy)
 
 
 def _match(pattern: str, where: str, folder: Path) -> Iterator[Named]:
     names = glob.glob(pattern, root_dir=folder, recursive=True)
-    found = sorted(name for name in names if (folder / name).is_file())
-    if not found:
+    matches = sorted(name for name in names if (folder / name).is_file())
+    if not matches:
         remedy = f"the pattern is relative to {str(folder.resolve())!r}"
         raise Error("no-file", f"no file matches {pattern!r}", where, remedy)
-    if len(found) > FILES_MAX:
-        detail = f"{len(found)} files match {pattern!r}, but a graph has at most {FILES_MAX} tasks"
+    if len(matches) > FILES_MAX:
+        detail = (
+            f"{len(matches)} files match {pattern!r}, but a graph has at most {FILES_MAX} tasks"
+        )
         raise Error("too-many-files", detail, where, "split the graph")
-    for name in found:
+    for name in matches:
         yield Named(pattern, where, name, folder / name)
 
 
@@ -201,49 +214,51 @@ async def submit(caller: Caller, job: Job, folder: str | os.PathLike[str], key: 
 
 async def _submit(caller: Caller, graph: Mapping[str, Any], folder: Path, key: str | None) -> str:
     body = {"graph": dict(graph), "files": await put_files(caller, list(list_files(graph, folder)))}
-    done = await caller.ask_json("POST", "/v1/graphs", body=body, key=key)
-    return str(done["id"])
+    response = await caller.ask_json("POST", "/v1/graphs", body=body, key=key)
+    return str(response["id"])
 
 
 async def put_files(caller: Caller, named: Iterable[Named]) -> dict[str, list[dict[str, str]]]:
     """Upload the files that a graph names. Returns the field `files` of `POST /v1/graphs`: for each
     path or pattern in the graph, the names and digests of its files."""
     files: dict[str, list[dict[str, str]]] = {}
-    for each in named:
+    for file in named:
         try:
-            if each.is_apart:
-                content = encode_with_files([await upload(caller, each.path, False)], b"")
-            elif each.path.stat().st_size > INPUT_BYTES_MAX:
-                detail = f"{str(each.path)!r} has more than the {INPUT_BYTES_MAX} bytes of an input"
+            if file.is_apart:
+                content = encode_with_files([await upload(caller, file.path, False)], b"")
+            elif file.path.stat().st_size > INPUT_BYTES_MAX:
+                detail = f"{str(file.path)!r} has more than the {INPUT_BYTES_MAX} bytes of an input"
                 remedy = "split it, or set as_files = true for a command with files"
-                raise Refused(413, "too-large", detail, each.where, remedy)
+                raise Refused(413, "too-large", detail, file.where, remedy)
             else:
-                content = each.read()
+                content = file.read()
         except (OSError, InvalidFileList) as error:
-            raise _explain_absence(each.path, str(error), each.where) from None
+            raise _explain_absence(file.path, str(error), file.where) from None
         stored = await caller.ask_json("PUT", "/v1/blobs", content=content)
-        found = {"name": each.name, "digest": stored["digest"]}
-        if found not in files.setdefault(each.mention, []):
-            files[each.mention].append(found)
+        reference = {"name": file.name, "digest": stored["digest"]}
+        if reference not in files.setdefault(file.mention, []):
+            files[file.mention].append(reference)
     return files
 
 
 async def wait(caller: Caller, graph: str) -> GraphResult:
     """Wait for a graph of tasks to end, and return its results. Raises GraphFailed if it has
     none."""
-    while (found := await caller.ask_json("GET", f"/v1/graphs/{graph}"))["state"] not in ENDED:
+    while (status := await caller.ask_json("GET", f"/v1/graphs/{graph}"))["state"] not in ENDED:
         await caller.sleep(LOOK_S)
-    if found["state"] != "done":
-        raise GraphFailed(found["id"], found["reason"] or f"the graph ended as {found['state']}")
-    taken = {source for step in found["steps"] for source in step["sources"]}
+    if status["state"] != "done":
+        raise GraphFailed(status["id"], status["reason"] or f"the graph ended as {status['state']}")
+    intermediate_steps = {source for step in status["steps"] for source in step["sources"]}
     results = {}
     files = dict[str, list[NamedFile]]()
-    for step in (step for step in found["steps"] if step["name"] not in taken):
+    for step in (step for step in status["steps"] if step["name"] not in intermediate_steps):
         answer = await caller.send(
-            "GET", f"/v1/graphs/{found['id']}/result", {"step": step["name"]}
+            "GET", f"/v1/graphs/{status['id']}/result", {"step": step["name"]}
         )
         results[step["name"]] = answer.content
-        for task in step["tasks"] if find_files(answer.content) else ():
+        if not find_files(answer.content):
+            continue
+        for task in step["tasks"]:
             answer = await caller.send("GET", f"/v1/tasks/{task['id']}/result")
             files.setdefault(step["name"], []).extend(find_files(answer.content))
-    return GraphResult(found["id"], results, found["paid"], files)
+    return GraphResult(status["id"], results, status["paid"], files)

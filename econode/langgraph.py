@@ -56,8 +56,8 @@ class NoteItem(SearchItem):
 
     def dict(self) -> Any:
         note = self.note
-        marks = {"author": note.author, "trusted": note.trusted, "proven": note.proven}
-        return super().dict() | marks
+        provenance = {"author": note.author, "trusted": note.trusted, "proven": note.proven}
+        return super().dict() | provenance
 
 
 class EconodeStore(BaseStore):
@@ -79,9 +79,9 @@ class EconodeStore(BaseStore):
         """Run the operations in order. Consecutive puts are written together."""
         results: list[Result] = []
         for _, run in groupby(ops, type):
-            some = list(run)
-            self._put([op for op in some if isinstance(op, PutOp)])
-            results += map(self._read, some)
+            group = list(run)
+            self._put([op for op in group if isinstance(op, PutOp)])
+            results += map(self._read, group)
         return results
 
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
@@ -90,8 +90,8 @@ class EconodeStore(BaseStore):
 
     def _read(self, op: Op) -> Result:
         if isinstance(op, GetOp):
-            found = self._memory.get(_join((*op.namespace, op.key)))
-            return NoteItem(found[0]) if found else None
+            notes = self._memory.get(_join((*op.namespace, op.key)))
+            return NoteItem(notes[0]) if notes else None
         if isinstance(op, SearchOp):
             return self._search(op)
         if isinstance(op, ListNamespacesOp):
@@ -114,8 +114,8 @@ class EconodeStore(BaseStore):
 
     def _search(self, op: SearchOp) -> list[SearchItem]:
         items = map(NoteItem, self._list_candidates(op))
-        fitting = (item for item in items if _fits(item.value, op.filter or {}))
-        return list(islice(fitting, op.offset, op.offset + op.limit))
+        matching = (item for item in items if _fits(item.value, op.filter or {}))
+        return list(islice(matching, op.offset, op.offset + op.limit))
 
     def _list_candidates(self, op: SearchOp) -> Iterator[Note]:
         """Yield the notes that match the query, and then the others, as LangGraph's own stores do.
@@ -130,7 +130,8 @@ class EconodeStore(BaseStore):
             limit = _HITS_MAX if op.filter else min(op.offset + op.limit, _HITS_MAX)
             hits = self._memory.recall(op.query, limit, key_prefix=prefix)
         rest = (
-            self._memory.notes(key_prefix=prefix, trusted=x, newest=True) for x in (True, False)
+            self._memory.notes(key_prefix=prefix, trusted=trusted, newest=True)
+            for trusted in (True, False)
         )
         # A query skips notes that are no longer valid.
         ended_ms = 1000 * time.time() if op.query else 0
@@ -146,20 +147,25 @@ class EconodeStore(BaseStore):
         one key if different authors wrote them concurrently."""
         if note.key is None or not note.conflicts:
             return True
-        return [x.id for x in self._memory.get(note.key)[:1]] == [note.id]
+        ranked = self._memory.get(note.key)
+        return bool(ranked) and ranked[0].id == note.id
 
     def _list_namespaces(self, op: ListNamespacesOp) -> list[tuple[str, ...]]:
         conditions = op.match_conditions or ()
-        starts = (each.path for each in conditions if each.match_type == "prefix")
+        starts = (condition.path for condition in conditions if condition.match_type == "prefix")
         start = list(takewhile(lambda label: label != "*", next(starts, ())))
-        sees_enough = all(
-            x.match_type == "prefix" and len(x.path) <= (op.max_depth or 0) for x in conditions
+        can_limit_depth = all(
+            condition.match_type == "prefix" and len(condition.path) <= (op.max_depth or 0)
+            for condition in conditions
         )
-        found = self._read_namespaces(start, (op.max_depth or None) if sees_enough else None)
-        fitting = (
-            x[: op.max_depth] for x in found if all(_matches(x, each) for each in conditions)
+        depth = op.max_depth if can_limit_depth and op.max_depth else None
+        namespaces = self._read_namespaces(start, depth)
+        matching = (
+            namespace[: op.max_depth]
+            for namespace in namespaces
+            if all(_matches(namespace, condition) for condition in conditions)
         )
-        distinct = (namespace for namespace, _ in groupby(fitting))
+        distinct = (namespace for namespace, _ in groupby(matching))
         return list(islice(distinct, op.offset, op.offset + op.limit))
 
     def _read_namespaces(self, start: list[str], depth: int | None) -> Iterator[tuple[str, ...]]:
@@ -171,7 +177,7 @@ class EconodeStore(BaseStore):
         params |= {"depth": depth, "limit": _FIRST_PAGE}
         while True:
             page = self._node.ask("GET", "/v1/memory/folders", params=params)
-            yield from (tuple(map(_unescape, x.split("/")[:-1])) for x in page["folders"])
+            yield from (tuple(map(_unescape, folder.split("/")[:-1])) for folder in page["folders"])
             if page["next"] is None:
                 return
             params |= {"cursor": page["next"], "limit": _HITS_MAX}
@@ -210,7 +216,10 @@ def _render(value: Any) -> str:
     """Render a value as text, with one line `name: value` for each field. A field called `text` is
     rendered without its name."""
     if isinstance(value, Mapping):
-        return "\n".join(("" if x == "text" else f"{x}: ") + _render(y) for x, y in value.items())
+        return "\n".join(
+            ("" if name == "text" else f"{name}: ") + _render(content)
+            for name, content in value.items()
+        )
     if isinstance(value, list | tuple):
         return "\n".join(map(_render, value))
     return "" if value is None else str(value)
@@ -220,9 +229,11 @@ def _fits(value: Any, wanted: Any) -> bool:
     """Whether a value passes a filter. A value of another type than the filter's does not."""
     if isinstance(wanted, dict):
         if any(key.startswith("$") for key in wanted):
-            return all(_compare(value, sign, other) for sign, other in wanted.items())
+            return all(
+                _compare(value, operator_name, other) for operator_name, other in wanted.items()
+            )
         return isinstance(value, dict) and all(
-            _fits(_follow(value, k), v) for k, v in wanted.items()
+            _fits(_follow(value, path), expected) for path, expected in wanted.items()
         )
     if isinstance(wanted, list | tuple):
         is_alike = isinstance(value, list) and len(value) == len(wanted)
@@ -235,28 +246,31 @@ def _follow(value: dict[str, Any], path: str) -> Any:
     Returns None if there is neither."""
     if path in value:
         return value[path]
-    found: Any = value
+    nested: Any = value
     for name in path.split("."):
-        found = found.get(name) if isinstance(found, dict) else None
-    return found
+        nested = nested.get(name) if isinstance(nested, dict) else None
+    return nested
 
 
-def _compare(value: Any, sign: str, other: Any) -> bool:
-    if sign in ("$eq", "$ne"):
-        return bool(value == other) == (sign == "$eq")
-    if sign not in _ORDERS:
-        raise ValueError(f"expected $eq, $ne, {', '.join(_ORDERS)} in a filter, got {sign!r}")
+def _compare(value: Any, operator_name: str, other: Any) -> bool:
+    if operator_name in ("$eq", "$ne"):
+        return bool(value == other) == (operator_name == "$eq")
+    if operator_name not in _ORDERS:
+        raise ValueError(
+            f"expected $eq, $ne, {', '.join(_ORDERS)} in a filter, got {operator_name!r}"
+        )
     with suppress(TypeError, ValueError, OverflowError):  # LangGraph compares "10" as a number
-        return bool(_ORDERS[sign](float(value), float(other)))
+        return bool(_ORDERS[operator_name](float(value), float(other)))
     try:
-        return bool(_ORDERS[sign](value, other))
+        return bool(_ORDERS[operator_name](value, other))
     except TypeError:
         return False
 
 
 def _matches(namespace: tuple[str, ...], condition: MatchCondition) -> bool:
     size = len(condition.path)
-    part = namespace[:size] if condition.match_type == "prefix" else namespace[::-1][:size][::-1]
-    return len(part) == size and all(
-        x in ("*", y) for x, y in zip(condition.path, part, strict=True)
-    )
+    if len(namespace) < size:
+        return False
+    start = 0 if condition.match_type == "prefix" else len(namespace) - size
+    part = namespace[start : start + size]
+    return all(pattern in ("*", label) for pattern, label in zip(condition.path, part, strict=True))

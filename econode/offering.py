@@ -141,9 +141,9 @@ class Capability(Generic[P, R]):
             Error: The function fails on its sample input, or the node is down or refuses the offer.
         """
         run = functools.partial(_call_until_cancelled, self._function)
-        tried = attempt(run, self._sample)
-        if isinstance(tried, RunFailed):
-            detail = f"the function failed on the sample input: {tried}"
+        sample_output = attempt(run, self._sample)
+        if isinstance(sample_output, RunFailed):
+            detail = f"the function failed on the sample input: {sample_output}"
             remedy = "fix the function, or pass sample=... with an input that it accepts"
             raise Error("cannot-serve", detail, remedy=remedy)
         host = Host(run, jobs=self._terms["jobs"])
@@ -154,7 +154,9 @@ class Capability(Generic[P, R]):
             # differently after a restart.
             self._terms["verification"] = offer["verification"]
             if "on_trial" in offer:  # an older node would refuse the field `sample`
-                digests = (hashlib.sha256(each).hexdigest() for each in (self._sample, tried))
+                digests = (
+                    hashlib.sha256(data).hexdigest() for data in (self._sample, sample_output)
+                )
                 self._terms["sample"] = dict(zip(("input", "output"), digests, strict=True))
             while offer.get("on_trial"):
                 threading.Event().wait(TRIAL_S)
@@ -175,9 +177,9 @@ class Capability(Generic[P, R]):
         body = {**self._terms, "port": host.port, "secret": host.secret}
         offer = node.ask("POST", "/v1/offers", body=body)
         host.adopt_limits(offer.get("limits", {}))
-        said = self._warning
+        previous_warning = self._warning
         self._warning = offer.get("obstacle") or offer.get("warning", "")
-        if self._warning and self._warning != said:
+        if self._warning and self._warning != previous_warning:
             logging.getLogger("econode").warning("%s", self._warning)
         return offer
 

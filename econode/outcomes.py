@@ -34,6 +34,7 @@ REJECTED = "the input was rejected: "
 _NOT_REPRODUCIBLE = "not reproducible: "
 _NOT_ACCEPTED = "the result was not accepted, and not paid"
 _PPM = 1_000_000
+_PPM_PER_PERCENT = 10_000
 
 Input = bytes | str | PathLike[str]
 """A task's input: bytes, a string (sent as UTF-8), or the `pathlib.Path` of a file."""
@@ -160,13 +161,13 @@ class OpenTask:
         self.state = found["state"]
         self.executor, self.price = found["executor"] or "", found["price"] or 0
         self.is_checked = bool(found["verifiers"] or found.get("checked"))
-        usual = "all" if found["verification"] == "exact" else found["verification"]
-        self.checks = found.get("checks", usual)  # older nodes name none
+        default_checks = "all" if found["verification"] == "exact" else found["verification"]
+        self.checks = found.get("checks", default_checks)  # older nodes name none
         self.note_outvoted(found.get("outvoted", ()))
         self.is_disputed = failure_codes.read_code(found) == failure_codes.NOT_REPRODUCIBLE
         self.is_answered &= found["state"] == "delivered"
         if found["verification"] == "votes" and found["score"] is not None:
-            self.sure_ppm = 10_000 * found["score"]
+            self.sure_ppm = _PPM_PER_PERCENT * found["score"]
 
     async def answer(self, caller: Caller, accept: Accept | None) -> None:
         """Answer a delivered result that no checker verifies: pay for it, except for the share of
@@ -177,7 +178,8 @@ class OpenTask:
         """
         try:
             count = await self._judge(caller, accept) if accept else 0
-            await self._pay(caller, _PPM - _PPM * len(self.refused) // max(1, count))
+            refused_ppm = _PPM * len(self.refused) // max(1, count)
+            await self._pay(caller, _PPM - refused_ppm)
         except (InvalidPack, Refused) as error:
             if not isinstance(error, Refused) or error.type == "invalid-pack":
                 self.is_invalid = True
@@ -195,11 +197,12 @@ class OpenTask:
             raise TaskFailed(self.task, _NOT_ACCEPTED, failure_codes.NOT_ACCEPTED)
         if self.is_disputed:
             dispute, output = await self._fetch_dispute(caller)
-            raise self._doubt(self.task, int(self.task.partition(".")[2] or 0), dispute, output)
+            _, _, item_number = self.task.partition(".")
+            raise self._doubt(self.task, int(item_number or 0), dispute, output)
         if self.state != "settled":
-            found = await caller.ask_json("GET", f"/v1/tasks/{self.task}")
-            code = failure_codes.read_code(found)
-            reason = found["reason"]
+            status = await caller.ask_json("GET", f"/v1/tasks/{self.task}")
+            code = failure_codes.read_code(status)
+            reason = status["reason"]
             if code == failure_codes.INPUT_REJECTED:
                 raise _explain_rejection(self.task, reason)
             detail = reason or f"the task ended as {self.state}"
@@ -234,7 +237,7 @@ class OpenTask:
             code = failure_codes.NOT_FETCHED if is_refused else failure_codes.INVALID_RESULT
             outcome = TaskFailed(self.task, str(error), code)
             outcome.__cause__ = error
-        return [Done(number, given, outcome) for number, given, *_ in self.inputs], []
+        return [Done(number, task_input, outcome) for number, task_input, *_ in self.inputs], []
 
     async def _unpack(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
         results = await self._fetch_items(caller)
@@ -245,22 +248,22 @@ class OpenTask:
                 reasons = (await caller.ask_json("GET", path))["reasons"]
         outcomes = []
         left_out = []
-        for at, (item, (status, payload)) in enumerate(zip(self.inputs, results, strict=True)):
-            name = f"{self.task}.{at}"
+        for index, (item, (status, payload)) in enumerate(zip(self.inputs, results, strict=True)):
+            name = f"{self.task}.{index}"
             outcome: Result | TaskFailed
             if status == LEFT_OUT:
                 left_out.append(item)
                 continue
             if status != OUTPUT:
-                told = reasons.get(str(at)) or REJECTED + make_code(
+                reason = reasons.get(str(index)) or REJECTED + make_code(
                     payload.decode(errors="replace")
                 )
-                outcome = _explain_rejection(name, told)
-            elif at in self.refused:
+                outcome = _explain_rejection(name, reason)
+            elif index in self.refused:
                 outcome = TaskFailed(name, _NOT_ACCEPTED, failure_codes.NOT_ACCEPTED)
             else:
                 outcome = self._make_result(
-                    payload, name, share_price(self.price, len(results), at)
+                    payload, name, share_price(self.price, len(results), index)
                 )
             outcomes.append(Done(item.number, item.given, outcome))
         return outcomes, left_out
@@ -274,17 +277,17 @@ class OpenTask:
             results = decode_results(output or b"", len(self.inputs))
         outcomes = []
         left_out = []
-        for at, (item, result) in enumerate(zip(self.inputs, results, strict=True)):
-            name = f"{self.task}.{at}"
+        for index, (item, result) in enumerate(zip(self.inputs, results, strict=True)):
+            name = f"{self.task}.{index}"
             (status, payload) = result or (None, b"")
             outcome: Result | TaskFailed
             if status == LEFT_OUT:
                 left_out.append(item)
                 continue
-            if status is None or at in dispute["items"] or not dispute["others_confirmed"]:
-                outcome = self._doubt(name, at, dispute, payload if status == OUTPUT else None)
+            if status is None or index in dispute["items"] or not dispute["others_confirmed"]:
+                outcome = self._doubt(name, index, dispute, payload if status == OUTPUT else None)
             elif status == OUTPUT:
-                price = share_price(self.price, len(results), at)
+                price = share_price(self.price, len(results), index)
                 outcome = self._make_result(payload, name, price)
             else:
                 code = make_code(payload.decode(errors="replace"))
@@ -313,8 +316,9 @@ class OpenTask:
             f"{_NOT_REPRODUCIBLE}the result of agent {executor} for {which} has no majority among"
             f" its verifiers{f': {difference}' if difference else ''}"
         )
-        found = (executor, is_disputed, difference, output, self.outvoted)
-        return NotReproducible(task, detail, *found)
+        return NotReproducible(
+            task, detail, executor, is_disputed, difference, output, self.outvoted
+        )
 
     def _make_result(self, output: bytes, task: str, price: int) -> Result:
         result = Result(output)
@@ -336,8 +340,8 @@ class OpenTask:
             outputs = {0: await self._fetch(caller)}
         else:
             results = enumerate(await self._fetch_items(caller))
-            outputs = {at: payload for at, (status, payload) in results if status == OUTPUT}
-        self.refused = {at for at, each in outputs.items() if not accept(each)}
+            outputs = {index: payload for index, (status, payload) in results if status == OUTPUT}
+        self.refused = {index for index, output in outputs.items() if not accept(output)}
         return len(outputs)
 
     async def _fetch_items(self, caller: Caller) -> list[ItemResult]:
@@ -352,4 +356,6 @@ def _explain_rejection(task: str, reason: str) -> InputRejected:
 
     The capability's code follows the first colon of `reason`.
     """
-    return InputRejected(task, reason, re.split("[;:,(\n]", reason.partition(": ")[2])[0].strip())
+    _, _, after_colon = reason.partition(": ")
+    code = re.split("[;:,(\n]", after_colon)[0].strip()
+    return InputRejected(task, reason, code)

@@ -50,18 +50,25 @@ def decode(data: bytes) -> str:
     Raises:
         NotText: The bytes are not valid in the detected encoding.
     """
-    mark, encoding = next((each for each in MARKS if data.startswith(each[0])), (b"", ""))
-    if not encoding:
-        encoding = next((name for form, name in _UNMARKED if form.match(data)), "utf-8")
+    mark, encoding = _detect_encoding(data)
+    family = encoding.removesuffix("-le").removesuffix("-be")
     # Ignore trailing bytes that are too few for a character, and zeros that pad the file.
-    width = {"utf-8": 1, "utf-16": 2, "utf-32": 4}[encoding[:6]]
+    width = {"utf-8": 1, "utf-16": 2, "utf-32": 4}[family]
     body = data[len(mark) :]
     try:
         text = body[: len(body) - len(body) % width].decode(encoding)
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start + len(mark)) + 1
-        raise NotText(encoding[:6].upper(), line) from None
+        raise NotText(family.upper(), line) from None
     return text.rstrip("\0").replace("\r\n", "\n").replace("\r", "\n")
+
+
+def _detect_encoding(data: bytes) -> tuple[bytes, str]:
+    """Return a file's byte order mark, which may be empty, and its encoding."""
+    for mark, encoding in MARKS:
+        if data.startswith(mark):
+            return mark, encoding
+    return b"", next((name for pattern, name in _UNMARKED if pattern.match(data)), "utf-8")
 
 
 def normalise_list(data: bytes) -> bytes:

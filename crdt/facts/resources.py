@@ -81,10 +81,12 @@ class Served(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
 ServedList = Annotated[tuple[Served, ...], msgspec.Meta(min_length=1, max_length=SERVED_MAX)]
 
 
-def subtract(left: Amounts, taken: Amounts) -> Amounts:
-    return left[0] - taken[0], left[1] - taken[1], left[2] - taken[2]
+def subtract(available: Amounts, used: Amounts) -> Amounts:
+    memory, cores, gpus = available
+    used_memory, used_cores, used_gpus = used
+    return memory - used_memory, cores - used_cores, gpus - used_gpus
 
 
-def is_within(wanted: Amounts, left: Amounts) -> bool:
+def is_within(wanted: Amounts, available: Amounts) -> bool:
     """Whether enough is left of each resource of which a nonzero amount is wanted."""
-    return all(not amount or amount <= free for amount, free in zip(wanted, left, strict=True))
+    return all(not amount or amount <= free for amount, free in zip(wanted, available, strict=True))

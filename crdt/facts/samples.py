@@ -43,7 +43,13 @@ def encode_item_set(numbers: Iterable[int]) -> bytes:
 
 def decode_item_set(bits: bytes) -> list[int]:
     """The numbers in an `ItemSet`, ascending."""
-    return [8 * at + n for at, byte in enumerate(bits) if byte for n in range(8) if byte >> n & 1]
+    return [
+        8 * index + bit
+        for index, byte in enumerate(bits)
+        if byte
+        for bit in range(8)
+        if (byte >> bit) & 1
+    ]
 
 
 class Comparison(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

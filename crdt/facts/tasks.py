@@ -154,9 +154,11 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
 
     @property
     def way(self) -> Way:
-        """The `way` of the offers that may take the task."""
-        is_declared = self.tolerance is not msgspec.UNSET and self.verification == "judged"
-        return "tolerance" if is_declared else self.verification
+        """The method of checking that an offer must have in order to take the task."""
+        needs_tolerance_offer = (
+            self.tolerance is not msgspec.UNSET and self.verification == "judged"
+        )
+        return "tolerance" if needs_tolerance_offer else self.verification
 
 
 class PackRoot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -195,6 +197,7 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
 
     @property
     def way(self) -> Way:
+        """The method by which this offer's results are checked."""
         if self.tolerance is msgspec.UNSET:
             return self.verification
         return "tolerance"

@@ -19,7 +19,7 @@ def refer(
     address: str,
     seconds: float,
     key: str | None,
-    finish: Callable[[Awaitable[Any]], Any] = lambda asking: asking,
+    finish: Callable[[Awaitable[Any]], Any] = lambda coroutine: coroutine,
 ) -> ActorRef:
     """Make a proxy object whose methods call a remote actor through a node's HTTP API.
 
@@ -52,8 +52,8 @@ async def _ask(caller: Caller, verb: str, body: dict[str, Any], key: str) -> Any
         remedy = "pass JSON values, dataclasses, sets, dates or bytes"
         raise Error("invalid-request", detail, f"actor {body['actor']}", remedy) from None
     try:
-        done = await caller.ask_json("POST", f"/v1/actors/{verb}", content=content, key=key)
-        return done["reply"]
+        response = await caller.ask_json("POST", f"/v1/actors/{verb}", content=content, key=key)
+        return response["reply"]
     except Refused as refusal:
         if refusal.type == "actor-failed":
             raise ActorFailed(body["actor"], refusal.detail) from None

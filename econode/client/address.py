@@ -57,11 +57,11 @@ def make_place(home: str | os.PathLike[str] | None, url: str | None, token: str 
     """Make the settings for finding a node. `home` defaults to ECONODE_HOME, then ~/.econode.
     Raises Error if an argument is an empty string. That would otherwise count as omitted, and
     silently select the default node, or its owner's token with all rights."""
-    for name, given in (("home", home), ("url", url), ("token", token)):
-        if isinstance(given, str) and not given.strip():
+    for name, value in (("home", home), ("url", url), ("token", token)):
+        if isinstance(value, str) and not value.strip():
             default = "the owner's token, with all rights" if name == "token" else "your own node"
             remedy = f"give one, or pass None for {default}"
-            raise Error("invalid-option", f"expected a {name}, got {given!r}", name, remedy)
+            raise Error("invalid-option", f"expected a {name}, got {value!r}", name, remedy)
     chosen = home or os.environ.get("ECONODE_HOME") or "~/.econode"
     return Place(Path(chosen).expanduser(), url, token)
 

@@ -72,27 +72,27 @@ async def ask_for(
     read = read_questions if wishes.get("questions", 1) > 1 else read_input
     stored = await caller.ask_json("PUT", "/v1/blobs", sealed, content=read(data))
     body["input"] = stored["digest"]
-    asked = await caller.ask_json("POST", "/v1/ask", params, body=body, key=key)
+    submitted = await caller.ask_json("POST", "/v1/ask", params, body=body, key=key)
     try:
-        return await _wait(caller, asked, accept)
+        return await _wait(caller, submitted, accept)
     except TaskFailed as failed:
-        body["after"] = asked["task"]
+        body["after"] = submitted["task"]
         try:
-            asked = await caller.ask_json(
-                "POST", "/v1/ask", params, body=body, key=f"after.{asked['task'][:32]}"
+            submitted = await caller.ask_json(
+                "POST", "/v1/ask", params, body=body, key=f"after.{submitted['task'][:32]}"
             )
         except Refused as refused:
             raise failed from refused
-    return await _wait(caller, asked, accept)
+    return await _wait(caller, submitted, accept)
 
 
-async def _wait(caller: Caller, asked: dict[str, Any], accept: Accept | None) -> Explained:
-    chosen = asked["plan"]
+async def _wait(caller: Caller, submitted: dict[str, Any], accept: Accept | None) -> Explained:
+    chosen_plan = submitted["plan"]
     result = await wait_behind(
-        caller.at(chosen["committee"]), asked["task"], accept, asked["position"]
+        caller.at(chosen_plan["committee"]), submitted["task"], accept, submitted["position"]
     )
     explained = Explained(result)
-    vars(explained).update(vars(result), why=chosen["why"], committee=chosen["committee"])
+    vars(explained).update(vars(result), why=chosen_plan["why"], committee=chosen_plan["committee"])
     return explained
 
 

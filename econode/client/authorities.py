@@ -16,7 +16,10 @@ def make_context(ca_file: str | os.PathLike[str] | None = None) -> ssl.SSLContex
     Without `ca_file` it trusts those in SSL_CERT_FILE and SSL_CERT_DIR; without those, the public
     authorities and the system's. Raises Error if the file cannot be read.
     """
-    file, folder = (ca_file, None) if ca_file else (os.environ.get(x) or None for x in VARIABLES)
+    file = ca_file
+    folder: str | None = None
+    if not ca_file:
+        file, folder = (os.environ.get(name) or None for name in VARIABLES)
     if not file and not folder:
         context = httpx.create_ssl_context(trust_env=False)
         context.load_default_certs()

@@ -87,61 +87,61 @@ class Barrier:
                 finish(self._leave())
             raise
 
-    async def _cross(self, patience: Patience) -> int:
+    async def _cross(self, timeout: Patience) -> int:
         while not self._fence:
             await self._come()
-        found = await self._cell.read()
-        while (now := self._parse(found)).passed < self._fence:
-            if now.fence != self._fence or self._id not in now.waiting:
+        stored = await self._cell.read()
+        while (state := self._parse(stored)).passed < self._fence:
+            if state.fence != self._fence or self._id not in state.waiting:
                 detail = "the barrier was deleted, or a party with the same name has left it"
                 raise self._explain("barrier-broken", detail, "wait at the barrier again")
-            if patience.left_s:
-                found = await self._cell.watch(found["revision"], patience)
+            if timeout.left_s:
+                stored = await self._cell.watch(stored["revision"], timeout)
             elif await self._leave():
                 detail = (
-                    f"only {len(now.waiting)} of {now.parties} parties arrived at the barrier in"
-                    " time"
+                    f"only {len(state.waiting)} of {state.parties} parties arrived at the barrier"
+                    " in time"
                 )
                 raise self._explain("timeout", detail, "start the others, or wait longer")
             else:  # the last party has arrived meanwhile
-                found = await self._cell.read()
+                stored = await self._cell.read()
         return self._fence
 
     async def _come(self) -> None:
         """Try once to register this party at the barrier and to learn the round's fencing token.
         The attempt has no effect if another program updates the barrier at the same time."""
-        found = await self._cell.read()
-        now = self._parse(found)
-        if now.parties != self._parties:
+        stored = await self._cell.read()
+        state = self._parse(stored)
+        if state.parties != self._parties:
             detail = (
-                f"the programs already waiting at this barrier expect {now.parties} parties, but"
+                f"the programs already waiting at this barrier expect {state.parties} parties, but"
                 f" this call gave {self._parties}"
             )
             raise self._explain("cell-in-use", detail, "use the same number everywhere")
-        fence = now.fence
-        if self._id not in now.waiting:
-            now.waiting.append(self._id)
-        if len(now.waiting) == now.parties:
-            now = _Round(now.parties, [], 0, fence)
-        if revision := await self._cell.swap(found["revision"], now.render()):
+        fence = state.fence
+        if self._id not in state.waiting:
+            state.waiting.append(self._id)
+        if len(state.waiting) == state.parties:
+            state = _Round(state.parties, [], 0, fence)
+        if revision := await self._cell.swap(stored["revision"], state.render()):
             self._fence = fence or revision
 
     async def _leave(self) -> bool:
         """Remove this party from the barrier. Returns False if the party was not waiting there."""
         while True:
-            found = await self._cell.read()
-            now = self._parse(found)
-            if self._id not in now.waiting or self._fence not in (0, now.fence):
+            stored = await self._cell.read()
+            state = self._parse(stored)
+            if self._id not in state.waiting or self._fence not in (0, state.fence):
                 return False
-            now.waiting.remove(self._id)
-            if await self._cell.swap(found["revision"], now.render()):
+            state.waiting.remove(self._id)
+            if await self._cell.swap(stored["revision"], state.render()):
                 return True
 
-    def _parse(self, found: Any) -> _Round:
-        if not found["revision"]:
+    def _parse(self, stored: Any) -> _Round:
+        if not stored["revision"]:
             return _Round(self._parties, [], 0, 0)
         with suppress(ValueError, RecursionError):
-            match json.loads(found["text"] or ""):
+            match json.loads(stored["text"] or ""):
                 case {"waiting": [], "passed": int(passed)}:
                     return _Round(self._parties, [], 0, passed)
                 case {
@@ -149,9 +149,11 @@ class Barrier:
                     "waiting": [*waiting],
                     "fence": int(fence),
                     "passed": int(passed),
-                } if len(waiting) < parties and all(isinstance(each, str) for each in waiting):
-                    return _Round(parties, waiting, fence or found["revision"], passed)
-        raise self._cell.explain_other_use(found, "barrier")
+                } if len(waiting) < parties and all(
+                    isinstance(party_id, str) for party_id in waiting
+                ):
+                    return _Round(parties, waiting, fence or stored["revision"], passed)
+        raise self._cell.explain_other_use(stored, "barrier")
 
     def _explain(self, type_: str, detail: str, remedy: str) -> Error:
         return Error(type_, detail, f"barrier {self._cell.name}", remedy)

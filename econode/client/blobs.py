@@ -14,25 +14,25 @@ async def put_all(caller: Caller, inputs: Iterable[bytes], sealed: bool = False)
     same order."""
     params = {"sealed": "true"} if sealed else None
     digests = []
-    for part in _pack(inputs):
-        if len(part) == 1:
-            stored = [await caller.ask_json("PUT", "/v1/blobs", params, content=part[0])]
+    for batch in _pack(inputs):
+        if len(batch) == 1:
+            stored = [await caller.ask_json("PUT", "/v1/blobs", params, content=batch[0])]
         else:
-            body = {"blobs": [b64encode(data).decode() for data in part]}
+            body = {"blobs": [b64encode(data).decode() for data in batch]}
             stored = (await caller.ask_json("PUT", "/v1/blobs/several", params, body=body))["blobs"]
-        digests += [each["digest"] for each in stored]
+        digests += [blob["digest"] for blob in stored]
     return digests
 
 
 def _pack(inputs: Iterable[bytes]) -> Iterator[list[bytes]]:
-    part: list[bytes] = []
+    batch: list[bytes] = []
     size = 0
     for data in inputs:
-        if part and (len(part) == SEVERAL_MAX or size + len(data) > SEVERAL_BYTES_MAX):
-            yield part
-            part = []
+        if batch and (len(batch) == SEVERAL_MAX or size + len(data) > SEVERAL_BYTES_MAX):
+            yield batch
+            batch = []
             size = 0
-        part.append(data)
+        batch.append(data)
         size += len(data)
-    if part:
-        yield part
+    if batch:
+        yield batch

@@ -20,7 +20,10 @@ INPUT_BYTES_MAX = 64 * 1024
 READ_BYTES = 1 << 18
 _BINARY = 0x82
 _MASKED = 0x80
-_LENGTH_BYTES = {126: 2, 127: 8}
+_LENGTH_16_BIT = 126
+_LENGTH_64_BIT = 127
+_LENGTH_BYTES = {_LENGTH_16_BIT: 2, _LENGTH_64_BIT: 8}
+"""The size of the extended length field that follows each of these length codes."""
 
 
 def make_handshake(subprotocol: str = SUBPROTOCOL) -> dict[str, str]:
@@ -35,19 +38,31 @@ def make_handshake(subprotocol: str = SUBPROTOCOL) -> dict[str, str]:
 
 
 def make_frame(message: bytes) -> bytes:
+    """Encode a message as one masked binary frame."""
     size = len(message)
     mask = os.urandom(4)
-    code = size if size < 126 else 126 if size < 1 << 16 else 127
-    length = size.to_bytes(_LENGTH_BYTES[code]) if code in _LENGTH_BYTES else b""
-    masked = int.from_bytes(message) ^ int.from_bytes((mask * (size // 4 + 1))[:size])
-    return bytes((_BINARY, _MASKED | code)) + length + mask + masked.to_bytes(size)
+    if size < _LENGTH_16_BIT:
+        length_code = size
+    elif size < 1 << 16:
+        length_code = _LENGTH_16_BIT
+    else:
+        length_code = _LENGTH_64_BIT
+    length = size.to_bytes(_LENGTH_BYTES[length_code]) if length_code in _LENGTH_BYTES else b""
+    repeated_mask = (mask * (size // 4 + 1))[:size]
+    masked = int.from_bytes(message) ^ int.from_bytes(repeated_mask)
+    return bytes((_BINARY, _MASKED | length_code)) + length + mask + masked.to_bytes(size)
 
 
 def find_payload(data: bytes | bytearray) -> tuple[int, int] | None:
     """The start and end of the payload in a server's frame; None until its header is complete."""
-    if len(data) < 2 or len(data) < (start := 2 + _LENGTH_BYTES.get(data[1], 0)):
+    if len(data) < 2:
         return None
-    return start, start + (int.from_bytes(data[2:start]) if start > 2 else data[1])
+    length_code = data[1]
+    start = 2 + _LENGTH_BYTES.get(length_code, 0)
+    if len(data) < start:
+        return None
+    size = int.from_bytes(data[2:start]) if length_code in _LENGTH_BYTES else length_code
+    return start, start + size
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,9 +92,9 @@ class CallSocket:
 
         async def fill(size: int) -> None:
             while len(frame) < size:
-                if not (more := await self.read(wait_s)):
+                if not (chunk := await self.read(wait_s)):
                     raise httpx.ReadError("the connection was closed")
-                frame.extend(more)
+                frame.extend(chunk)
 
         await fill(2)
         if frame[0] != _BINARY:
@@ -89,8 +104,8 @@ class CallSocket:
         start, end = payload
         await fill(end)
         try:
-            middle = frame.index(b"\n", start, end)
-            status, headers = json.loads(frame[start:middle])
-            return int(status), bytes(memoryview(frame)[middle + 1 : end]), dict(headers)
+            separator = frame.index(b"\n", start, end)
+            status, headers = json.loads(frame[start:separator])
+            return int(status), bytes(memoryview(frame)[separator + 1 : end]), dict(headers)
         except (ValueError, TypeError, OverflowError, RecursionError):
             raise httpx.RemoteProtocolError("expected a status and headers") from None

@@ -98,7 +98,7 @@ class Caller:
         headers = {}
         if method in _CHANGES:
             headers["idempotency-key"] = key or uuid.uuid4().hex
-        begun = time.monotonic()
+        started_at = time.monotonic()
         lost: NoAnswer | None = None
         while True:
             try:
@@ -110,7 +110,7 @@ class Caller:
             except (NotRunning, NoAnswer, Refused) as failure:
                 if isinstance(failure, NoAnswer):
                     lost = failure
-                await self._pause(failure, begun, lost)
+                await self._pause(failure, started_at, lost)
 
     async def ask_json(
         self,
@@ -163,8 +163,8 @@ class Caller:
         event that had an id.
         """
         while True:
-            given = params if after is None else {**params, "from": None}
-            async with aclosing(self.read_stream(path, given, after, queues=queues)) as events:
+            query = params if after is None else {**params, "from": None}
+            async with aclosing(self.read_stream(path, query, after, queues=queues)) as events:
                 async for id_, name, data in events:
                     after = id_ or after
                     yield name, json.loads(data)
@@ -178,7 +178,7 @@ class Caller:
         raises Refused instead.
         """
         headers = {} if after is None else {"last-event-id": after}
-        begun = time.monotonic()
+        started_at = time.monotonic()
         while True:
             try:
                 request = await self._make("GET", path, params, headers, b"")
@@ -193,26 +193,26 @@ class Caller:
                     raise
                 if isinstance(failure, Refused) and _is_of_proxy(failure):
                     break
-                await self._pause(failure, begun)
+                await self._pause(failure, started_at)
         self._address = None  # look it up again, to notice a hung or stopped node
         await self._transport.sleep(REPEAT_S)
 
-    async def _pause(self, failure: Error, begun: float, lost: NoAnswer | None = None) -> None:
+    async def _pause(self, failure: Error, started_at: float, lost: NoAnswer | None = None) -> None:
         """Sleep before the next attempt, or raise `failure` if a retry is useless or time is up.
 
         If an earlier attempt may have taken effect, raises that attempt's `lost` error instead.
         """
         match failure:
             case Refused(status=429) | NoAnswer(is_late=True):
-                patience_s = PATIENCE_S
+                timeout_s = PATIENCE_S
             case Refused(status=status) if status != 503:
                 is_unread = status in _BEFORE_KEY or failure.type == "unexpected-answer"
                 raise lost if lost and is_unread else failure
             case _:
-                patience_s = self._patience_s
+                timeout_s = self._patience_s
         if isinstance(failure, NotRunning):
             self._address = None
-        if time.monotonic() - begun > patience_s:
+        if time.monotonic() - started_at > timeout_s:
             raise lost or failure
         await self._transport.sleep(REPEAT_S)
 
@@ -228,8 +228,8 @@ class Caller:
         if self._address is None:
             self._address = await self._look()
         authorised = {**headers, "authorization": f"Bearer {self._address.token}"}
-        given = {"committee": self.committee, **(params or {})}
-        return Request(method, self._address.url + path, authorised, given, content, answer_s)
+        query = {"committee": self.committee, **(params or {})}
+        return Request(method, self._address.url + path, authorised, query, content, answer_s)
 
     async def _look(self) -> Address:
         """Find the node's address and check the identity of the server there, so that the API token
@@ -277,18 +277,18 @@ async def read_events(
     """Parse a server-sent event stream into (id, name, data). Raises Refused for an error
     response."""
     event: dict[bytes, bytes] = {}
-    begun: list[bytes] = []
+    partial_line: list[bytes] = []
     async with aclosing(pieces):
         async for piece in pieces:
             if isinstance(piece, Answer):
                 raise read_refusal(piece.status, piece.content)
             # Split only at CR and LF: other line separators may occur in users' texts.
             first, *others = piece.split(b"\n")
-            begun.append(first)
+            partial_line.append(first)
             if not others:
                 continue
-            lines = [b"".join(begun), *others]
-            begun = [lines.pop()]
+            lines = [b"".join(partial_line), *others]
+            partial_line = [lines.pop()]
             for line in lines:
                 if line := line.removesuffix(b"\r"):
                     name, _, value = line.partition(b": ")

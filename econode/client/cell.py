@@ -12,6 +12,7 @@ from econode.client.caller import Caller
 from econode.errors import Error, Refused
 
 PATH = "/v1/cells/value"
+_PEER_ID_PREFIX = "12D3Koo"
 WATCH_S_MAX = 20
 SHOWN_CHARS_MAX = 40
 TURN_S, TURN_S_MAX = 0.01, 1.0
@@ -39,8 +40,8 @@ def split_owner(text: str) -> dict[str, Any]:
     """Split the address of a shared value (a cell), `NAME` or `PEERID/NAME`, into the query
     parameters `name` and `owner`."""
     first, slash, rest = text.partition("/")
-    is_foreign = slash and first.startswith("12D3Koo")
-    return {"name": rest, "owner": first} if is_foreign else {"name": text}
+    has_owner = slash and first.startswith(_PEER_ID_PREFIX)
+    return {"name": rest, "owner": first} if has_owner else {"name": text}
 
 
 class Patience:
@@ -73,9 +74,9 @@ class Cell:
         """Wait until this shared value's revision differs from `revision`, or until a timeout, and
         return the value."""
         seconds = max(1, round(min(WATCH_S_MAX, patience.left_s)))
-        news = {"changed_from": revision, "seconds": seconds}
+        long_poll = {"changed_from": revision, "seconds": seconds}
         try:
-            return await self._caller.ask_json("GET", PATH, self._given | news)
+            return await self._caller.ask_json("GET", PATH, self._given | long_poll)
         except Refused as refused:
             if refused.status != 429:
                 raise
@@ -110,15 +111,15 @@ class Cell:
         The value expires after `seconds`, or never for 0. Returns the new revision, or 0 if the
         revision did not match.
         """
-        wanted = self._given | {"expected": expected, "lasts_ms": round(seconds * 1000)}
+        params = self._given | {"expected": expected, "lasts_ms": round(seconds * 1000)}
         content = value.encode(errors="surrogateescape")
         try:
-            done = await self._caller.ask_json("PUT", PATH, wanted, content=content)
+            response = await self._caller.ask_json("PUT", PATH, params, content=content)
         except Refused as refused:
             if refused.type != "wrong-revision":
                 raise
             return 0
-        revision: int = done["revision"]
+        revision: int = response["revision"]
         return revision
 
     async def delete(self, expected: int) -> None:

@@ -27,10 +27,10 @@ async def add(cell: Cell, amount: int) -> Count:
     starts at 0."""
     amount = operator.index(amount)
     while True:
-        found = await cell.read()
-        text = found["text"] if found["revision"] else "0"
+        stored = await cell.read()
+        text = stored["text"] if stored["revision"] else "0"
         if not re.fullmatch(r"\s*-?[0-9]+\s*", text or ""):
-            raise cell.explain_other_use(found, "counter")
+            raise cell.explain_other_use(stored, "counter")
         value = int(text) + amount
-        if fence := await cell.swap(found["revision"], str(value)):
+        if fence := await cell.swap(stored["revision"], str(value)):
             return Count(value, fence)

@@ -16,9 +16,9 @@ async def follow_data(
     After a reconnection the stream starts with all current values. Values that were already yielded
     are skipped, and values that the stream lacks are reported as removed.
     """
-    shown: dict[tuple[str, str], Any] = {}
+    last_values: dict[tuple[str, str], Any] = {}
     while True:
-        missing = dict.fromkeys(shown)
+        missing = dict.fromkeys(last_values)
         async with aclosing(caller.read_stream("/v1/data/events", params)) as events:
             async for _, _, data in events:
                 event = json.loads(data)
@@ -26,7 +26,7 @@ async def follow_data(
                 missing.pop(slot, None)
                 changes = missing if event["ready"] else {slot: event["value"]}
                 for (peer, key), value in changes.items():
-                    if shown.pop((peer, key), None) != value:
+                    if last_values.pop((peer, key), None) != value:
                         yield {"peer_id": peer, "key": key, "value": value}
                     if value is not None:
-                        shown[peer, key] = value
+                        last_values[peer, key] = value

@@ -30,10 +30,10 @@ class AsyncDocument:
         Returns:
             Its `counters`, `sets`, `maps`, `conflicts`, `texts` and `version`.
         """
-        shown: responses.DocumentShown = await self._caller.ask_json(
+        content: responses.DocumentShown = await self._caller.ask_json(
             "GET", "/v1/documents/content", {**self._where, "after": after}
         )
-        return shown
+        return content
 
     async def watch(self) -> AsyncGenerator[responses.DocumentShown, None]:
         """Follow the document.
@@ -44,10 +44,10 @@ class AsyncDocument:
         version = None
         async with aclosing(AsyncMemory(self._caller, self._where["space"]).changes()) as changes:
             async for _ in changes:
-                shown = await self.read()
-                if shown["version"] != version:
-                    version = shown["version"]
-                    yield shown
+                content = await self.read()
+                if content["version"] != version:
+                    version = content["version"]
+                    yield content
 
     async def yjs(self, *, after: str | None = None) -> bytes:
         """Read this node's copy as a Yjs update.
@@ -167,6 +167,8 @@ class AsyncDocument:
     ) -> str:
         edit |= {"kind": kind, "field": field}
         body = {"edit": edit, "copies": copies, "expected": expected}
-        done = await self._caller.ask_json("POST", "/v1/documents/edits", self._where, body=body)
-        check_copies(done["ids"], copies, done["copies"])
-        return str(done["ids"][0])
+        response = await self._caller.ask_json(
+            "POST", "/v1/documents/edits", self._where, body=body
+        )
+        check_copies(response["ids"], copies, response["copies"])
+        return str(response["ids"][0])

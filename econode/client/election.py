@@ -32,17 +32,17 @@ async def find(cell: Cell) -> Leader | None:
 async def follow(cell: Cell) -> AsyncGenerator[Leader | None, None]:
     """Yield the leader of an election, at once and after each change. `cell` is the shared value
     that stores the election."""
-    found = await cell.read()
+    stored = await cell.read()
     while True:
-        yield _read(cell, found)
-        revision = found["revision"]
-        while found["revision"] == revision:
-            found = await cell.watch(revision, Patience(None))
+        yield _read(cell, stored)
+        revision = stored["revision"]
+        while stored["revision"] == revision:
+            stored = await cell.watch(revision, Patience(None))
 
 
-def _read(cell: Cell, found: Any) -> Leader | None:
-    if not found["revision"]:
+def _read(cell: Cell, stored: Any) -> Leader | None:
+    if not stored["revision"]:
         return None
-    if found["text"] is None or found["left_ms"] is None:
-        raise cell.explain_other_use(found, "election")
-    return Leader(found["text"], found["holder"], found["revision"])
+    if stored["text"] is None or stored["left_ms"] is None:
+        raise cell.explain_other_use(stored, "election")
+    return Leader(stored["text"], stored["holder"], stored["revision"])

@@ -84,13 +84,13 @@ class AsyncFiles:
             The path.
         """
         target = Path(path)
-        fresh = target.with_name(f".{secrets.token_hex(8)}.econode-new")
+        temporary = target.with_name(f".{secrets.token_hex(8)}.econode-new")
         try:
-            with fresh.open("xb") as opened:
+            with temporary.open("xb") as opened:
                 await download(self._caller, file, task, opened.write)
-            return fresh.replace(target)
+            return temporary.replace(target)
         finally:
-            fresh.unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
 
     async def remove(self, file: NamedFile) -> bool:
         """Delete the node's copy of a file. This needs the owner's token.
@@ -104,8 +104,8 @@ class AsyncFiles:
         Raises:
             Refused: An open task or a transfer needs the file.
         """
-        named = {"root": file.root.hex(), "size_bytes": file.size}
-        return bool((await self._caller.ask_json("DELETE", _CONTENT, named))["removed"])
+        params = {"root": file.root.hex(), "size_bytes": file.size}
+        return bool((await self._caller.ask_json("DELETE", _CONTENT, params))["removed"])
 
 
 files = Namespace(AsyncFiles)
@@ -116,19 +116,21 @@ async def upload(
 ) -> NamedFile:
     """Copy a file to the node, unless the node has this version of it. Raises OSError."""
     name = check_name(Path(path).name)
-    found = os.stat(path)
-    if not stat.S_ISREG(found.st_mode):
+    file_stat = os.stat(path)
+    if not stat.S_ISREG(file_stat.st_mode):
         raise OSError(f"expected a regular file, got {os.fspath(path)}")
     params: dict[str, Any] = {"sealed": sealed or None}
-    if found.st_size > _PIECE_BYTES:
-        version = (socket.gethostname(), sealed, *_identify(found))
-        mark = hashlib.sha256(repr(version).encode()).hexdigest()
-        body = {"size_bytes": found.st_size, "mark": mark}
+    if file_stat.st_size > _PIECE_BYTES:
+        version = (socket.gethostname(), sealed, *_identify(file_stat))
+        version_digest = hashlib.sha256(repr(version).encode()).hexdigest()
+        body = {"size_bytes": file_stat.st_size, "mark": version_digest}
         plan = await caller.ask_json("POST", "/v1/files/uploads", params, body=body)
         if plan["file"] is not None:
             return _name(plan["file"], name)
-        params["mark"] = mark if time.time_ns() - found.st_ctime_ns > _SETTLED_NS else None
-    content = Upload(partial(_read, Path(path), found, tell), found.st_size)
+        params["mark"] = (
+            version_digest if time.time_ns() - file_stat.st_ctime_ns > _SETTLED_NS else None
+        )
+    content = Upload(partial(_read, Path(path), file_stat, tell), file_stat.st_size)
     answer = await caller.send("PUT", _CONTENT, params, content=content)
     return _name(json.loads(answer.content), name)
 
@@ -142,10 +144,10 @@ async def has_fetched(
     if seller:
         body["seller"] = seller
     params = None if tell is None else {"brief": True}
-    found = await caller.ask_json("POST", "/v1/files/fetches", params, body=body)
+    response = await caller.ask_json("POST", "/v1/files/fetches", params, body=body)
     if tell is not None:
-        tell("fetching", found["held_bytes"], file.size)
-    return bool(found["whole"])
+        tell("fetching", response["held_bytes"], file.size)
+    return bool(response["whole"])
 
 
 async def download(
@@ -158,22 +160,23 @@ async def download(
     """Have the node fetch a file, and pass its content to `write` in pieces."""
     while not await has_fetched(caller, file, task, tell):
         continue
-    named = {"root": file.root.hex(), "size_bytes": file.size}
-    done = 0
-    async with aclosing(caller.download(_CONTENT, named)) as pieces:
+    params = {"root": file.root.hex(), "size_bytes": file.size}
+    saved_bytes = 0
+    async with aclosing(caller.download(_CONTENT, params)) as pieces:
         async for piece in pieces:
             write(piece)
             if tell is not None:
-                tell("saving", done := done + len(piece), file.size)
+                saved_bytes += len(piece)
+                tell("saving", saved_bytes, file.size)
 
 
 async def takes_files(caller: Caller, capability: str) -> bool:
     """Return whether the capability is a command that takes its input as a file."""
     try:
-        found = await caller.ask_json("GET", "/v1/files/inputs", {"capability": capability})
+        response = await caller.ask_json("GET", "/v1/files/inputs", {"capability": capability})
     except Refused:  # an older node, or an unknown capability; submitting will report that
         return False
-    return bool(found["takes_files"])
+    return bool(response["takes_files"])
 
 
 class FileCalls:
@@ -217,16 +220,22 @@ def _name(stored: Any, name: str) -> NamedFile:
     return NamedFile(bytes.fromhex(stored["root"]), stored["size_bytes"], name)
 
 
-def _identify(found: os.stat_result) -> tuple[int, ...]:
-    return found.st_dev, found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
+def _identify(file_stat: os.stat_result) -> tuple[int, ...]:
+    return (
+        file_stat.st_dev,
+        file_stat.st_ino,
+        file_stat.st_size,
+        file_stat.st_mtime_ns,
+        file_stat.st_ctime_ns,
+    )
 
 
-def _read(path: Path, found: os.stat_result, tell: Tell | None) -> Iterator[bytes]:
+def _read(path: Path, file_stat: os.stat_result, on_progress: Tell | None) -> Iterator[bytes]:
     with path.open("rb") as file:
-        for _ in range(0, found.st_size, _PIECE_BYTES):
+        for _ in range(0, file_stat.st_size, _PIECE_BYTES):
             piece = file.read(_PIECE_BYTES)
-            if _identify(os.fstat(file.fileno())) != _identify(found):
+            if _identify(os.fstat(file.fileno())) != _identify(file_stat):
                 raise OSError(f"{path} changed while it was being read")
             yield piece
-            if tell is not None:
-                tell("copying", file.tell(), found.st_size)
+            if on_progress is not None:
+                on_progress("copying", file.tell(), file_stat.st_size)

@@ -78,19 +78,19 @@ class Lease:
         Raises Refused after `wait` seconds, and LeaseLost if the committee is too slow for a lease
         this short.
         """
-        patience = Patience(wait)
-        async with self._cell.queue(patience):
-            await self._contend(patience)
+        timeout = Patience(wait)
+        async with self._cell.queue(timeout):
+            await self._contend(timeout)
 
-    async def _contend(self, patience: Patience) -> None:
+    async def _contend(self, timeout: Patience) -> None:
         for _ in range(LATE_MAX):
-            while not (until := await self._write()):
+            while not (safe_until := await self._write()):
                 self.fence = 0
-                await self._wait_until_free(patience)
+                await self._wait_until_free(timeout)
             # After a slow response, the lease may have expired, or leave too little time to renew
             # it. So rely on it only if enough time is left, and otherwise write it again.
-            if until - time.monotonic() > self._seconds * SAFE_PART / 2:
-                self._until = until
+            if safe_until - time.monotonic() > self._seconds * SAFE_PART / 2:
+                self._until = safe_until
                 return
         raise LeaseLost(
             self.name,
@@ -101,13 +101,13 @@ class Lease:
     async def renew(self) -> None:
         """Extend the lease. Raises LeaseLost if it has expired or another program holds it."""
         try:
-            until = await self._write()
+            safe_until = await self._write()
         except Refused as refused:
             self._until = 0.0
             raise LeaseLost(self.name, refused.detail) from None
         if self.is_held:
-            self._until = until
-        if not until:
+            self._until = safe_until
+        if not safe_until:
             raise LeaseLost(
                 self.name,
                 "the lease (an expiring lock) expired, or the shared value that stores it was"
@@ -127,30 +127,30 @@ class Lease:
     async def _write(self) -> float:
         """Write this program's claim to the shared value that stores the lease. Returns the
         monotonic time until which the lease is safe, or 0 if another program wrote first."""
-        begun = time.monotonic()
+        started_at = time.monotonic()
         revision = await self._cell.swap(self.fence, self._value, self._seconds)
         if not revision:
             return 0.0
         self.fence = revision
-        return begun + self._seconds * SAFE_PART
+        return started_at + self._seconds * SAFE_PART
 
-    async def _wait_until_free(self, patience: Patience) -> None:
-        found = await self._cell.read()
-        while found["revision"]:
-            self._check_holder(found)
-            if not patience.left_s:
+    async def _wait_until_free(self, timeout: Patience) -> None:
+        stored = await self._cell.read()
+        while stored["revision"]:
+            self._check_holder(stored)
+            if not timeout.left_s:
                 detail = (
-                    f"the lease is held by {(found['text'] or '')[:SHOWN_CHARS_MAX]!r}, so this"
+                    f"the lease is held by {(stored['text'] or '')[:SHOWN_CHARS_MAX]!r}, so this"
                     " program cannot take the lock"
                 )
                 raise Refused(409, "wrong-revision", detail, f"lease {self.name}", "wait longer")
-            found = await self._cell.watch(found["revision"], patience)
+            stored = await self._cell.watch(stored["revision"], timeout)
 
-    def _check_holder(self, found: Any) -> None:
+    def _check_holder(self, stored: Any) -> None:
         """Raise Error if the lock's name is taken by a stored value that never expires, since
         waiting for the lock would never end."""
-        if found["left_ms"] is None:
-            raise self._cell.explain_other_use(found, "lease")
+        if stored["left_ms"] is None:
+            raise self._cell.explain_other_use(stored, "lease")
 
 
 @asynccontextmanager
@@ -226,12 +226,12 @@ def keep_blocking(lease: Lease) -> Iterator[None]:
                     raise
 
     threading.Thread(target=renew, daemon=True).start()
-    holder = os.getpid()  # only this process releases the lease, not a child that it forks
+    holder_pid = os.getpid()  # only this process releases the lease, not a child that it forks
     try:
         yield
-        if os.getpid() == holder:
+        if os.getpid() == holder_pid:
             finish(lease.conclude())
     finally:
         ended.set()
-        if lease.is_held and os.getpid() == holder:
+        if lease.is_held and os.getpid() == holder_pid:
             finish(lease.release())

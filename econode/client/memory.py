@@ -80,7 +80,7 @@ class AsyncMemory:
             The notes' ids, in order.
         """
         notes = [notes] if isinstance(notes, str | Mapping) else notes
-        drafts = [make_draft({"text": x} if isinstance(x, str) else x) for x in notes]
+        drafts = [make_draft({"text": note} if isinstance(note, str) else note) for note in notes]
         return await self._write("notes", "notes", drafts, copies)
 
     async def recall(
@@ -119,10 +119,10 @@ class AsyncMemory:
         if not is_long(question):
             return await self._read("search", q=question, **params)
         params["space"] = self._space
-        found = await self._caller.ask_json(
+        response = await self._caller.ask_json(
             "POST", "/v1/memory/search", params, body={"q": question}
         )
-        return [read_note(shown) for shown in found["notes"]]
+        return [read_note(note_json) for note_json in response["notes"]]
 
     async def show(self, note: str, *, after: str | None = None) -> Note:
         """Read one note, live or replaced.
@@ -147,8 +147,8 @@ class AsyncMemory:
         Returns:
             No note, one, or several in conflict: trusted ones first, then the newest.
         """
-        found = [note async for note in self._list(key=key, after=after)]
-        return sorted(found, key=rank_note)
+        notes = [note async for note in self._list(key=key, after=after)]
+        return sorted(notes, key=rank_note)
 
     async def notes(
         self,
@@ -190,9 +190,9 @@ class AsyncMemory:
         }
         params |= {"since_ms": to_ms("since", since), "before_ms": to_ms("before", before)}
         params |= {"trusted": trusted, "replaced": replaced or None, "newest": newest or None}
-        found = self._list(**params, author=author, conflicts=conflicts or None, after=after)
-        async with aclosing(found):
-            async for note in found:
+        listing = self._list(**params, author=author, conflicts=conflicts or None, after=after)
+        async with aclosing(listing):
+            async for note in listing:
                 yield note
 
     async def related(self, start: str, steps: int = 1, *, kind: str | None = None) -> list[Note]:
@@ -244,8 +244,9 @@ class AsyncMemory:
         if history:
             space = {"space": self._space}
             body = {"history": True, "copies": copies}
-            done = await self._caller.ask_json("POST", "/v1/memory/forgotten", space, body=body)
-            check_copies(ids := ids + done["ids"], copies, done["copies"])
+            response = await self._caller.ask_json("POST", "/v1/memory/forgotten", space, body=body)
+            ids += response["ids"]
+            check_copies(ids, copies, response["copies"])
         return ids
 
     async def useful(self, notes: str | Iterable[str]) -> None:
@@ -323,7 +324,7 @@ class AsyncMemory:
 
     async def _find_role(self, account: str) -> str:
         members = (await self._manage("GET", "/show"))["members"]
-        roles = (each["role"] for each in members if each["account"] == account)
+        roles = (member["role"] for member in members if member["account"] == account)
         return next((role for role in roles if role not in ("removed", "closed")), "writer")
 
     async def remove(self, account: str) -> None:
@@ -354,37 +355,37 @@ class AsyncMemory:
         await self._manage("POST", "/regards", account=account, regard=regard)
 
     async def _manage(self, method: str, path: str, **body: Any) -> responses.Space:
-        found: responses.Space = await self._caller.ask_json(
+        response: responses.Space = await self._caller.ask_json(
             method, f"/v1/spaces{path}", {"space": self._space}, body=body or None
         )
-        return found
+        return response
 
     async def _read(self, path: str, **params: Any) -> list[Note]:
         params["space"] = self._space
-        found = await self._caller.ask_json("GET", f"/v1/memory/{path}", params)
-        return [read_note(shown) for shown in found["notes"]]
+        response = await self._caller.ask_json("GET", f"/v1/memory/{path}", params)
+        return [read_note(note_json) for note_json in response["notes"]]
 
     async def _list(self, **params: Any) -> AsyncGenerator[Note, None]:
         params |= {"space": self._space, "limit": _FIRST_PAGE_NOTES}
         while True:
             page = await self._caller.ask_json("GET", "/v1/memory/notes", params)
-            for shown in page["notes"]:
-                yield read_note(shown)
+            for note_json in page["notes"]:
+                yield read_note(note_json)
             if page["next"] is None:
                 return
             params |= {"cursor": page["next"], "limit": min(4 * params["limit"], _PAGE_NOTES)}
 
     async def _write(self, path: str, field: str, items: list[Any], copies: int) -> list[str]:
         ids: list[str] = []
-        held = copies
+        confirmed = copies
         for batch in _cut(items):
-            body = {field: batch, "copies": copies if held >= copies else 0}
-            done = await self._caller.ask_json(
+            body = {field: batch, "copies": copies if confirmed >= copies else 0}
+            response = await self._caller.ask_json(
                 "POST", f"/v1/memory/{path}", {"space": self._space}, body=body
             )
-            ids += done["ids"]
-            held = min(held, done["copies"])
-        check_copies(ids, copies, held)
+            ids += response["ids"]
+            confirmed = min(confirmed, response["copies"])
+        check_copies(ids, copies, confirmed)
         return ids
 
 

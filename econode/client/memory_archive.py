@@ -21,7 +21,8 @@ from econode.errors import Error
 from econode.node import BlockingMemory
 
 _TYPE = "note"
-_TEXTS = ("id", "text", "key", "thread", "speaker", "source")
+_CONTENT_TEXT_FIELDS = ("text", "key", "thread", "speaker", "source")
+_TEXTS = ("id", *_CONTENT_TEXT_FIELDS)
 _TIMES = ("valid_from", "valid_until", "expires")
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _TIME_MS_MAX = (datetime.max.replace(tzinfo=UTC) - _EPOCH) // timedelta(milliseconds=1)
@@ -33,29 +34,35 @@ def render_archive(memory: BlockingMemory) -> tuple[str, int]:
     live = sorted(memory.notes(), key=lambda note: note.written_ms)
     known = {note.id: note for note in (*memory.notes(replaced=True), *live)}
     lines = (
-        json.dumps({"type": _TYPE} | asdict(x), ensure_ascii=False) for x in _order(live, known)
+        json.dumps({"type": _TYPE} | asdict(note), ensure_ascii=False)
+        for note in _order(live, known)
     )
     return "".join(f"{line}\n" for line in lines), len(live)
 
 
 def _order(live: list[Note], known: dict[str, Note]) -> Iterator[Note]:
     """Yield the live notes and their earlier versions, each after the notes that it refers to."""
-    kept = {note.id for note in live}
+    to_export = {note.id for note in live}
     waiting = list(live)
     # Keep only ancestors of live notes: an import would make any other old version live.
     while waiting:
-        earlier = [known[x] for x in waiting.pop().replaces if x in known and x not in kept]
-        kept.update(note.id for note in earlier)
+        earlier = [
+            known[id_] for id_ in waiting.pop().replaces if id_ in known and id_ not in to_export
+        ]
+        to_export.update(note.id for note in earlier)
         waiting += earlier
     stack = [(note, False) for note in reversed(live)]
     while stack:
         note, is_ready = stack.pop()
         if is_ready:
             yield note
-        elif note.id in kept:
-            kept.remove(note.id)
-            named = (*note.replaces, *(to for _, to in note.links))
-            stack += [(note, True), *((known[x], False) for x in named if x in kept)]
+        elif note.id in to_export:
+            to_export.remove(note.id)
+            referenced = (*note.replaces, *(to for _, to in note.links))
+            stack += [
+                (note, True),
+                *((known[id_], False) for id_ in referenced if id_ in to_export),
+            ]
 
 
 def is_archive(path: Path) -> bool:
@@ -76,59 +83,71 @@ def import_archive(
     """
     records = _read_current(path, now_ms)
     live = list(memory.notes())
-    held: dict[str, list[str]] = {}
-    for note in sorted((*memory.notes(replaced=True), *live), key=lambda each: -each.written_ms):
-        held.setdefault(_identify(asdict(note)), []).append(note.id)
-    before = {id_ for same in held.values() for id_ in same}
-    ids = {id_: same.pop() for id_, x in records.items() if (same := held.get(_identify(x)))}
+    ids_by_content: dict[str, list[str]] = {}
+    for note in sorted((*memory.notes(replaced=True), *live), key=lambda note: -note.written_ms):
+        ids_by_content.setdefault(_identify(asdict(note)), []).append(note.id)
+    existing_ids = {id_ for equal_ids in ids_by_content.values() for id_ in equal_ids}
+    ids: dict[str, str] = {}
+    for id_, record in records.items():
+        if equal_ids := ids_by_content.get(_identify(record)):
+            ids[id_] = equal_ids.pop()
     # Skip the notes that the space already has, and their earlier versions. An earlier version that
     # was erased would be written as a new note, and replace the current one under its key.
     known = _add_earlier(records, ids)
-    new = [each for id_, each in records.items() if id_ not in known]
-    keys = {each["key"] for each in new} - {None}
+    new = [record for id_, record in records.items() if id_ not in known]
+    keys = {record["key"] for record in new} - {None}
     matched = set(ids.values())
-    if taken := next((x for x in live if x.key in keys and x.id not in matched), None):
-        detail = f"the import would replace the note under the key {taken.key!r}"
+    if conflicting := next(
+        (note for note in live if note.key in keys and note.id not in matched), None
+    ):
+        detail = f"the import would replace the note under the key {conflicting.key!r}"
         raise Error("name-taken", detail, where=str(path), remedy="import into a new space")
     batch: dict[str, _Record] = {}
     for record in new:
-        if any(x in batch for x in (*record["replaces"], *(to for _, to in record["links"]))):
+        referenced = (*record["replaces"], *(to for _, to in record["links"]))
+        if any(id_ in batch for id_ in referenced):
             _write(memory, batch, ids)
         batch[record["id"]] = record
     _write(memory, batch, ids)
     written = set(ids.values())
-    current = [each for each in new if not each.get("replaced")]
+    current = [record for record in new if not record.get("replaced")]
     _restore_displaced(memory, current, ids, tell)
-    memory.useful(ids[each["id"]] for each in current if each.get("useful"))
-    count = len(written.union(ids.values()) - before)
+    memory.useful(ids[record["id"]] for record in current if record.get("useful"))
+    count = len(written.union(ids.values()) - existing_ids)
     return Imported(count, len(records) - count, 0)
 
 
 def _read_current(path: Path, now_ms: int) -> dict[str, _Record]:
     """Read an export file, and return the records of its live, unexpired notes and of their earlier
     versions, by id. Raises Error."""
-    found = [_check(where, record) for where, record in list_records(path, bytes_max=None)]
-    records = {x["id"]: x for x in found if x["expires_ms"] is None or x["expires_ms"] > now_ms}
-    kept = _add_earlier(records, (id_ for id_, x in records.items() if not x.get("replaced")))
-    return {id_: record for id_, record in records.items() if id_ in kept}
+    checked = [_check(where, record) for where, record in list_records(path, bytes_max=None)]
+    records = {
+        record["id"]: record
+        for record in checked
+        if record["expires_ms"] is None or record["expires_ms"] > now_ms
+    }
+    needed_ids = _add_earlier(
+        records, (id_ for id_, record in records.items() if not record.get("replaced"))
+    )
+    return {id_: record for id_, record in records.items() if id_ in needed_ids}
 
 
 def _add_earlier(records: dict[str, _Record], ids: Iterable[str]) -> set[str]:
     """Return `ids` together with the ids of all earlier versions of those notes."""
-    found = set(ids)
-    waiting = list(found)
+    all_ids = set(ids)
+    waiting = list(all_ids)
     while waiting:
-        earlier = {x for x in records[waiting.pop()]["replaces"] if x in records} - found
-        found |= earlier
+        earlier = {id_ for id_ in records[waiting.pop()]["replaces"] if id_ in records} - all_ids
+        all_ids |= earlier
         waiting += earlier
-    return found
+    return all_ids
 
 
 def _restore_displaced(
     memory: BlockingMemory,
     current: list[_Record],
     ids: dict[str, str],
-    tell: Callable[[str], object],
+    warn: Callable[[str], object],
 ) -> None:
     """Handle notes that were live in the file, but count as replaced after the import.
 
@@ -140,10 +159,10 @@ def _restore_displaced(
     user gets a warning.
     """
     live = {note.id for note in memory.notes()} if current else set()
-    displaced = [each for each in current if ids[each["id"]] not in live]
-    _write(memory, {each["id"]: each for each in displaced if each["key"] is None}, ids)
-    for key in dict.fromkeys(each["key"] for each in displaced if each["key"] is not None):
-        tell(f"several notes were live under the key {key!r}; all but the newest are history now")
+    displaced = [record for record in current if ids[record["id"]] not in live]
+    _write(memory, {record["id"]: record for record in displaced if record["key"] is None}, ids)
+    for key in dict.fromkeys(record["key"] for record in displaced if record["key"] is not None):
+        warn(f"several notes were live under the key {key!r}; all but the newest are history now")
 
 
 def _write(memory: BlockingMemory, batch: dict[str, _Record], ids: dict[str, str]) -> None:
@@ -155,11 +174,13 @@ def _write(memory: BlockingMemory, batch: dict[str, _Record], ids: dict[str, str
 
 
 def _make_draft(record: _Record, ids: dict[str, str]) -> Draft:
-    draft = {name: record[name] for name in (*_TEXTS[1:], "value", "tags")}
+    draft = {name: record[name] for name in (*_CONTENT_TEXT_FIELDS, "value", "tags")}
     times = {name: record[f"{name}_ms"] for name in _TIMES}
-    draft |= {x: _EPOCH + timedelta(milliseconds=ms) for x, ms in times.items() if ms is not None}
+    draft |= {
+        name: _EPOCH + timedelta(milliseconds=ms) for name, ms in times.items() if ms is not None
+    }
     draft["links"] = [(kind, ids.get(to, to)) for kind, to in record["links"]]
-    return draft | {"replaces": [ids[each] for each in record["replaces"] if each in ids]}
+    return draft | {"replaces": [ids[id_] for id_ in record["replaces"] if id_ in ids]}
 
 
 def _identify(record: _Record) -> str:
@@ -167,7 +188,7 @@ def _identify(record: _Record) -> str:
 
     The targets of links are left out, since an import gives them new ids.
     """
-    fields = [record[name] for name in (*_TEXTS[1:], "value", "tags")]
+    fields = [record[name] for name in (*_CONTENT_TEXT_FIELDS, "value", "tags")]
     fields += [record[f"{name}_ms"] for name in _TIMES]
     return json.dumps([fields, [kind for kind, _ in record["links"]]], sort_keys=True)
 
@@ -175,24 +196,26 @@ def _identify(record: _Record) -> str:
 def _check(where: str, record: Any) -> _Record:
     def is_texts(value: Any, size: int | None = None) -> bool:
         is_list = isinstance(value, list) and size in (None, len(value))
-        return is_list and all(isinstance(each, str) for each in value)
+        return is_list and all(isinstance(element, str) for element in value)
 
     def is_time(value: Any) -> bool:
         return value is None or (type(value) is int and 0 <= value <= _TIME_MS_MAX)
 
-    fits: dict[str, Callable[[Any], bool]] = {
-        name: lambda x: x is None or isinstance(x, str) for name in _TEXTS
+    validators: dict[str, Callable[[Any], bool]] = {
+        name: lambda value: value is None or isinstance(value, str) for name in _TEXTS
     }
-    fits |= {f"{name}_ms": is_time for name in _TIMES}
-    fits |= {
-        "type": lambda x: x == _TYPE,
-        "id": lambda x: isinstance(x, str),
+    validators |= {f"{name}_ms": is_time for name in _TIMES}
+    validators |= {
+        "type": lambda value: value == _TYPE,
+        "id": lambda value: isinstance(value, str),
         "value": lambda _: True,
     }
-    fits |= {"tags": is_texts, "replaces": is_texts}
-    fits["links"] = lambda x: isinstance(x, list) and all(is_texts(each, 2) for each in x)
-    for name, is_fit in fits.items():
-        if not (isinstance(record, dict) and name in record and is_fit(record[name])):
+    validators |= {"tags": is_texts, "replaces": is_texts}
+    validators["links"] = lambda value: (
+        isinstance(value, list) and all(is_texts(element, 2) for element in value)
+    )
+    for name, is_valid in validators.items():
+        if not (isinstance(record, dict) and name in record and is_valid(record[name])):
             detail = f'expected an exported note, but its "{name}" is missing or of another type'
             remedy = "correct it and import again: nothing was imported"
             raise Error("unfit-file", detail, where=where, remedy=remedy)

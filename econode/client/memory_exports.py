@@ -24,12 +24,12 @@ _PARAGRAPH_START = re.compile(r"(\A|\n[ \t]*\n)(?=[ \t]*\S)")
 def _group_threads(notes: Iterable[Note]) -> dict[str, list[Note]]:
     """Group notes by thread: imported paragraphs in file order, then other notes by time."""
 
-    def place(note: Note) -> tuple[int, Decimal | int]:
+    def sort_key(note: Note) -> tuple[int, Decimal | int]:
         number = read_number(note.key) if IMPORTED_TAG in note.tags or note.replaces else None
         return (1, note.written_ms) if number is None else (0, number)
 
     threads = defaultdict[str, list[Note]](list)
-    for note in sorted(notes, key=place):
+    for note in sorted(notes, key=sort_key):
         threads[note.thread or "notes"].append(note)
     return threads
 
@@ -52,13 +52,13 @@ def _tell_validity(note: Note) -> str:
     if note.valid_until_ms is None and (note.valid_from_ms or 0) <= 1000 * time.time():
         return ""
     times = {"from": note.valid_from_ms, "until": note.valid_until_ms}
-    told = " ".join(f"{word} {_tell_time(ms)}" for word, ms in times.items() if ms is not None)
-    return f"(Valid only {told}) "
+    period = " ".join(f"{label} {_tell_time(ms)}" for label, ms in times.items() if ms is not None)
+    return f"(Valid only {period}) "
 
 
 def _tell_time(time_ms: int) -> str:
-    told = datetime.fromtimestamp(time_ms // 1000, UTC).astimezone().isoformat(" ", "minutes")
-    return told[:16].removesuffix(" 00:00")
+    text = datetime.fromtimestamp(time_ms // 1000, UTC).astimezone().isoformat(" ", "minutes")
+    return text[: len("YYYY-MM-DD HH:MM")].removesuffix(" 00:00")
 
 
 def render_markdown(notes: Iterable[Note], own: str) -> dict[PurePosixPath, str]:
@@ -67,31 +67,33 @@ def render_markdown(notes: Iterable[Note], own: str) -> dict[PurePosixPath, str]
     No path leaves the folder, and notes by authors other than `own` are quoted.
     """
     files: dict[PurePosixPath, str] = {}
-    taken: dict[str, int] = {}  # each used path, with the last number added to a duplicate of it
-    for thread, some in _group_threads(notes).items():
+    used_paths: dict[
+        str, int
+    ] = {}  # each used path, with the last number added to a duplicate of it
+    for thread, thread_notes in _group_threads(notes).items():
         *folders, name = [_make_file_name(part) for part in thread.split("/")]
-        folders = [f"{each}_" if each.lower().endswith(".md") else each for each in folders]
+        folders = [f"{folder}_" if folder.lower().endswith(".md") else folder for folder in folders]
         path = PurePosixPath(*folders, f"{name}.md")
         wanted = str(path).casefold()
-        while str(path).casefold() in taken:
-            taken[wanted] += 1
-            path = PurePosixPath(*folders, f"{name}-{taken[wanted]}.md")
-        taken[str(path).casefold()] = 1
-        files[path] = "\n\n".join(_render_paragraph(note, own) for note in some) + "\n"
+        while str(path).casefold() in used_paths:
+            used_paths[wanted] += 1
+            path = PurePosixPath(*folders, f"{name}-{used_paths[wanted]}.md")
+        used_paths[str(path).casefold()] = 1
+        files[path] = "\n\n".join(_render_paragraph(note, own) for note in thread_notes) + "\n"
     return files
 
 
 def _make_file_name(part: str) -> str:
-    fit = _UNFIT_IN_NAMES.sub("_", part) or "_"
-    return fit.encode()[:_FILE_NAME_BYTES_MAX].decode(errors="ignore")
+    sanitized = _UNFIT_IN_NAMES.sub("_", part) or "_"
+    return sanitized.encode()[:_FILE_NAME_BYTES_MAX].decode(errors="ignore")
 
 
-def _render_paragraph(note: Note, own: str) -> str:
+def _render_paragraph(note: Note, own_account: str) -> str:
     lines = [_describe(note)]
     if IMPORTED_TAG not in note.tags or note.value is not None:
         lines += [f"[[{to}]]" for _, to in note.links if f"[[{to}" not in note.text]
-    if note.author != own:
-        lines = [f"> {line}" for each in lines for line in each.splitlines()]
+    if note.author != own_account:
+        lines = [f"> {line}" for block in lines for line in block.splitlines()]
         lines.append(f"<!-- author: {note.author} -->")
     return "\n".join(lines)
 
@@ -100,21 +102,28 @@ def render_graph(notes: Iterable[Note]) -> str:
     """Render notes as the JSON lines of MCP's reference memory server, which stores a graph. Each
     thread becomes an entity, and each link between notes a relation."""
     threads = _group_threads(notes)
-    thread_of = {x: name for name, some in threads.items() for n in some for x in (n.id, n.key)}
+    thread_of = {
+        reference: name
+        for name, thread_notes in threads.items()
+        for note in thread_notes
+        for reference in (note.id, note.key)
+    }
     entities = []
     relations = dict[tuple[str, str, str], None]()
-    for name, some in threads.items():
+    for name, thread_notes in threads.items():
         kind = "thread"
         observations = []
-        for note in some:
-            told = note.value if IMPORTED_TAG in note.tags and isinstance(note.value, dict) else {}
-            if isinstance(told.get("entityType"), str):
-                kind = told["entityType"]
-            elif "relationType" not in told:
+        for note in thread_notes:
+            attributes = (
+                note.value if IMPORTED_TAG in note.tags and isinstance(note.value, dict) else {}
+            )
+            if isinstance(attributes.get("entityType"), str):
+                kind = attributes["entityType"]
+            elif "relationType" not in attributes:
                 observations.append(_describe(note))
             for link, to in note.links:
                 target = to if to in threads else thread_of.get(to, to)
-                relation = f"{_tell_validity(note)}{told.get('relationType', link)}"
+                relation = f"{_tell_validity(note)}{attributes.get('relationType', link)}"
                 relations[name, target, relation] = None
         entities.append(
             {"type": "entity", "name": name, "entityType": kind, "observations": observations}
@@ -123,4 +132,4 @@ def render_graph(notes: Iterable[Note]) -> str:
         {"type": "relation", "from": name, "to": to, "relationType": kind}
         for name, to, kind in relations
     ]
-    return "".join(json.dumps(each, ensure_ascii=False) + "\n" for each in records)
+    return "".join(json.dumps(record, ensure_ascii=False) + "\n" for record in records)

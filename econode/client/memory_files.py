@@ -94,44 +94,52 @@ def import_notes(
     with `prune`, also if the part is gone. Raises Error if the import would change notes from
     another path or account, unless the user named the source explicitly (`is_named`).
     """
-    held, corrected = _list_imported(memory, source.prefix)
-    drafts = _place_paragraphs(source, held, corrected) if source.is_markdown else source.drafts
-    same = {_identify(x.key, x.text, x.value, x.links, x.tags, x.valid_from_ms) for x in held}
-    closed = {note.key for note in corrected}
-    changed = [x for x in drafts if _identify(*map(x.get, _COMPARED)) not in same]
-    new = {each["key"]: each for each in changed if each["key"] not in closed}
+    imported, corrected = _list_imported(memory, source.prefix)
+    drafts = _place_paragraphs(source, imported, corrected) if source.is_markdown else source.drafts
+    imported_contents = {
+        _identify(note.key, note.text, note.value, note.links, note.tags, note.valid_from_ms)
+        for note in imported
+    }
+    corrected_keys = {note.key for note in corrected}
+    changed = [
+        draft for draft in drafts if _identify(*map(draft.get, _COMPARED)) not in imported_contents
+    ]
+    new = {draft["key"]: draft for draft in changed if draft["key"] not in corrected_keys}
     prune = prune and source.is_whole
-    keys = {each["key"] for each in drafts}
-    gone = [
+    keys = {draft["key"] for draft in drafts}
+    removed = [
         note
-        for note in held
+        for note in imported
         if note.author == own
         and note.key not in keys
         and (prune or _name_part(source, note.key) in source.parts)
     ]
-    touched = [*gone, *(note for note in held if note.key in new)]
+    touched = [*removed, *(note for note in imported if note.key in new)]
     origin = f"import {_mark(own, str(source.origin))}"
-    for note in () if is_named else touched:
-        if not (note.source or "").startswith(origin):
-            raise _refuse_mixing(source, note, own)
+    if not is_named:
+        for note in touched:
+            if not (note.source or "").startswith(origin):
+                raise _refuse_mixing(source, note, own)
     # If a paragraph's text has changed or gone, erase its old note with its history. If only its
     # tags or links have changed, keep the old version, so that links to its id still lead to the
     # new one.
-    renewed = {x.key: x for x in touched if x.key in new and x.text == new[x.key]["text"]}
-    former = [note.id for note in touched if note.author == own and note.key not in renewed]
+    same_text = {
+        note.key: note for note in touched if note.key in new and note.text == new[note.key]["text"]
+    }
+    obsolete_ids = [note.id for note in touched if note.author == own and note.key not in same_text]
     try:
         ids = memory.remember_all(
-            each | {"source": f"{origin} {_mark(each['text'])}"} for each in new.values()
+            draft | {"source": f"{origin} {_mark(draft['text'])}"} for draft in new.values()
         )
     except Refused:  # a large import takes several requests, and the first may have succeeded
         live = {note.id for note in memory.notes(key_prefix=source.prefix)}
-        memory.forget([id_ for id_ in former if id_ not in live])
+        memory.forget([id_ for id_ in obsolete_ids if id_ not in live])
         raise
     memory.useful(
-        x for key, x in zip(new, ids, strict=True) if key in renewed and renewed[key].useful
+        id_ for key, id_ in zip(new, ids, strict=True) if key in same_text and same_text[key].useful
     )
-    memory.forget(former)
-    return Imported(len(new), len(drafts) - len(new), len(gone))
+    memory.forget(obsolete_ids)
+    return Imported(len(new), len(drafts) - len(new), len(removed))
 
 
 def _list_imported(memory: BlockingMemory, prefix: str) -> tuple[list[Note], list[Note]]:
@@ -141,11 +149,11 @@ def _list_imported(memory: BlockingMemory, prefix: str) -> tuple[list[Note], lis
     somebody has corrected, and those corrections; an import must not write to their keys.
     """
     live = [note for note in memory.notes(key_prefix=prefix) if note.trusted]
-    held = [note for note in live if _is_imported(note)]
-    keys = {note.key for note in held}
+    imported = [note for note in live if _is_imported(note)]
+    keys = {note.key for note in imported}
     replaced = memory.notes(key_prefix=prefix, tags=IMPORTED_TAG, replaced=True)
-    others = [*(x for x in replaced if x.replaced and x.trusted), *live]
-    return held, [note for note in others if note.key not in keys]
+    others = [*(note for note in replaced if note.replaced and note.trusted), *live]
+    return imported, [note for note in others if note.key not in keys]
 
 
 def _is_imported(note: Note) -> bool:
@@ -164,18 +172,20 @@ def _name_part(source: Source, key: str | None) -> str:
     return str(key).removeprefix(source.prefix).rpartition("#")[0]
 
 
-def _place_paragraphs(source: Source, held: list[Note], corrected: list[Note]) -> list[Draft]:
+def _place_paragraphs(source: Source, imported: list[Note], corrected: list[Note]) -> list[Draft]:
     """Return the drafts with their final keys. A paragraph whose text is already in the space keeps
     that note's key, and any other gets a key that fits its position in the file."""
-    live = defaultdict[str, list[Note]](list)
-    former = defaultdict[str, list[Note]](list)
-    for notes, by_part in ((held, live), (corrected, former)):
+    live_by_part = defaultdict[str, list[Note]](list)
+    corrected_by_part = defaultdict[str, list[Note]](list)
+    for notes, by_part in ((imported, live_by_part), (corrected, corrected_by_part)):
         for note in notes:
             by_part[_name_part(source, note.key)].append(note)
     placed = []
-    for part, run in groupby(source.drafts, lambda each: _name_part(source, each["key"])):
-        drafts = list(run)
-        matches = match_paragraphs([each["text"] for each in drafts], live[part], former[part])
+    for part, group in groupby(source.drafts, lambda draft: _name_part(source, draft["key"])):
+        drafts = list(group)
+        matches = match_paragraphs(
+            [draft["text"] for draft in drafts], live_by_part[part], corrected_by_part[part]
+        )
         for draft, (number, match) in zip(drafts, matches, strict=True):
             key = match.key if match else f"{source.prefix}{part}#{number.normalize():f}"
             placed.append(draft | {"key": key})
@@ -217,9 +227,9 @@ def _read_text(path: Path, bytes_max: int | None = FILE_BYTES_MAX) -> str:
         raise _refuse(str(path), str(error)) from None
 
 
-def _check_name(where: str, name: str, most: int = _NAME_CHARS_MAX) -> str:
-    if not 0 < len(name) <= most:
-        raise _refuse(where, f"expected a name of 1 to {most} characters, got {len(name)}")
+def _check_name(where: str, name: str, chars_max: int = _NAME_CHARS_MAX) -> str:
+    if not 0 < len(name) <= chars_max:
+        raise _refuse(where, f"expected a name of 1 to {chars_max} characters, got {len(name)}")
     return _check_text(where, name)
 
 
@@ -231,9 +241,9 @@ def _check_text(where: str, text: str) -> str:
     return text
 
 
-def _make_draft(key: str, thread: str, text: str, **more: Any) -> Draft:
+def _make_draft(key: str, thread: str, text: str, **extra_fields: Any) -> Draft:
     draft = {"key": key, "thread": thread, "text": text, "tags": [IMPORTED_TAG]}
-    return draft | {"value": None, "links": []} | more
+    return draft | {"value": None, "links": []} | extra_fields
 
 
 def _cut_long(text: str) -> Iterator[str]:
@@ -251,25 +261,35 @@ def _cut_long(text: str) -> Iterator[str]:
 def _read_markdown(folder: Path, files: list[Path], title: str | None) -> Source:
     title = title or _check_text(str(folder), folder.resolve().name[:_WORD_CHARS_MAX])
     source = Source(f"{title}/", folder.resolve(), is_markdown=True)
-    names = {each: _check_name(str(each), each.relative_to(folder).as_posix()) for each in files}
-    threads = {each: name.rpartition(".")[0] or name for each, name in names.items()}
-    texts = {each: _read_text(each) for each in files}
-    properties = {threads[each]: wikis.read_properties(texts[each]) for each in files}
+    names = {file: _check_name(str(file), file.relative_to(folder).as_posix()) for file in files}
+    threads = {file: name.rpartition(".")[0] or name for file, name in names.items()}
+    texts = {file: _read_text(file) for file in files}
+    properties = {threads[file]: wikis.read_properties(texts[file]) for file in files}
     links = wikis.Links(properties)
     for file, thread in threads.items():
         source.parts.add(names[file])
-        named = (x for key in ("tags", "tag") for x in properties[thread].get(key, ()))
-        tags = list(dict.fromkeys([IMPORTED_TAG, *(x[:_WORD_CHARS_MAX] for x in named)]))
+        page_tags = (tag for key in ("tags", "tag") for tag in properties[thread].get(key, ()))
+        tags = list(dict.fromkeys([IMPORTED_TAG, *(tag[:_WORD_CHARS_MAX] for tag in page_tags)]))
         date = wikis.read_date(properties[thread])
         paragraphs = wikis.list_paragraphs(texts[file])
-        pieces = ((x, headings) for each, headings in paragraphs for x in _cut_long(each))
+        pieces = (
+            (piece, headings)
+            for paragraph, headings in paragraphs
+            for piece in _cut_long(paragraph)
+        )
         for number, (text, headings) in enumerate(pieces, 1):
-            targets = [x for x in links.list_targets(thread, text) if 0 < len(x) <= _NAME_CHARS_MAX]
-            more: Draft = {"links": [("related", to) for to in targets[:_LINKS_MAX]]}
-            more["speaker"] = " > ".join(headings)[-_HEADINGS_CHARS_MAX:] or None
-            more["valid_from"] = date
+            targets = [
+                target
+                for target in links.list_targets(thread, text)
+                if 0 < len(target) <= _NAME_CHARS_MAX
+            ]
+            extra_fields: Draft = {"links": [("related", to) for to in targets[:_LINKS_MAX]]}
+            extra_fields["speaker"] = " > ".join(headings)[-_HEADINGS_CHARS_MAX:] or None
+            extra_fields["valid_from"] = date
             key = f"{source.prefix}{names[file]}#{number}"
-            source.drafts.append(_make_draft(key, thread, text, tags=tags[:_TAGS_MAX], **more))
+            source.drafts.append(
+                _make_draft(key, thread, text, tags=tags[:_TAGS_MAX], **extra_fields)
+            )
     return source
 
 
@@ -281,9 +301,9 @@ def _read_graph(path: Path, title: str | None) -> Source:
         if kind not in ("entity", "relation"):
             raise _refuse(where, f'expected the "type" entity or relation, got {kind!r}')
         read = _read_entity if kind == "entity" else _read_relation
-        for name, mark, text, more in read(where, record):
-            key = f"{source.prefix}{name}#{mark}"
-            drafts[key] = _make_draft(key, name, text, speaker=name, **more)
+        for name, key_suffix, text, extra_fields in read(where, record):
+            key = f"{source.prefix}{name}#{key_suffix}"
+            drafts[key] = _make_draft(key, name, text, speaker=name, **extra_fields)
             # A relation alone does not show which of an entity's notes are gone.
             if kind == "entity":
                 source.parts.add(name)
@@ -316,17 +336,22 @@ def list_records(path: Path, bytes_max: int | None = FILE_BYTES_MAX) -> Iterator
         if isinstance(value, dict) and isinstance(value.get("entities"), list):
             relations = value.get("relations") or []
             for kind, records in (("entity", value["entities"]), ("relation", relations)):
-                for each in records if isinstance(records, list) else [records]:
-                    yield where, {"type": kind} | each if isinstance(each, dict) else each
+                for record in _as_list(records):
+                    typed = {"type": kind} | record if isinstance(record, dict) else record
+                    yield where, typed
         else:
-            yield from ((where, x) for x in (value if isinstance(value, list) else [value]))
+            yield from ((where, record) for record in _as_list(value))
 
 
-def _take(where: str, record: dict[str, Any], name: str, most: int = _NAME_CHARS_MAX) -> str:
+def _as_list(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else [value]
+
+
+def _take(where: str, record: dict[str, Any], name: str, chars_max: int = _NAME_CHARS_MAX) -> str:
     value = record.get(name)
     if not isinstance(value, str):
         raise _refuse(where, f'expected text as "{name}", got {json.dumps(value)[:60]}')
-    return _check_name(f'{where}, "{name}"', value, most)
+    return _check_name(f'{where}, "{name}"', value, chars_max)
 
 
 def _mark(*texts: str) -> str:
@@ -337,9 +362,11 @@ def _read_entity(where: str, record: dict[str, Any]) -> Iterator[tuple[str, str,
     name = _take(where, record, "name")
     kind = _take(where, record, "entityType")
     observations = record.get("observations")
-    if not isinstance(observations, list) or not all(isinstance(x, str) for x in observations):
-        got = json.dumps(observations)[:60]
-        raise _refuse(where, f'expected a list of texts as "observations", got {got}')
+    if not isinstance(observations, list) or not all(
+        isinstance(text, str) for text in observations
+    ):
+        shown_value = json.dumps(observations)[:60]
+        raise _refuse(where, f'expected a list of texts as "observations", got {shown_value}')
     yield name, "type", f"{name}: {kind}", {"value": {"entityType": kind}}
     for observation in observations:
         for text in _cut_long(_check_text(where, observation)):
@@ -347,6 +374,8 @@ def _read_entity(where: str, record: dict[str, Any]) -> Iterator[tuple[str, str,
 
 
 def _read_relation(where: str, record: dict[str, Any]) -> Iterator[tuple[str, str, str, Draft]]:
-    name, to, kind = (_take(where, record, each) for each in ("from", "to", "relationType"))
-    more = {"value": {"relationType": kind}, "links": [(kind[:_WORD_CHARS_MAX], to)]}
-    yield name, _mark(kind, to), f"{name} {kind} {to}", more
+    name, to, kind = (
+        _take(where, record, field_name) for field_name in ("from", "to", "relationType")
+    )
+    extra_fields = {"value": {"relationType": kind}, "links": [(kind[:_WORD_CHARS_MAX], to)]}
+    yield name, _mark(kind, to), f"{name} {kind} {to}", extra_fields

@@ -21,8 +21,8 @@ Match = tuple[Decimal, Note | None]
 
 
 def read_number(key: str | None) -> Decimal | None:
-    found = _KEY.fullmatch(key or "")
-    return Decimal(found[1]) if found else None
+    match = _KEY.fullmatch(key or "")
+    return Decimal(match[1]) if match else None
 
 
 def match_paragraphs(
@@ -34,48 +34,55 @@ def match_paragraphs(
     since edited in the memory. A changed paragraph takes over the number of a paragraph that has
     disappeared from the same position, but never the number of a corrected note.
     """
-    waiting = defaultdict[str, deque[tuple[Decimal, Note]]](deque)
-    for note in (*sorted(live, key=lambda x: read_number(x.key) or 0), *corrected):
+    notes_by_text = defaultdict[str, deque[tuple[Decimal, Note]]](deque)
+    for note in (*sorted(live, key=lambda note: read_number(note.key) or 0), *corrected):
         if (number := read_number(note.key)) is not None:
-            waiting[note.text].append((number, note))
+            notes_by_text[note.text].append((number, note))
     matches: dict[int, Match] = {
-        at: waiting[x].popleft() for at, x in enumerate(texts) if waiting[x]
+        position: notes_by_text[text].popleft()
+        for position, text in enumerate(texts)
+        if notes_by_text[text]
     }
     taken = {number for number, _ in matches.values()}
-    taken |= {number for x in corrected if (number := read_number(x.key)) is not None}
-    free = sorted({number for some in waiting.values() for number, _ in some} - taken)
+    taken |= {number for note in corrected if (number := read_number(note.key)) is not None}
+    free = sorted(
+        {number for unmatched in notes_by_text.values() for number, _ in unmatched} - taken
+    )
     taken.update(free)
-    anchors = _list_in_order({at: number for at, (number, _) in matches.items()})
+    anchors = _list_in_order({position: number for position, (number, _) in matches.items()})
     for first, last in zip([-1, *anchors], [*anchors, len(texts)], strict=True):
-        low, high = (matches[at][0] if at in matches else None for at in (first, last))
-        places = [at for at in range(first + 1, last) if at not in matches]
+        low, _ = matches.get(first, (None, None))
+        high, _ = matches.get(last, (None, None))
+        new_positions = [position for position in range(first + 1, last) if position not in matches]
         start = 0 if low is None else bisect_left(free, low)
         end = len(free) if high is None else bisect_left(free, high)
-        numbers = free[start : min(end, start + len(places))]
-        numbers += _make_numbers(
-            numbers[-1] if numbers else low, high, len(places) - len(numbers), taken
-        )
+        numbers = free[start : min(end, start + len(new_positions))]
+        lower_bound = numbers[-1] if numbers else low
+        numbers += _make_numbers(lower_bound, high, len(new_positions) - len(numbers), taken)
         taken.update(numbers)
-        matches |= {at: (number, None) for at, number in zip(places, numbers, strict=True)}
-    return [matches[at] for at in range(len(texts))]
+        matches |= {
+            position: (number, None)
+            for position, number in zip(new_positions, numbers, strict=True)
+        }
+    return [matches[position] for position in range(len(texts))]
 
 
 def _list_in_order(numbers: dict[int, Decimal]) -> list[int]:
     """Return the longest subsequence of positions whose numbers ascend. These paragraphs have kept
     their order; the others have been moved."""
-    ends = list[Decimal]()
-    places = list[int]()
-    before = dict[int, int | None]()
-    for at, number in numbers.items():
-        length = bisect_left(ends, number)
-        before[at] = places[length - 1] if length else None
-        ends[length : length + 1] = [number]
-        places[length : length + 1] = [at]
+    tail_numbers = list[Decimal]()
+    tail_positions = list[int]()
+    predecessors = dict[int, int | None]()
+    for position, number in numbers.items():
+        length = bisect_left(tail_numbers, number)
+        predecessors[position] = tail_positions[length - 1] if length else None
+        tail_numbers[length : length + 1] = [number]
+        tail_positions[length : length + 1] = [position]
     chain = list[int]()
-    last = places[-1] if places else None
+    last = tail_positions[-1] if tail_positions else None
     while last is not None:
         chain.append(last)
-        last = before[last]
+        last = predecessors[last]
     return chain[::-1]
 
 
@@ -87,12 +94,14 @@ def _make_numbers(
         return []
     if low is None:
         low = Decimal(0) if high is None else high - count - 1
-    for places in range(_PLACES_MAX + 1):
-        step = Decimal(1).scaleb(-places)
-        number = low
-        found = list[Decimal]()
-        while (number := number + step) < (number + 1 if high is None else high):
-            found += [] if number in taken else [number]
-            if len(found) == count:
-                return found
+    for decimals in range(_PLACES_MAX + 1):
+        step = Decimal(1).scaleb(-decimals)
+        number = low + step
+        numbers = list[Decimal]()
+        while high is None or number < high:
+            if number not in taken:
+                numbers.append(number)
+            if len(numbers) == count:
+                return numbers
+            number += step
     return _make_numbers(max(taken), None, count, taken)

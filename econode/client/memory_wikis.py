@@ -42,12 +42,12 @@ def list_pages(folder: Path) -> tuple[list[Path], list[str]]:
 
 def _find_hiding(name: str, ignored: list[str]) -> str | None:
     """The prefix of a file's path that makes it hidden, or None."""
-    if found := re.match(r"(?:[^/]*/)*?\.[^/]*/?", name):
-        return found[0]
+    if match := re.match(r"(?:[^/]*/)*?\.[^/]*/?", name):
+        return match[0]
     for part in _NOT_SHOWN:
-        if (at := f"/{name}".find(f"/{part}")) >= 0:
-            return name[:at] + part
-    return next((x for x in ignored if name == x or name.startswith(f"{x}/")), None)
+        if (offset := f"/{name}".find(f"/{part}")) >= 0:
+            return name[:offset] + part
+    return next((path for path in ignored if name == path or name.startswith(f"{path}/")), None)
 
 
 def _list_ignored(folder: Path) -> list[str]:
@@ -57,8 +57,8 @@ def _list_ignored(folder: Path) -> list[str]:
     with suppress(OSError, ValueError, LookupError, TypeError):
         paths += json.loads((folder / ".obsidian/app.json").read_bytes())["userIgnoreFilters"]
     with suppress(OSError, ValueError):
-        if found := _LOGSEQ_HIDDEN.search((folder / "logseq/config.edn").read_text("utf-8")):
-            paths += re.findall(r'"([^"]*)"', found[1])
+        if match := _LOGSEQ_HIDDEN.search((folder / "logseq/config.edn").read_text("utf-8")):
+            paths += re.findall(r'"([^"]*)"', match[1])
     return [path.strip("/") for path in paths if isinstance(path, str)]
 
 
@@ -70,7 +70,9 @@ def read_properties(text: str) -> dict[str, list[str]]:
     properties = {}
     for name, value in fields:
         values = [value] if name == "title" else re.split(r",|\n *- ", value)
-        properties[name.lower()] = [x for each in values if (x := each.strip(" \t\"'[]#"))]
+        properties[name.lower()] = [
+            stripped for raw in values if (stripped := raw.strip(" \t\"'[]#"))
+        ]
     return properties
 
 
@@ -94,16 +96,19 @@ def list_paragraphs(text: str) -> Iterator[tuple[str, list[str]]]:
     fence = ""
     has_body = False
     for line in text.split("\n"):
-        mark = _FENCE.match(line)
+        fence_match = _FENCE.match(line)
         if fence:
-            is_end = mark and mark[1].startswith(fence) and line.strip() == mark[1]
-            fence = "" if is_end else fence
-        elif mark:
-            fence = mark[1]
+            is_end = (
+                fence_match and fence_match[1].startswith(fence) and line.strip() == fence_match[1]
+            )
+            if is_end:
+                fence = ""
+        elif fence_match:
+            fence = fence_match[1]
             has_body = True
         elif heading := _HEADING.match(line):
             level = len(heading[1])
-            headings = {at: x for at, x in headings.items() if at < level}
+            headings = {depth: title for depth, title in headings.items() if depth < level}
             headings[level] = line[heading.end() :].strip()
         elif line.strip():
             has_body = True
@@ -123,7 +128,7 @@ class Links:
     def __init__(self, pages: Mapping[str, Mapping[str, list[str]]]) -> None:
         self._paths = {page.casefold(): page for page in pages}
         self._names: dict[str, str] = {}
-        for page in sorted(pages, key=lambda each: each.count("/")):  # the shortest path wins
+        for page in sorted(pages, key=lambda path: path.count("/")):  # the shortest path wins
             parts = page.split("/")
             names = ["/".join(parts[start:]) for start in range(len(parts))]
             # Logseq stores the page a/b as a___b.
@@ -131,33 +136,36 @@ class Links:
             for name in names:
                 self._names.setdefault(name.casefold(), page)
         for page, properties in pages.items():
-            for name in (
-                x for key in ("title", "alias", "aliases") for x in properties.get(key, ())
-            ):
-                self._names.setdefault(name.casefold(), page)
+            for key in ("title", "alias", "aliases"):
+                for name in properties.get(key, ()):
+                    self._names.setdefault(name.casefold(), page)
 
     def list_targets(self, page: str, paragraph: str) -> list[str]:
         """List the pages that a paragraph of `page` links to. A link to a missing page is listed by
         its name. Links inside code are ignored."""
         prose = "\n".join(_CODE.sub("", line) for line in _list_prose(paragraph))
         wiki = (self._resolve(page, name) for name in _WIKI_LINK.findall(prose))
-        paths = (self._resolve(page, unquote(x), is_path=True) for x in _PAGE_LINK.findall(prose))
+        paths = (
+            self._resolve(page, unquote(link), is_path=True) for link in _PAGE_LINK.findall(prose)
+        )
         return list(dict.fromkeys([*wiki, *paths]))
 
     def _resolve(self, page: str, name: str, *, is_path: bool = False) -> str:
         name = name.strip().removesuffix(".md")
-        beside = posixpath.normpath(posixpath.join(posixpath.dirname(page), name))
-        for path in (beside, name) if is_path else (name, beside):
-            if found := self._paths.get(path.lstrip("/").casefold()):
-                return found
+        relative = posixpath.normpath(posixpath.join(posixpath.dirname(page), name))
+        for path in (relative, name) if is_path else (name, relative):
+            if target := self._paths.get(path.lstrip("/").casefold()):
+                return target
         return self._names.get(name.casefold(), name)
 
 
 def _list_prose(paragraph: str) -> Iterator[str]:
     fence = ""
     for line in paragraph.split("\n"):
-        mark = _FENCE.match(line)
-        if not fence and not mark:
+        fence_match = _FENCE.match(line)
+        if not fence and not fence_match:
             yield line
-        elif mark and (not fence or mark[1].startswith(fence)):
-            fence = "" if fence else mark[1]
+        elif fence_match and not fence:
+            fence = fence_match[1]
+        elif fence_match and fence_match[1].startswith(fence):
+            fence = ""

@@ -126,10 +126,10 @@ class Note:
 
 def read_note(shown: Mapping[str, Any]) -> Note:
     """Convert a note of an API response."""
-    found = {each.name: shown[each.name] for each in fields(Note) if each.name in shown}
-    found |= {name: tuple(shown[name]) for name in ("tags", "replaces", "conflicts")}
-    found["links"] = tuple((link["kind"], link["to"]) for link in shown["links"])
-    return Note(**found)
+    values = {field.name: shown[field.name] for field in fields(Note) if field.name in shown}
+    values |= {name: tuple(shown[name]) for name in ("tags", "replaces", "conflicts")}
+    values["links"] = tuple((link["kind"], link["to"]) for link in shown["links"])
+    return Note(**values)
 
 
 def is_long(question: str) -> bool:
@@ -170,26 +170,28 @@ def make_draft(note: Mapping[str, Any]) -> dict[str, Any]:
     """Convert a note's `text` and `NoteFields` to the JSON that the API expects. Raises TypeError
     or ValueError."""
     draft: dict[str, Any] = {}
-    for name, given in note.items():
+    for name, value in note.items():
         if name != "text" and name not in NoteFields.__annotations__:
             known = ", ".join(NoteFields.__annotations__)
             raise TypeError(f"expected a note's text or one of {known}, got {name!r}")
-        if given is None:
+        if value is None:
             continue
         if name in ("valid_from", "valid_until", "expires"):
-            draft[f"{name}_ms"] = to_ms(name, given)
+            draft[f"{name}_ms"] = to_ms(name, value)
         elif name in ("tags", "replaces"):
-            draft[name] = list_texts(given)
+            draft[name] = list_texts(value)
         elif name == "links":
             draft[name] = [
-                {"to": x} if isinstance(x, str) else {"kind": x[0], "to": x[1]}
-                for x in list_texts(given)
+                {"to": link} if isinstance(link, str) else {"kind": link[0], "to": link[1]}
+                for link in list_texts(value)
             ]
-        elif name == "source" and isinstance(given, Result):
-            draft["task"] = given.task
-        elif name == "source" and not isinstance(given, str):
-            kind = type(given).__name__
+        elif name == "source" and isinstance(value, Result):
+            draft["task"] = value.task
+        elif name == "source" and not isinstance(value, str):
+            kind = type(value).__name__
             raise TypeError(f"expected a task's Result or a text as the source, got {kind}")
+        elif name == "text" and isinstance(value, bytes):
+            draft[name] = value.decode()
         else:
-            draft[name] = given.decode() if name == "text" and isinstance(given, bytes) else given
+            draft[name] = value
     return draft

@@ -37,19 +37,20 @@ class Once(Lease):
         """Mark the job as done. Raises LeaseLost if the lease expired, as the work may be
         incomplete."""
         was_held = self.is_held
-        mark = f"{DONE}{self.fence}"
+        marker = f"{DONE}{self.fence}"
         self._until = 0.0
         # If the lease expires while the marker is being sent, set it anyway unless another program
         # has begun the job.
-        for expected in (self.fence, 0) if was_held else ():
-            if await self._cell.swap(expected, mark):
-                return
+        if was_held:
+            for expected in (self.fence, 0):
+                if await self._cell.swap(expected, marker):
+                    return
         raise LeaseLost(self.name, "the lease expired before the job was marked as done")
 
-    def _check_holder(self, found: Any) -> None:
-        if found["left_ms"] is None and re.fullmatch(f"{DONE}[0-9]+", found["text"] or ""):
+    def _check_holder(self, stored: Any) -> None:
+        if stored["left_ms"] is None and re.fullmatch(f"{DONE}[0-9]+", stored["text"] or ""):
             raise _DoneBefore
-        super()._check_holder(found)
+        super()._check_holder(stored)
 
 
 @asynccontextmanager

@@ -18,9 +18,9 @@ class AsyncOwner:
             The overview. After a start of the node this waits until the week is counted.
         """
         while True:
-            found: responses.Overview = await self._caller.ask_json("GET", "/v1/overview")
-            if not found["counting"]:
-                return found
+            response: responses.Overview = await self._caller.ask_json("GET", "/v1/overview")
+            if not response["counting"]:
+                return response
 
     async def names(self) -> responses.Names:
         """List your names for accounts, and what other nodes call themselves.
@@ -28,8 +28,8 @@ class AsyncOwner:
         Returns:
             Both, by PeerId.
         """
-        found: responses.Names = await self._caller.ask_json("GET", "/v1/names")
-        return found
+        response: responses.Names = await self._caller.ask_json("GET", "/v1/names")
+        return response
 
     async def set_name(self, peer: str, name: str | None) -> None:
         """Give an account a nickname, or name this node for all peers.

@@ -61,8 +61,8 @@ class AsyncPolls:
         """
         path = f"/v1/polls/{quote(poll, safe='')}/ballot"
         body = {"option": option, "now": now}
-        found: responses.Poll = await self._caller.ask_json("POST", path, body=body)
-        return found
+        response: responses.Poll = await self._caller.ask_json("POST", path, body=body)
+        return response
 
     async def withdraw(self, poll: str) -> responses.Poll:
         """Take back this node's own poll before its first ballot. The deposit comes back.
@@ -74,8 +74,8 @@ class AsyncPolls:
             The poll, which has ended as `withdrawn`.
         """
         path = f"/v1/polls/{quote(poll, safe='')}"
-        found: responses.Poll = await self._caller.ask_json("DELETE", path)
-        return found
+        response: responses.Poll = await self._caller.ask_json("DELETE", path)
+        return response
 
     async def get(self, poll: str) -> responses.Poll:
         """Read a poll.
@@ -86,10 +86,10 @@ class AsyncPolls:
         Returns:
             Its tally, its `winner` once it has ended, and this node's `ballot`.
         """
-        found: responses.Poll = await self._caller.ask_json(
+        response: responses.Poll = await self._caller.ask_json(
             "GET", f"/v1/polls/{quote(poll, safe='')}"
         )
-        return found
+        return response
 
     async def list(self) -> Sequence[responses.Poll]:
         """List polls.
@@ -97,8 +97,10 @@ class AsyncPolls:
         Returns:
             Up to 100 open polls, and the last 100 that have ended.
         """
-        found: Sequence[responses.Poll] = (await self._caller.ask_json("GET", "/v1/polls"))["polls"]
-        return found
+        response: Sequence[responses.Poll] = (await self._caller.ask_json("GET", "/v1/polls"))[
+            "polls"
+        ]
+        return response
 
     async def delegate(self, account: str | None) -> None:
         """Have another account's ballot count for this node wherever it casts none.

@@ -27,8 +27,8 @@ class AsyncRulebook:
         Returns:
             The parameters that members may change, their proposals, and allowances.
         """
-        found: responses.Rules = await self._caller.ask_json("GET", "/v1/rules")
-        return found
+        response: responses.Rules = await self._caller.ask_json("GET", "/v1/rules")
+        return response
 
     async def propose(self, values: Mapping[str, int]) -> responses.RulesProposal:
         """As a member, propose new values for parameters, and consent to them for a week.
@@ -40,10 +40,10 @@ class AsyncRulebook:
             The proposal.
         """
         body = {"values": dict(values)}
-        found: responses.RulesProposal = await self._caller.ask_json(
+        response: responses.RulesProposal = await self._caller.ask_json(
             "POST", "/v1/rules/proposals", body=body
         )
-        return found
+        return response
 
     async def consent(self, proposal: str, *, undo: bool = False) -> responses.RulesProposal:
         """As a member, consent to a proposal, for a week.
@@ -56,10 +56,10 @@ class AsyncRulebook:
             The proposal, which is `in_force` after a quorum's consent.
         """
         path = f"/v1/rules/proposals/{quote(proposal, safe='')}"
-        found: responses.RulesProposal = await self._caller.ask_json(
+        response: responses.RulesProposal = await self._caller.ask_json(
             "PUT", path, body={"consents": not undo}
         )
-        return found
+        return response
 
     async def allow(
         self,
@@ -82,8 +82,12 @@ class AsyncRulebook:
             keep: The free credits that are never paid out. Default: unchanged, or 1,000.
             share: The most that one payment takes of the others. Default: unchanged, or 1.0, all.
         """
-        paid = (each["terms"] for each in (await self.get())["allowances"] if each["payer"])
-        former = next((terms for terms in paid if terms["to"] == to), {"keep": _KEPT})
+        own_terms = (
+            allowance["terms"]
+            for allowance in (await self.get())["allowances"]
+            if allowance["payer"]
+        )
+        former = next((terms for terms in own_terms if terms["to"] == to), {"keep": _KEPT})
         body: dict[str, Any] = {**former, "to": to, "amount": amount}
         if seconds is not None:
             body["every_ms"] = round(1_000 * seconds)

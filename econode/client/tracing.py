@@ -42,18 +42,18 @@ def trace_each(name: str, inputs: Iterable[Input], work_off: WorkOff) -> AsyncGe
 
 
 async def _trace_each(
-    api: Any, name: str, inputs: Iterable[Input], work_off: WorkOff
+    api: Any, name: str, inputs: Iterable[Input], run_batch: WorkOff
 ) -> AsyncGenerator[Done, None]:
     began_ns: dict[int, int] = {}
 
     def read() -> Iterator[Input]:
-        for number, each in enumerate(inputs):
+        for number, task_input in enumerate(inputs):
             began_ns[number] = time.time_ns()
-            yield each
+            yield task_input
 
     tracer = api.get_tracer("econode")
-    async with aclosing(work_off(read())) as ended:
-        async for done in ended:
+    async with aclosing(run_batch(read())) as outcomes:
+        async for done in outcomes:
             start_ns = began_ns.pop(done.number)
             span = tracer.start_span(
                 f"econode {name}", kind=api.SpanKind.CLIENT, start_time=start_ns

@@ -123,8 +123,8 @@ class _Pools(Generic[Http]):
     responses to other requests.
     """
 
-    def __init__(self, kind: type[Http], verify: SSLContext | bool) -> None:
-        self._kind: type[Http] = kind
+    def __init__(self, client_class: type[Http], verify: SSLContext | bool) -> None:
+        self._kind: type[Http] = client_class
         self._verify = verify
         self._clients: dict[tuple[int, bool], Http] = {}
 
@@ -140,14 +140,18 @@ class _Pools(Generic[Http]):
         free connection.
         """
         params = request.params
-        is_apart = is_stream or params.get("changed_from") is not None or params.get("lasts_ms")
-        key = (os.getpid(), bool(is_apart))
+        needs_unlimited_pool = (
+            is_stream or params.get("changed_from") is not None or params.get("lasts_ms")
+        )
+        key = (os.getpid(), bool(needs_unlimited_pool))
         if (client := self._clients.get(key)) is None:
-            most = None if is_apart else CONNECTIONS_MAX
-            limits = httpx.Limits(max_connections=most, max_keepalive_connections=IDLE_MAX)
+            connections_max = None if needs_unlimited_pool else CONNECTIONS_MAX
+            limits = httpx.Limits(
+                max_connections=connections_max, max_keepalive_connections=IDLE_MAX
+            )
             # Ignore proxy variables, which could send the token to another host.
-            made = self._kind(verify=self._verify, trust_env=False, limits=limits)
-            client = self._clients.setdefault(key, made)
+            new_client = self._kind(verify=self._verify, trust_env=False, limits=limits)
+            client = self._clients.setdefault(key, new_client)
         return client
 
     def take_all(self) -> list[Http]:
@@ -180,18 +184,18 @@ class _Sockets:
         is_short = isinstance(data, bytes) and len(data) <= INPUT_BYTES_MAX
         if request.params.get("by") != "call" or not is_short or not key.isprintable():
             return None
-        place = (os.getpid(), request.url, request.headers["authorization"], str(request.params))
-        used = await self._take(place)
-        if (socket := used or await self._open(request)) is None:
+        pool_key = (os.getpid(), request.url, request.headers["authorization"], str(request.params))
+        reused = await self._take(pool_key)
+        if (socket := reused or await self._open(request)) is None:
             return None
         try:
             answer = await socket.ask(key, cast(bytes, data), request.answer_s or ANSWER_S_MAX)
         except BaseException as error:  # closing the socket also cancels the call
-            if used is None and isinstance(error, httpx.TransportError):
+            if reused is None and isinstance(error, httpx.TransportError):
                 self._paused_until = time.monotonic() + SOCKET_PAUSE_S
             await socket.close()
             raise
-        self._idle[socket] = place
+        self._idle[socket] = pool_key
         for oldest in list(self._idle)[:-IDLE_MAX]:
             if self._idle.pop(oldest, None):
                 await oldest.close()
@@ -201,9 +205,9 @@ class _Sockets:
         """Drop the idle sockets. Their httpx client closes the connections."""
         self._idle.clear()
 
-    async def _take(self, place: object) -> CallSocket | None:
-        for socket, its_place in reversed(self._idle.copy().items()):
-            if its_place == place and self._idle.pop(socket, None):
+    async def _take(self, pool_key: object) -> CallSocket | None:
+        for socket, socket_key in reversed(self._idle.copy().items()):
+            if socket_key == pool_key and self._idle.pop(socket, None):
                 if not socket.has_ended():
                     return socket
                 await socket.close()
@@ -230,8 +234,8 @@ class Waiting:
 
     async def ask(self, request: Request) -> Answer:
         with _explain(request):
-            if called := await self._sockets.ask(request):
-                return called
+            if socket_answer := await self._sockets.ask(request):
+                return socket_answer
             answer = await self._pools.choose(request).request(**_render(request, True))
             return Answer(answer.status_code, answer.content, answer.headers)
 
@@ -273,8 +277,8 @@ class Blocking:
 
     async def ask(self, request: Request) -> Answer:
         with _explain(request):
-            if called := await self._sockets.ask(request):
-                return called
+            if socket_answer := await self._sockets.ask(request):
+                return socket_answer
             answer = self._pools.choose(request).request(**_render(request))
             return Answer(answer.status_code, answer.content, answer.headers)
 

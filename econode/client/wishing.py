@@ -17,18 +17,18 @@ NO_SELLER_REMEDY = "wait longer, raise the budget, or ask an owner to offer it; 
 
 async def wait_for_seller(caller: Caller, wish: Mapping[str, Any], seconds: float) -> None:
     """Renew the wish until a seller appears. Raises Error (`no-seller`) after `seconds`."""
-    until = time.monotonic() + seconds
-    lack = ""
+    deadline = time.monotonic() + seconds
+    obstacle = ""
     while True:
         try:
-            lack = (await caller.ask_json("PUT", "/v1/market/wishes", body=wish))["lack"]
+            obstacle = (await caller.ask_json("PUT", "/v1/market/wishes", body=wish))["lack"]
         except (NoAnswer, NotRunning):
-            if not lack:  # fail only on the first request; later the node may be restarting
+            if not obstacle:  # fail only on the first request; later the node may be restarting
                 raise
-            lack = "your own node does not answer"
-        if not lack:
+            obstacle = "your own node does not answer"
+        if not obstacle:
             return
-        if not time.monotonic() < until:
-            detail = f"no seller came within {seconds:g} s: {lack}"
+        if not time.monotonic() < deadline:
+            detail = f"no seller came within {seconds:g} s: {obstacle}"
             raise Error("no-seller", detail, wish["capability"], NO_SELLER_REMEDY)
         await caller.sleep(RENEW_S)

@@ -30,45 +30,47 @@ def encode(value: Any) -> bytes:
     return data
 
 
-def find_dropped(given: Any, typed: Any, *, counting: bool = False) -> str | None:
-    """Find a field that was lost when a JSON value (`given`) was converted to a typed Python object
-    (`typed`).
+def find_dropped(original: Any, typed: Any, *, counting: bool = False) -> str | None:
+    """Find a field that was lost when a JSON value (`original`) was converted to a typed Python
+    object (`typed`).
 
     Returns the field's path, such as `[].paid`, or None. With `counting=True`, items that a set has
     dropped as duplicates also count as lost.
     """
-    if typed is given or not isinstance(given, dict | list):
+    if typed is original or not isinstance(original, dict | list):
         return None
     if isinstance(typed, msgspec.Struct):
         typed = _open_struct(typed)
     elif dataclasses.is_dataclass(typed):
-        typed = {each.name: getattr(typed, each.name, None) for each in dataclasses.fields(typed)}
+        typed = {
+            field.name: getattr(typed, field.name, None) for field in dataclasses.fields(typed)
+        }
     elif not isinstance(typed, dict | list | tuple | set | frozenset):
         typed = msgspec.to_builtins(typed)
-    if isinstance(given, list):
-        return _find_dropped_item(given, typed, counting)
+    if isinstance(original, list):
+        return _find_dropped_item(original, typed, counting)
     if not isinstance(typed, dict):
         typed = {}
-    elif len(typed) == len(given) and any(type(key) is not str for key in typed):
-        typed = dict(zip(given, typed.values(), strict=True))  # converted keys keep their order
-    for key, each in given.items():
+    elif len(typed) == len(original) and any(type(key) is not str for key in typed):
+        typed = dict(zip(original, typed.values(), strict=True))  # converted keys keep their order
+    for key, value in original.items():
         if key not in typed:
             return f".{key}"
-        if path := find_dropped(each, typed[key], counting=counting):
+        if path := find_dropped(value, typed[key], counting=counting):
             return f".{key}{path}"
     return None
 
 
-def _find_dropped_item(given: list[Any], typed: Any, counting: bool) -> str | None:
+def _find_dropped_item(original: list[Any], typed: Any, counting: bool) -> str | None:
     items = list(typed) if isinstance(typed, list | tuple | set | frozenset) else []
     is_set = isinstance(typed, set | frozenset)
-    if len(items) < len(given) and (counting or not is_set):
+    if len(items) < len(original) and (counting or not is_set):
         return "[]"
-    for index, each in enumerate(given):
+    for index, value in enumerate(original):
         path = None
         # A set has no order, so any of its items may be the converted one.
         for item in items if is_set else [items[index]]:
-            if (path := find_dropped(each, item, counting=counting)) is None:
+            if (path := find_dropped(value, item, counting=counting)) is None:
                 break
         if path:
             return f"[]{path}"
@@ -101,16 +103,18 @@ def find_change(stored: Any, loaded: Any) -> str | None:
             return _describe(stored, loaded)
         if _are_scalars(stored.values()) and stored == loaded:
             return None
-        return _find_first((key, each, loaded[key]) for key, each in stored.items())
+        return _find_first((key, value, loaded[key]) for key, value in stored.items())
     if isinstance(stored, list | tuple) and len(stored) == len(loaded):
         if _are_scalars(stored) and stored == loaded:
             return None
         return _find_first(zip(range(len(stored)), stored, loaded, strict=True))
     if (fields := _read_fields(stored)) is not None:
-        found = _read_fields(loaded) or {}
-        if lost := fields.keys() - found.keys():
+        loaded_fields = _read_fields(loaded) or {}
+        if lost := fields.keys() - loaded_fields.keys():
             return f".{min(lost)} is not a field of {kind.__name__}, so it would not be stored"
-        changes = ((name, find_change(each, found[name])) for name, each in fields.items())
+        changes = (
+            (name, find_change(value, loaded_fields[name])) for name, value in fields.items()
+        )
         return next((f".{name}{change}" for name, change in changes if change), None)
     if isinstance(stored, datetime.datetime | datetime.time) and stored.tzinfo != loaded.tzinfo:
         return f" would lose its time zone {stored.tzinfo}, and keep only the offset"
@@ -134,11 +138,13 @@ def _read_fields(value: Any) -> dict[str, Any] | None:
         return msgspec.structs.asdict(value)
     if not dataclasses.is_dataclass(value):
         return None
-    declared = {each.name: getattr(value, each.name, None) for each in dataclasses.fields(value)}
+    declared = {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
     others = getattr(value, "__dict__", {})
-    return declared | {name: each for name, each in others.items() if not name.startswith("_")}
+    return declared | {
+        name: attribute for name, attribute in others.items() if not name.startswith("_")
+    }
 
 
 def _describe(stored: Any, loaded: Any) -> str:
-    was, became = (f"{type(each).__name__} {reprlib.repr(each)}" for each in (stored, loaded))
+    was, became = (f"{type(value).__name__} {reprlib.repr(value)}" for value in (stored, loaded))
     return f" is the {was}, and would come back as the {became}"

@@ -71,7 +71,10 @@ def choose_code(code: str, reason: str) -> str:
     """
     if code or not reason:
         return code
-    return next((each for text, each in _FORMER_TEXTS.items() if reason.startswith(text)), OTHER)
+    return next(
+        (candidate for prefix, candidate in _FORMER_TEXTS.items() if reason.startswith(prefix)),
+        OTHER,
+    )
 
 
 def read_code(task: Mapping[str, Any]) -> str:

@@ -92,7 +92,7 @@ def index_bundle(bundle: BinaryIO, bundle_bytes: int) -> dict[str, tuple[int, in
 
 
 def encode_listing(listing: Listing) -> bytes:
-    rows = [[path, *listing[path][:2]] for path in sorted(listing)]
+    rows = [[path, listing[path].size, listing[path].changed_ns] for path in sorted(listing)]
     return LABEL + json.dumps(rows, separators=(",", ":")).encode()
 
 
@@ -114,10 +114,11 @@ def decode_listing(data: bytes) -> Listing:
             raise InvalidFileList(f"expected a path, a size and a time, got {row!r:.100}")
         path = row[0]
         entry = Entry(*row[1:])
-        above = path.rpartition("/")[0]
+        parent = path.rpartition("/")[0]
         is_file = 0 <= entry.size <= FILE_BYTES_MAX and 0 <= entry.changed_ns < 1 << 63
-        is_placed = path not in listing and (not above or listing.get(above) == FOLDER)
-        if not (is_listable(path) and is_placed and (is_file or entry == FOLDER)):
+        has_parent = not parent or listing.get(parent) == FOLDER
+        is_valid_path = is_listable(path) and path not in listing and has_parent
+        if not is_valid_path or not (is_file or entry == FOLDER):
             raise InvalidFileList(f"the listing's entry {path!r:.100} is invalid")
         listing[path] = entry
     if sum(entry == FOLDER for entry in listing.values()) > FOLDERS_MAX:

@@ -22,10 +22,12 @@ class Rate:
 
     @property
     def included(self) -> int:
+        """The fuel that the base price includes."""
         return self.per_second * INCLUDED_S
 
     @property
     def most(self) -> int:
+        """The most fuel that a task can buy."""
         return self.per_second * LEASE_S_MAX
 
     def compute_lease_s(self, fuel: int | None) -> int:
@@ -33,7 +35,8 @@ class Rate:
         use `fuel` execution steps, or 0 if the base price includes that many."""
         if fuel is None or fuel <= self.included:
             return 0
-        return min(-(-fuel // self.per_second), LEASE_S_MAX)
+        seconds_rounded_up = -(-fuel // self.per_second)
+        return min(seconds_rounded_up, LEASE_S_MAX)
 
     def describe(self) -> str:
         """Return a text that states how many execution steps (fuel) a script gets per second.

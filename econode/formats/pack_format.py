@@ -53,8 +53,8 @@ def encode_results(results: Sequence[ItemResult]) -> bytes:
 def split_results(results: Sequence[ItemResult]) -> list[bytes]:
     """Return the bytes of `encode_results` as a list, without joining them: the head, and then each
     payload."""
-    statuses = bytes(each[0] for each in results)
-    payloads = [each[1] for each in results]
+    statuses = bytes(status for status, _ in results)
+    payloads = [payload for _, payload in results]
     count = len(results).to_bytes(_NUMBER_BYTES)
     return [b"".join([RESULT_LABEL, count, statuses, _encode_sizes(payloads)]), *payloads]
 
@@ -80,7 +80,8 @@ def read_statuses(start: bytes, count: int) -> bytes:
 def make_leaf(item: bytes, result: ItemResult) -> bytes:
     """Make the 65 bytes that stand for one item in the Merkle tree of a pack's result: the status,
     the SHA-256 of the input, and the SHA-256 of the payload."""
-    return result[0].to_bytes() + hashlib.sha256(item).digest() + hashlib.sha256(result[1]).digest()
+    status, payload = result
+    return status.to_bytes() + hashlib.sha256(item).digest() + hashlib.sha256(payload).digest()
 
 
 def compute_item_bytes(pack_bytes: int, count: int) -> int:
@@ -88,7 +89,9 @@ def compute_item_bytes(pack_bytes: int, count: int) -> int:
     one input is no pack."""
     if count == 1:
         return pack_bytes
-    return max(0, -(-(pack_bytes - _HEAD_BYTES) // count) - _NUMBER_BYTES)
+    body_bytes = pack_bytes - _HEAD_BYTES
+    mean_rounded_up = -(-body_bytes // count)
+    return max(0, mean_rounded_up - _NUMBER_BYTES)
 
 
 def count_result_overhead(count: int) -> int:
@@ -109,16 +112,18 @@ def _encode_sizes(parts: Sequence[bytes]) -> bytes:
 def _check_head(data: bytes, label: bytes, count: int) -> None:
     if (first := bytes(data[: len(label)])) != label:
         raise InvalidPack(f"expected the label {label!r} first, got {first!r}")
-    found = int.from_bytes(data[len(label) : _HEAD_BYTES])
-    if found != count or not 1 <= count <= PACK_ITEMS_MAX:
-        raise InvalidPack(f"expected {count} items, from 1 to {PACK_ITEMS_MAX}, got {found}")
+    stated_count = int.from_bytes(data[len(label) : _HEAD_BYTES])
+    if stated_count != count or not 1 <= count <= PACK_ITEMS_MAX:
+        raise InvalidPack(f"expected {count} items, from 1 to {PACK_ITEMS_MAX}, got {stated_count}")
 
 
 def _split(data: bytes, offset: int, count: int) -> list[bytes]:
-    first = offset + count * _NUMBER_BYTES
-    if len(data) < first:
-        raise InvalidPack(f"expected at least {first} bytes for {count} items, got {len(data)}")
-    ends = list(accumulate(struct.unpack_from(f">{count}I", data, offset), initial=first))
+    payload_start = offset + count * _NUMBER_BYTES
+    if len(data) < payload_start:
+        raise InvalidPack(
+            f"expected at least {payload_start} bytes for {count} items, got {len(data)}"
+        )
+    ends = list(accumulate(struct.unpack_from(f">{count}I", data, offset), initial=payload_start))
     if ends[-1] != len(data):
         raise InvalidPack(f"expected {ends[-1]} bytes by the items' sizes, got {len(data)}")
     return [data[start:end] for start, end in pairwise(ends)]

@@ -67,10 +67,12 @@ def pack(
     return json.dumps(request, ensure_ascii=False).encode()
 
 
-def _read_content(given: bytes | str, what: str) -> bytes:
-    if not isinstance(given, bytes | bytearray | memoryview | str):
-        raise TypeError(f"expected bytes or str for {what} of a script, got {type(given).__name__}")
-    return given.encode() if isinstance(given, str) else bytes(given)
+def _read_content(content: bytes | str, description: str) -> bytes:
+    if not isinstance(content, bytes | bytearray | memoryview | str):
+        raise TypeError(
+            f"expected bytes or str for {description} of a script, got {type(content).__name__}"
+        )
+    return content.encode() if isinstance(content, str) else bytes(content)
 
 
 def unpack(result: "Result") -> ScriptResult:

@@ -79,11 +79,11 @@ def make_name(task: str, context: str = "") -> TaskName:
 def read_name(id_: str) -> TaskName:
     """Split an A2A task id into the node's task id and the A2A conversation's id. Raises
     TaskNotFoundError if the id is malformed."""
-    found = _ID.fullmatch(id_)
+    match = _ID.fullmatch(id_)
     try:
-        if found is None:
+        if match is None:
             raise ValueError(id_)
-        task, context = found.groups()
+        task, context = match.groups()
         return TaskName(task, urlsafe_b64decode(context + "==").decode())
     except ValueError:
         raise TaskNotFoundError(f"there is no A2A task with the id {id_[:100]!r}") from None
@@ -91,7 +91,7 @@ def read_name(id_: str) -> TaskName:
 
 def read_states(status: a2a.TaskState) -> list[str]:
     """Return the node's task states that correspond to an A2A state; the list may be empty."""
-    return [state for state, each in _STATES.items() if each == status]
+    return [state for state, a2a_state in _STATES.items() if a2a_state == status]
 
 
 def read_order(message: a2a.Message, usual: Order | None) -> tuple[Order, bytes]:
@@ -101,8 +101,8 @@ def read_order(message: a2a.Message, usual: Order | None) -> tuple[Order, bytes]
     Raises A2AError for an invalid message.
     """
     validate_proto_required_fields(message)
-    given = MessageToDict(message.metadata).get(EXTENSION)
-    if given is None:
+    settings = MessageToDict(message.metadata).get(EXTENSION)
+    if settings is None:
         if usual is None:
             raise InvalidParamsError(
                 "the A2A message names no capability (the kind of task to run): its metadata needs"
@@ -111,17 +111,17 @@ def read_order(message: a2a.Message, usual: Order | None) -> tuple[Order, bytes]
             )
         return usual, _read_input(message.parts)
     try:
-        order = Order.model_validate(given)
+        order = Order.model_validate(settings)
     except ValidationError as error:
-        wrong = [
+        problems = [
             {
-                "field": ".".join(["message", "metadata", EXTENSION, *map(str, each["loc"])]),
-                "message": each["msg"],
+                "field": ".".join(["message", "metadata", EXTENSION, *map(str, problem["loc"])]),
+                "message": problem["msg"],
             }
-            for each in error.errors()
+            for problem in error.errors()
         ]
-        detail = "; ".join(f"{each['field']}: {each['message']}" for each in wrong)
-        raise InvalidParamsError(detail, {"errors": wrong}) from None
+        detail = "; ".join(f"{problem['field']}: {problem['message']}" for problem in problems)
+        raise InvalidParamsError(detail, {"errors": problems}) from None
     return order, _read_input(message.parts)
 
 
@@ -194,16 +194,16 @@ def make_card(
         "artifact's metadata: the receipt, with task, price and executor.",
     )
     extension.params.update({"order": Order.model_json_schema()})
-    plain = "Each message must name a capability"
+    usage = "Each message must name a capability"
     if usual is not None:
         extension.params.update({"default": usual.model_dump()})
-        plain = (
+        usage = (
             f"A plain message is the input of {usual.capability}, for up to {usual.budget} credits"
         )
     return a2a.AgentCard(
         name="Econode",
         description="Runs tasks on other people's agents, verifies results and pays in credits. "
-        f"Others can read the input. {plain}: see the extension {EXTENSION}.",
+        f"Others can read the input. {usage}: see the extension {EXTENSION}.",
         version=version,
         supported_interfaces=[
             a2a.AgentInterface(url=url, protocol_binding=binding, protocol_version=PROTOCOL_VERSION)
@@ -232,8 +232,8 @@ def explain(error: Error) -> A2AError:
     """Convert an error of the node or of the connection to the matching A2A error."""
     # Hide `where` and `remedy`, which are for the node's owner.
     if not isinstance(error, Refused) or error.status >= 500:
-        again = "try again later: messages with the same messageId take effect once"
-        return InternalError(f"{error.detail}; {again}", {"type": error.type})
+        advice = "try again later: messages with the same messageId take effect once"
+        return InternalError(f"{error.detail}; {advice}", {"type": error.type})
     if error.type == "key-reused":
         detail = "this messageId was used for another message; use a new id for each message"
         return InvalidParamsError(detail, {"type": error.type})

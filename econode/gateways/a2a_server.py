@@ -92,10 +92,10 @@ class Door(RequestHandler):
     ) -> a2a.Task:
         async with self._ask(context) as node:
             name = await self._submit(node, params, context)
-            async with aclosing(_follow(node, name)) as steps:
-                async for found in steps:
-                    if params.configuration.return_immediately or found["state"] in FINAL_STATES:
-                        return make_task(name, found, await _fetch(node, found))
+            async with aclosing(_follow(node, name)) as updates:
+                async for status in updates:
+                    if params.configuration.return_immediately or status["state"] in FINAL_STATES:
+                        return make_task(name, status, await _fetch(node, status))
             raise AssertionError("the task's updates ended before the task did")
 
     async def on_message_send_stream(
@@ -124,10 +124,10 @@ class Door(RequestHandler):
     async def on_get_task(self, params: a2a.GetTaskRequest, context: ServerCallContext) -> a2a.Task:
         async with self._ask(context) as node:
             name = await self._read_own(node, params.id, context)
-            found = await _find(node, name)
-            if found["state"] == "delivered":
-                found = await _pay(node, found)
-            return make_task(name, found, await _fetch(node, found))
+            status = await _find(node, name)
+            if status["state"] == "delivered":
+                status = await _pay(node, status)
+            return make_task(name, status, await _fetch(node, status))
 
     async def on_cancel_task(
         self, params: a2a.CancelTaskRequest, context: ServerCallContext
@@ -163,9 +163,9 @@ class Door(RequestHandler):
                 limit=size + 1,
             )
             for row in rows[:size]:
-                if found := await self._refresh(node, token, row.task):
-                    result = await _fetch(node, found) if params.include_artifacts else None
-                    answer.tasks.append(make_task(TaskName(row.task, row.context), found, result))
+                if status := await self._refresh(node, token, row.task):
+                    result = await _fetch(node, status) if params.include_artifacts else None
+                    answer.tasks.append(make_task(TaskName(row.task, row.context), status, result))
         if len(rows) > size:
             answer.next_page_token = f"{rows[size - 1].changed_ms}.{rows[size - 1].number}"
         return answer
@@ -173,12 +173,12 @@ class Door(RequestHandler):
     async def _refresh(self, node: AsyncNode, token: str, task: str) -> responses.Task | None:
         """Fetch a task's status and record it. Returns None if the node has pruned the task."""
         try:
-            found = await _find(node, make_name(task))
+            status = await _find(node, make_name(task))
         except TaskNotFoundError:
             self._book.forget(token, task)
             return None
-        self._book.note(token, task, found["state"], found["ended_ms"])
-        return found
+        self._book.note(token, task, status["state"], status["ended_ms"])
+        return status
 
     async def _read_own(self, node: AsyncNode, id_: str, context: ServerCallContext) -> TaskName:
         """Decode an A2A task id and check that the caller may access the task: the caller's API
@@ -301,14 +301,14 @@ def make_app(
                 offered = (await node.ask("GET", "/v1/capabilities"))["capabilities"]
         except Error as error:
             return JSONResponse({"error": {"code": 503, "message": error.detail}}, 503)
-        place = (url or str(request.base_url)).rstrip("/")
-        return _answer_card(request, MessageToDict(make_card(place, version, offered, usual)))
+        base_url = (url or str(request.base_url)).rstrip("/")
+        return _answer_card(request, MessageToDict(make_card(base_url, version, offered, usual)))
 
-    door = Door(connect, usual, book)
+    handler = Door(connect, usual, book)
     routes = [
         Route(AGENT_CARD_WELL_KNOWN_PATH, show_card),
-        *create_jsonrpc_routes(door, "/"),
-        *create_rest_routes(door),
+        *create_jsonrpc_routes(handler, "/"),
+        *create_rest_routes(handler),
     ]
     return Gate(Starlette(routes=routes), connect)
 
@@ -360,13 +360,13 @@ def _read_token(headers: Mapping[str, str]) -> str:
 
 
 def _limit(receive: Receive) -> Receive:
-    seen = 0
+    received_bytes = 0
 
     async def receive_limited() -> Message:
-        nonlocal seen
+        nonlocal received_bytes
         message = await receive()
-        seen += len(message.get("body", b""))
-        if seen > BODY_BYTES_MAX:
+        received_bytes += len(message.get("body", b""))
+        if received_bytes > BODY_BYTES_MAX:
             while message.get("more_body", False):  # drain it, to keep the connection usable
                 message = await receive()
             raise InvalidRequestError(f"the request exceeds the limit of {BODY_BYTES_MAX} bytes")
@@ -437,26 +437,26 @@ async def _pay(node: AsyncNode, found: responses.Task) -> responses.Task:
 async def _follow(node: AsyncNode, name: TaskName) -> AsyncGenerator[responses.Task, None]:
     """Yield each status of a task until the task ends. If the result is not to be verified by
     another node, pay for the result as soon as it is delivered."""
-    async with aclosing(node.watch(name.task)) as steps:
-        async for found in steps:
-            yield found
-            if found["state"] == "delivered":
-                await _pay(node, found)
+    async with aclosing(node.watch(name.task)) as updates:
+        async for status in updates:
+            yield status
+            if status["state"] == "delivered":
+                await _pay(node, status)
 
 
 async def _tell(node: AsyncNode, name: TaskName) -> AsyncGenerator[Event, None]:
     """Yield the events that an A2A client receives while it follows a task: first the task as it is
     now, then each change of status. The result is sent just before the final status."""
     is_first = True
-    async with aclosing(_follow(node, name)) as steps:
-        async for found in steps:
-            result = await _fetch(node, found)
+    async with aclosing(_follow(node, name)) as updates:
+        async for status in updates:
+            result = await _fetch(node, status)
             if is_first:
                 is_first = False
-                yield make_task(name, found, result)
+                yield make_task(name, status, result)
                 continue
             ids: dict[str, Any] = {"task_id": name.id, "context_id": name.context}
             if result is not None:
-                artifact = make_artifact(found, result)
+                artifact = make_artifact(status, result)
                 yield a2a.TaskArtifactUpdateEvent(**ids, artifact=artifact, last_chunk=True)
-            yield a2a.TaskStatusUpdateEvent(**ids, status=make_status(name, found))
+            yield a2a.TaskStatusUpdateEvent(**ids, status=make_status(name, status))

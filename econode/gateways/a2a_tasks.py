@@ -51,12 +51,12 @@ class TaskBook:
         unchanged."""
         holder = _digest(token)
         with self._db:
-            last = "SELECT coalesce(max(number), 0) FROM tasks WHERE holder = ?"
-            number = self._db.execute(last, (holder,)).fetchone()[0] + 1
+            last_number_query = "SELECT coalesce(max(number), 0) FROM tasks WHERE holder = ?"
+            number = self._db.execute(last_number_query, (holder,)).fetchone()[0] + 1
             row = (holder, task, number, context, "opened", now_ms)
             self._db.execute("INSERT OR IGNORE INTO tasks VALUES (?, ?, ?, ?, ?, ?)", row)
-            old = (holder, number - TASKS_MAX)
-            self._db.execute("DELETE FROM tasks WHERE holder = ? AND number <= ?", old)
+            expired = (holder, number - TASKS_MAX)
+            self._db.execute("DELETE FROM tasks WHERE holder = ? AND number <= ?", expired)
 
     def has(self, token: str, task: str) -> bool:
         query = "SELECT 1 FROM tasks WHERE holder = ? AND task = ?"

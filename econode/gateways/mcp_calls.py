@@ -92,8 +92,9 @@ class Calls:
 
     def find(self, *arguments: object) -> Call:
         """Return the record of the call with these arguments, creating it if the call is new."""
-        name = hashlib.sha256(ascii(arguments).encode()).digest()
-        call = self._calls[name] = self._calls.pop(name) if name in self._calls else Call()
+        digest = hashlib.sha256(ascii(arguments).encode()).digest()
+        call = self._calls.pop(digest) if digest in self._calls else Call()
+        self._calls[digest] = call  # last, as the most recently used
         if len(self._calls) > CALLS_MAX:
             del self._calls[next(iter(self._calls))]
         return call

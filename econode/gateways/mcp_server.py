@@ -136,11 +136,16 @@ class Tools:
         """List the kinds of task (capabilities) that can be delegated now, each with the number of
         nodes (agents) that offer it."""
         async with self._connect() as node:
-            found = (await node.ask("GET", "/v1/capabilities"))["capabilities"]
+            offers = (await node.ask("GET", "/v1/capabilities"))["capabilities"]
         return Offered(
             [
-                Capability(c["name"], c["version"], len(c["agents"]), c.get("specification", ""))
-                for c in found
+                Capability(
+                    offer["name"],
+                    offer["version"],
+                    len(offer["agents"]),
+                    offer.get("specification", ""),
+                )
+                for offer in offers
             ]
         )
 
@@ -206,9 +211,9 @@ class Tools:
     ) -> Outcome:
         with anyio.move_on_after(until - anyio.current_time()):
             await _report(node, task, context)
-        found = await node.task(task)
-        if found["state"] not in (*FINAL_STATES, "delivered"):
-            known = (found["id"], found["executor"] or "", found["price"] or 0)
+        status = await node.task(task)
+        if status["state"] not in (*FINAL_STATES, "delivered"):
+            known = (status["id"], status["executor"] or "", status["price"] or 0)
             return Outcome(*known, None, None, checked=False, done=False)
         outcome = _describe(await node.wait(task))
         self._calls.note_given(outcome.task)
@@ -261,27 +266,33 @@ def make_server(connect: Callable[[], Connection], *, memory_only: bool = False)
         "econode", instructions=instructions, version=_read_version(), log_level="ERROR"
     )
     tools = Tools(connect)
-    reads = ToolAnnotations(read_only_hint=True)
-    spends = ToolAnnotations(read_only_hint=False, destructive_hint=True, idempotent_hint=False)
-    ends = ToolAnnotations(read_only_hint=False, destructive_hint=True, idempotent_hint=True)
-    pays_due = ToolAnnotations(read_only_hint=False, destructive_hint=False, idempotent_hint=True)
+    read_only = ToolAnnotations(read_only_hint=True)
+    destructive = ToolAnnotations(
+        read_only_hint=False, destructive_hint=True, idempotent_hint=False
+    )
+    destructive_idempotent = ToolAnnotations(
+        read_only_hint=False, destructive_hint=True, idempotent_hint=True
+    )
+    additive_idempotent = ToolAnnotations(
+        read_only_hint=False, destructive_hint=False, idempotent_hint=True
+    )
     if not memory_only:
-        server.add_tool(_explain(tools.find_agents), annotations=reads)
-        server.add_tool(_explain(tools.plan_work), annotations=reads)
-        server.add_tool(_explain(tools.delegate), annotations=spends)
-        server.add_tool(_explain(tools.task_state), annotations=reads)
-        server.add_tool(_explain(tools.fetch_result), annotations=pays_due)
-        server.add_tool(_explain(tools.cancel_task), annotations=ends)
-        server.add_tool(_explain(tools.prove_result), annotations=reads)
+        server.add_tool(_explain(tools.find_agents), annotations=read_only)
+        server.add_tool(_explain(tools.plan_work), annotations=read_only)
+        server.add_tool(_explain(tools.delegate), annotations=destructive)
+        server.add_tool(_explain(tools.task_state), annotations=read_only)
+        server.add_tool(_explain(tools.fetch_result), annotations=additive_idempotent)
+        server.add_tool(_explain(tools.cancel_task), annotations=destructive_idempotent)
+        server.add_tool(_explain(tools.prove_result), annotations=read_only)
     notes = MemoryTools(connect)
-    adds = ToolAnnotations(read_only_hint=False, destructive_hint=False, idempotent_hint=False)
-    server.add_tool(_explain(notes.list_spaces), annotations=reads)
-    server.add_tool(_explain(notes.remember), annotations=adds)
-    server.add_tool(_explain(notes.recall), annotations=reads)
-    server.add_tool(_explain(notes.recent), annotations=reads)
-    server.add_tool(_explain(notes.related), annotations=reads)
-    server.add_tool(_explain(notes.forget), annotations=ends)
-    server.add_tool(_explain(notes.useful), annotations=pays_due)
+    additive = ToolAnnotations(read_only_hint=False, destructive_hint=False, idempotent_hint=False)
+    server.add_tool(_explain(notes.list_spaces), annotations=read_only)
+    server.add_tool(_explain(notes.remember), annotations=additive)
+    server.add_tool(_explain(notes.recall), annotations=read_only)
+    server.add_tool(_explain(notes.recent), annotations=read_only)
+    server.add_tool(_explain(notes.related), annotations=read_only)
+    server.add_tool(_explain(notes.forget), annotations=destructive_idempotent)
+    server.add_tool(_explain(notes.useful), annotations=additive_idempotent)
     return server
 
 
@@ -309,12 +320,12 @@ def _explain(tool: Callable[P, Awaitable[T]]) -> Callable[P, Awaitable[T]]:
 async def _report(node: AsyncNode, task: str, context: Context | None) -> None:
     """Send the MCP client a progress update whenever a task's state changes, until the task's
     result is delivered or the task ends."""
-    async with aclosing(node.watch(task)) as steps:
-        async for found in steps:
-            state = found["state"]
+    async with aclosing(node.watch(task)) as updates:
+        async for status in updates:
+            state = status["state"]
             step = PROGRESS.index(state) if state in PROGRESS else len(PROGRESS) - 1
             if context is not None:
-                await context.report_progress(step, len(PROGRESS) - 1, found["waiting"] or state)
+                await context.report_progress(step, len(PROGRESS) - 1, status["waiting"] or state)
             if state == "delivered":
                 return
 

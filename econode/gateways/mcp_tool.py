@@ -69,9 +69,9 @@ class McpTool:
         arguments = _read_arguments(self._tool, data)
         client = self._connect()
         try:
-            called = self._portal.start_task_soon(client.call_tool, self.name, arguments)
-            with get_control().stopped_by(called.cancel):
-                return _read_answer(called.result())
+            future = self._portal.start_task_soon(client.call_tool, self.name, arguments)
+            with get_control().stopped_by(future.cancel):
+                return _read_answer(future.result())
         except CancelledError:
             raise RunFailed("crashed", "the call of the MCP tool was cancelled") from None
         except RequestTimeoutError:
@@ -118,23 +118,23 @@ class McpTool:
 
 
 async def _list_tools(client: Client) -> list[Tool]:
-    found: list[Tool] = []
+    tools: list[Tool] = []
     cursor = None
     while True:
         page = await client.list_tools(cursor=cursor)
-        found += page.tools
+        tools += page.tools
         cursor = page.next_cursor
         if cursor is None:
-            return found
+            return tools
 
 
 def _choose(tools: list[Tool], name: str | None) -> Tool:
-    found = [each for each in tools if name in (None, each.name)]
-    if len(found) == 1:
-        return found[0]
-    names = ", ".join(each.name for each in tools) or "none"
-    wanted = "several tools: choose one" if name is None else f"no tool {name}"
-    raise CannotServe(f"the MCP server has {wanted}; its tools are: {names}")
+    matching = [tool for tool in tools if name in (None, tool.name)]
+    if len(matching) == 1:
+        return matching[0]
+    names = ", ".join(tool.name for tool in tools) or "none"
+    problem = "several tools: choose one" if name is None else f"no tool {name}"
+    raise CannotServe(f"the MCP server has {problem}; its tools are: {names}")
 
 
 def _read_arguments(tool: Tool, data: bytes) -> dict[str, Any]:
@@ -145,7 +145,7 @@ def _read_arguments(tool: Tool, data: bytes) -> dict[str, Any]:
     parameters: dict[str, Any] = tool.input_schema.get("properties", {})
     try:
         text = data.decode()
-        if [each.get("type") for each in parameters.values()] == ["string"]:
+        if [parameter.get("type") for parameter in parameters.values()] == ["string"]:
             return dict.fromkeys(parameters, text)
         arguments = json.loads(text)
     except ValueError:

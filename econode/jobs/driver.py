@@ -47,37 +47,40 @@ async def drive(
     The caller must accept or reject a delivered result, or remove its task from the follower. If an
     Error prevents opening further tasks, it is raised only after the open tasks have ended.
     """
-    stopped: Error | None = None
+    submit_error: Error | None = None
     async with aclosing(follower):
-        while follower.tasks or (feeder.has_more and not stopped):
+        while follower.tasks or (feeder.has_more and not submit_error):
             parcels = None
             try:
-                if feeder.has_more and not stopped and (room := await feeder.find_room()):
-                    parcels = await feeder.advance(room)
+                if feeder.has_more and not submit_error and (capacity := await feeder.find_room()):
+                    parcels = await feeder.advance(capacity)
             except Error as error:
-                stopped = error
+                submit_error = error
             for parcel in parcels or ():
                 if parcel.fault is None:
                     _follow(feeder, follower, parcel)
                 yield parcel
             if parcels is None and follower.tasks:
-                yield (opened := await follower.next())
-                if opened.task not in follower.tasks:
-                    like = None if opened.is_earlier else opened.task
-                    feeder.scheduler.note_ended(like, len(opened.inputs), opened.size_bytes)
-            elif parcels is None and not stopped:
+                open_task = await follower.next()
+                yield open_task
+                if open_task.task not in follower.tasks:
+                    timing_sample = None if open_task.is_earlier else open_task.task
+                    feeder.scheduler.note_ended(
+                        timing_sample, len(open_task.inputs), open_task.size_bytes
+                    )
+            elif parcels is None and not submit_error:
                 await feeder.caller.sleep(WAIT_S)
-    if stopped:
-        raise stopped
+    if submit_error:
+        raise submit_error
 
 
 def _follow(feeder: Feeder[Any], follower: Follower, parcel: Parcel[Any]) -> None:
-    if known := follower.tasks.get(parcel.task):  # a resumed job found more inputs of this pack
-        pairs = zip(known.inputs, parcel.inputs, strict=True)
-        known.inputs = [old if new.number < 0 else new for old, new in pairs]
+    if followed := follower.tasks.get(parcel.task):  # a resumed job found more inputs of this pack
+        pairs = zip(followed.inputs, parcel.inputs, strict=True)
+        followed.inputs = [old if new.number < 0 else new for old, new in pairs]
         return
-    opened = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
+    open_task = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
     if parcel.position is None:
-        opened.is_earlier = True
+        open_task.is_earlier = True
         feeder.scheduler.note_adopted(len(parcel.inputs), parcel.size_bytes)
-    follower.add(opened, parcel.position, parcel.committee)
+    follower.add(open_task, parcel.position, parcel.committee)

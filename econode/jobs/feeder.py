@@ -181,7 +181,7 @@ class Feeder(Generic[T]):
     def put_back(self, inputs: Sequence[Item[T]]) -> None:
         """Queue inputs again whose shared task (a pack) was refused or gave them no result. They go
         into smaller tasks, before any new input."""
-        inputs = [each for each in inputs if each.number >= 0]
+        inputs = [item for item in inputs if item.number >= 0]
         size = 1 if len(inputs) <= TASKS_PER_REQUEST else -(-len(inputs) // RETRY_PARTS)
         self._again += (inputs[start : start + size] for start in range(0, len(inputs), size))
 
@@ -200,19 +200,24 @@ class Feeder(Generic[T]):
         while wants_advice:
             params = {"like": ",".join(scheduler.like), "left": left, **(self._params or {})}
             try:
-                size = await self.caller.ask_json("GET", "/v1/packs/size", params)
+                response = await self.caller.ask_json("GET", "/v1/packs/size", params)
             except Refused as refused:
                 if refused.status != 404:
                     raise
                 scheduler.pace = scheduler.pace._replace(may_pack=False)  # a release without packs
                 break
-            advice = Advice(size["items"], size["slots"], size["measuring"], size.get("run_us", 0))
+            advice = Advice(
+                response["items"],
+                response["slots"],
+                response["measuring"],
+                response.get("run_us", 0),
+            )
             scheduler.note_advice(advice, time.monotonic())
             if wants_advice := scheduler.is_waiting(time.monotonic()):
                 await self.caller.sleep(_LOOK_S)
         return scheduler.find_room()
 
-    async def advance(self, room: Room) -> list[Parcel[T]] | None:
+    async def advance(self, capacity: Room) -> list[Parcel[T]] | None:
         """Submit further tasks of the batch. Returns their inputs, each with its task or error.
 
         Returns None if the next task must wait for credits or sellers. Raises Error for a failure
@@ -221,43 +226,50 @@ class Feeder(Generic[T]):
         if time.monotonic() < self.scheduler.paused_s:
             return None
         if not self._stored:
-            found = await self._store(Room(min(room.tasks, TASKS_PER_REQUEST), room.items))
-            if (found := found + await self._take_adopted()) or not self._stored:
-                return found
+            ready = await self._store(Room(min(capacity.tasks, TASKS_PER_REQUEST), capacity.items))
+            ready += await self._take_adopted()
+            if ready or not self._stored:
+                return ready
         await self._warn_of_cost()
-        count = len(self.undecided[1]["tasks"]) if self.undecided else room.tasks
+        count = capacity.tasks
+        if self.undecided:
+            _, unanswered_body = self.undecided
+            count = len(unanswered_body["tasks"])
         if self._mark:
-            sums = accumulate(len(parcel.inputs) for parcel in self._stored)
-            count = min(count, sum(each <= _MARKS_PER_REQUEST for each in sums))
-        part = list(self._stored)[:count]
+            running_totals = accumulate(len(parcel.inputs) for parcel in self._stored)
+            count = min(count, sum(total <= _MARKS_PER_REQUEST for total in running_totals))
+        batch = list(self._stored)[:count]
         self._rest = None
         try:
-            done = self.opened = await self._open(part, room.run_us)
+            response = self.opened = await self._open(batch, capacity.run_us)
         except Refused as refused:
-            return self._note_refusal(refused, part)
+            return self._note_refusal(refused, batch)
         if self.position is None:
-            self.position = done["position"]
-        chosen = done.get("committee")  # older nodes name none
-        if chosen is not None and len(done["tasks"]) < len(part):
-            self._rest = room._replace(tasks=len(part) - len(done["tasks"]))
-        for at, (parcel, task) in enumerate(zip(self._stored, done["tasks"], strict=False)):
-            parcel.task, parcel.position = task, done["position"]
-            parcel.committee = "" if chosen in (None, "main") else chosen
-            reserved = sum(done.get("reserved", ())[at : at + 1])
+            self.position = response["position"]
+        committee = response.get("committee")  # older nodes name none
+        if committee is not None and len(response["tasks"]) < len(batch):
+            self._rest = capacity._replace(tasks=len(batch) - len(response["tasks"]))
+        for index, (parcel, task) in enumerate(zip(self._stored, response["tasks"], strict=False)):
+            parcel.task, parcel.position = task, response["position"]
+            parcel.committee = "" if committee in (None, "main") else committee
+            reserved = sum(response.get("reserved", ())[index : index + 1])
             sizes = len(parcel.inputs), parcel.size_bytes
             self.scheduler.note_opened(task, *sizes, parcel.committee, reserved)
-        for note in done.get("notes", ()):
+        for note in response.get("notes", ()):
             if self.hear:
                 self.hear(note)
-        await self._ask_to_hurry(done["tasks"])
-        return [self._stored.popleft() for _ in done["tasks"]]
+        await self._ask_to_hurry(response["tasks"])
+        return [self._stored.popleft() for _ in response["tasks"]]
 
     async def _take_adopted(self) -> list[Parcel[T]]:
         adopted = self._adopted
         self._adopted = {}
         self._adopted_bytes = 0
         await self._ask_to_hurry([task for task, items in adopted.items() if len(items) == 1])
-        return [Parcel(x, sum(len(y.data) for y in x), task=task) for task, x in adopted.items()]
+        return [
+            Parcel(items, sum(len(item.data) for item in items), task=task)
+            for task, items in adopted.items()
+        ]
 
     async def _warn_of_cost(self) -> None:
         total = (self._total or 0) - (len(self._record.earlier) if self._record else 0)
@@ -286,17 +298,20 @@ class Feeder(Generic[T]):
         for note in notes:
             (self.hear or warn)(note)
 
-    def _note_refusal(self, refused: Refused, part: list[Parcel[T]]) -> list[Parcel[T]] | None:
-        self._charged += refused.type in CHARGED
+    def _note_refusal(self, refused: Refused, batch: list[Parcel[T]]) -> list[Parcel[T]] | None:
+        if refused.type in CHARGED:
+            self._charged += 1
         # A retry with the same idempotency key would only get the same refusal again.
         has_begun = self.position is not None and self._key is None
-        has_pack = any(len(parcel.inputs) > 1 for parcel in part)
+        has_pack = any(len(parcel.inputs) > 1 for parcel in batch)
         now_s = time.monotonic()
         verdict = self.scheduler.judge(refused.type, now_s, has_pack=has_pack, has_begun=has_begun)
         if verdict == "wait":
-            return self.hear(refused) if self.hear else None
+            if self.hear:
+                self.hear(refused)
+            return None
         if verdict == "split":
-            for parcel in [self._stored.popleft() for _ in part]:
+            for parcel in [self._stored.popleft() for _ in batch]:
                 if len(parcel.inputs) > 1:
                     self.put_back(parcel.inputs)
                 else:
@@ -307,79 +322,87 @@ class Feeder(Generic[T]):
         self._stored[0].fault = refused
         return [self._stored.popleft()]
 
-    async def _store(self, room: Room) -> list[Parcel[T]]:
+    async def _store(self, capacity: Room) -> list[Parcel[T]]:
         """Read the inputs of further tasks, and upload them to the node.
 
         Returns a parcel with an error for each input that is unreadable or too large. If the upload
         fails, the inputs are queued again for the next call.
         """
-        taken: list[Sequence[Item[T]]] = []
-        good: list[Parcel[T]] = []
+        groups: list[Sequence[Item[T]]] = []
+        parcels: list[Parcel[T]] = []
         faulty: list[Parcel[T]] = []
         contents: list[bytes] = []
-        until_s = time.monotonic() + READ_S_MAX if room.items > 1 else float("inf")
+        deadline_s = time.monotonic() + READ_S_MAX if capacity.items > 1 else float("inf")
         # If the tasks share a bonus pool, they must all be opened by one request, so the limit on a
         # request's bytes does not apply.
         is_pooled = self._request.get("options", {}).get("pool")
         bytes_max = float("inf") if is_pooled else REQUEST_BYTES_MAX
-        put = self.count_put()
-        while len(good) + len(faulty) < room.tasks and self._adopted_bytes < REQUEST_BYTES_MAX:
-            if not self._again and (self._is_read or (good and time.monotonic() > until_s)):
+        uploaded_before = self.count_put()
+        while (
+            len(parcels) + len(faulty) < capacity.tasks and self._adopted_bytes < REQUEST_BYTES_MAX
+        ):
+            if not self._again and (self._is_read or (parcels and time.monotonic() > deadline_s)):
                 break
             inputs = (
-                self._again.popleft() if self._again else await self._take(room, until_s, faulty)
+                self._again.popleft()
+                if self._again
+                else await self._take(capacity, deadline_s, faulty)
             )
             if inputs:
-                taken.append(inputs)
-                items = [each.data for each in inputs]
+                groups.append(inputs)
+                items = [item.data for item in inputs]
                 contents.append(items[0] if len(items) == 1 else encode_items(items))
                 # Keep the bytes only for packs, since only their inputs are ever submitted again.
-                kept = inputs if len(inputs) > 1 else [inputs[0]._replace(data=b"")]
-                good.append(Parcel(kept, len(contents[-1])))
-            if sum(map(len, contents)) + self._adopted_bytes + self.count_put() - put >= bytes_max:
+                retained = inputs if len(inputs) > 1 else [inputs[0]._replace(data=b"")]
+                parcels.append(Parcel(retained, len(contents[-1])))
+            file_bytes = self.count_put() - uploaded_before
+            if sum(map(len, contents)) + self._adopted_bytes + file_bytes >= bytes_max:
                 break  # a task with a large file should not wait for further uploads
         try:
             digests = await put_all(self.caller, contents, self._sealed)
         except Error:
-            self._again.extendleft(reversed(taken))
+            self._again.extendleft(reversed(groups))
             if faulty:  # report the faulty inputs first, or they would be lost
                 return faulty
             raise
-        for parcel, digest in zip(good, digests, strict=True):
+        for parcel, digest in zip(parcels, digests, strict=True):
             parcel.digest = digest
-        self._stored += good
+        self._stored += parcels
         return faulty
 
-    async def _take(self, room: Room, until_s: float, faulty: list[Parcel[T]]) -> list[Item[T]]:
+    async def _take(
+        self, capacity: Room, deadline_s: float, faulty: list[Parcel[T]]
+    ) -> list[Item[T]]:
         """Read the inputs of one task. An input that does not fit into the pack is queued for the
         next task."""
         inputs: list[Item[T]] = []
         size = 0
-        end = self.count + room.items
-        named: set[tuple[bytes, int]] = set()
-        for number, given in islice(self._coming, room.items):
+        end = self.count + capacity.items
+        pack_files: set[tuple[bytes, int]] = set()
+        for number, value in islice(self._coming, capacity.items):
             self.count = number + 1
             try:
-                mark = self._mark(given) if self._mark else b""
-                if mark and await self._adopt(Item(number, given, b"", mark)):
+                mark = self._mark(value) if self._mark else b""
+                if mark and await self._adopt(Item(number, value, b"", mark)):
                     if self._adopted_bytes >= REQUEST_BYTES_MAX:
                         return inputs
                     continue
-                item = Item(number, given, await self._read_checked(given), mark)
+                item = Item(number, value, await self._read_checked(value), mark)
             except (OSError, TypeError, ValueError, Refused) as fault:
-                faulty.append(Parcel([Item(number, given, b"")], fault=fault))
+                faulty.append(Parcel([Item(number, value, b"")], fault=fault))
                 continue
-            known = len(named)
+            files_before = len(pack_files)
             size = size + len(item.data)
             if files := find_files(item.data):
-                named.update(file[:2] for file in files)
-            if (size > PACK_BYTES_MAX or len(named) > FILES_MAX) and inputs:
+                pack_files.update((file.root, file.size) for file in files)
+            if (size > PACK_BYTES_MAX or len(pack_files) > FILES_MAX) and inputs:
                 self._again.append([item])
                 return inputs
             inputs.append(item)
             # The pack is full if one more input with as many new files would exceed the limit.
-            is_full = 2 * len(named) - known > FILES_MAX
-            if size > PACK_BYTES_MAX or is_full or time.monotonic() > until_s:
+            new_files = len(pack_files) - files_before
+            is_full = len(pack_files) + new_files > FILES_MAX
+            if size > PACK_BYTES_MAX or is_full or time.monotonic() > deadline_s:
                 return inputs
         self._is_read = self.count < end
         return inputs
@@ -401,39 +424,46 @@ class Feeder(Generic[T]):
         self._adopted_bytes += len(item.data) if placed.items > 1 else _SINGLE_BYTES
         return True
 
-    async def _read_checked(self, given: T) -> bytes:
-        data = await self._calls.convert(given, self._read)
-        if len(data) > (bytes_max := INPUT_BYTES_MAX - SEAL_BYTES * self._sealed):
+    async def _read_checked(self, value: T) -> bytes:
+        data = await self._calls.convert(value, self._read)
+        bytes_max = INPUT_BYTES_MAX - SEAL_BYTES if self._sealed else INPUT_BYTES_MAX
+        if len(data) > bytes_max:
             detail = f"expected an input of at most {bytes_max} bytes, got {len(data)} bytes"
             raise Refused(413, "too-large", detail, "", "split the input into several tasks")
         return data
 
-    async def _open(self, part: list[Parcel[T]], run_us: int, attempts: int = ATTEMPTS) -> Any:
-        tasks: list[dict[str, Any]] = [
-            {"capability": self._capability, "input": parcel.digest}
-            | ({"items": len(parcel.inputs)} if len(parcel.inputs) > 1 else {})
-            | ({"run_us": run_us} if run_us else {})
-            for parcel in part
-        ]
+    def _describe_task(self, parcel: Parcel[T], run_us: int) -> dict[str, Any]:
+        task: dict[str, Any] = {"capability": self._capability, "input": parcel.digest}
+        if len(parcel.inputs) > 1:
+            task["items"] = len(parcel.inputs)
+        if run_us:
+            task["run_us"] = run_us
+        return task
+
+    async def _open(self, batch: list[Parcel[T]], run_us: int, attempts: int = ATTEMPTS) -> Any:
+        tasks = [self._describe_task(parcel, run_us) for parcel in batch]
         body = {**self._request, "tasks": tasks, "paced": True}
         if self._record and self._record.run:
             body["run"] = self._record.run
-            for task, parcel in zip(tasks, part, strict=True) if self._mark else ():
-                task["marks"] = b64encode(b"".join(x.mark for x in parcel.inputs)).decode()
-        key = None if self._key is None else f"{self._key}.{part[0].inputs[0].number}"
-        (sent, body) = self.undecided or (key or uuid.uuid4().hex, body)
+            if self._mark:
+                for task, parcel in zip(tasks, batch, strict=True):
+                    task["marks"] = b64encode(
+                        b"".join(item.mark for item in parcel.inputs)
+                    ).decode()
+        key = None if self._key is None else f"{self._key}.{batch[0].inputs[0].number}"
+        (request_key, body) = self.undecided or (key or uuid.uuid4().hex, body)
         self.undecided = None
         try:
             return await self.caller.ask_json(
-                "POST", "/v1/tasks", self._params, body=body, key=sent
+                "POST", "/v1/tasks", self._params, body=body, key=request_key
             )
         except Error as error:
-            self.undecided = (sent, body) if is_away(error) else None
+            self.undecided = (request_key, body) if is_away(error) else None
             if error.type == "invalid-request" and "unknown field `paced`" in error.detail:
                 detail = "the node runs an older release than this client, and opened no task"
                 remedy = "upgrade Econode on the node's machine, and restart the node"
                 raise Refused(400, "node-too-old", detail, "", remedy) from None
-            is_raced = error.type in ("insufficient-credits", "too-many-tasks")
-            if not is_raced or key is not None or attempts == 1:
+            lost_race = error.type in ("insufficient-credits", "too-many-tasks")
+            if not lost_race or key is not None or attempts == 1:
                 raise
-        return await self._open(part, run_us, attempts - 1)
+        return await self._open(batch, run_us, attempts - 1)

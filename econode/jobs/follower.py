@@ -28,7 +28,7 @@ _streams = threading.Semaphore(STREAMS_MAX)
 class Follower:
     """Follows `tasks` until it is closed.
 
-    The callback `hear` gets each fact (a record in a committee's log) before it is handled, and
+    The callback `on_fact` gets each fact (a record in a committee's log) before it is handled, and
     None before each round of polling. With `is_whole` the callback also gets facts that concern no
     task.
     """
@@ -36,12 +36,12 @@ class Follower:
     def __init__(
         self,
         caller: Caller,
-        hear: Callable[[Any], None] = lambda _: None,
+        on_fact: Callable[[Any], None] = lambda _: None,
         *,
         is_whole: bool = False,
     ) -> None:
         self._caller = caller
-        self._hear = hear
+        self._hear = on_fact
         self._is_whole = is_whole
         self.tasks: dict[str, OpenTask] = {}
         self._starts: dict[str, int] = {}
@@ -54,14 +54,14 @@ class Follower:
     async def aclose(self) -> None:
         await self._events.aclose()
 
-    def add(self, opened: OpenTask, position: int | None, committee: str = "") -> None:
+    def add(self, open_task: OpenTask, position: int | None, committee: str = "") -> None:
         """Follow a task, reading its committee's log from `position` on.
 
         If `position` is None, the task may have ended already, so its state is polled first.
         """
-        self.tasks[opened.task] = opened
+        self.tasks[open_task.task] = open_task
         if position is None:
-            self._due.append(opened)
+            self._due.append(open_task)
         else:
             self._starts.setdefault(committee, position)
 
@@ -69,50 +69,53 @@ class Follower:
         """Wait for a task that has ended, or whose result waits for the buyer to accept it."""
         while True:
             while self._due:
-                if (opened := self._due.popleft()).task in self.tasks and await self._look(opened):
-                    return opened
+                open_task = self._due.popleft()
+                if open_task.task in self.tasks and await self._look(open_task):
+                    return open_task
             if (event := await anext(self._events, None)) is None:
                 age_s = time.monotonic() - self._began_s
                 await self._caller.sleep(min(POLL_S + age_s / 20, POLL_S_MAX))
                 self._hear(None)
                 self._due += list(self.tasks.values())
                 continue
-            self._hear(fact := event["fact"])
-            if (found := self.tasks.get(event["id"])) is None:
+            fact = event["fact"]
+            self._hear(fact)
+            if (affected := self.tasks.get(event["id"])) is None:
                 continue
-            found.note_fact(fact)
+            affected.note_fact(fact)
             if fact["kind"] == "output_held" and fact["deadline_ms"] is not None:
-                if not found.seen_until or event["position"] > found.seen_until:
-                    found.state = "delivered"
-                    return found
+                if not affected.seen_until or event["position"] > affected.seen_until:
+                    affected.state = "delivered"
+                    return affected
             elif fact["kind"] == "task_ended":
-                if fact["outcome"] == "settled" or len(found.inputs) > 1:
-                    found.state = fact["outcome"]
-                    return self.tasks.pop(found.task, found)
-                self._due.append(found)
+                if fact["outcome"] == "settled" or len(affected.inputs) > 1:
+                    affected.state = fact["outcome"]
+                    return self.tasks.pop(affected.task, affected)
+                self._due.append(affected)
 
-    async def _look(self, opened: OpenTask) -> bool:
+    async def _look(self, open_task: OpenTask) -> bool:
         """Poll a task. Returns whether it has ended, or has a result for the buyer to accept.
 
-        The node may run a second copy of a slow task. If that copy has finished first, `opened`
+        The node may run a second copy of a slow task. If that copy has finished first, `open_task`
         refers to the copy from now on.
         """
-        found = await self._caller.ask_json("GET", f"/v1/tasks/{opened.task}")
-        if opened.task != found["id"]:
-            self.tasks[found["id"]] = self.tasks.pop(opened.task, opened)
-            opened.task = found["id"]
-            opened.is_answered = False
-            opened.refused = set()
-        opened.update(found)
-        if opened.state in FINAL_STATES:
-            self.tasks.pop(opened.task, None)
+        status = await self._caller.ask_json("GET", f"/v1/tasks/{open_task.task}")
+        if open_task.task != status["id"]:
+            self.tasks[status["id"]] = self.tasks.pop(open_task.task, open_task)
+            open_task.task = status["id"]
+            open_task.is_answered = False
+            open_task.refused = set()
+        open_task.update(status)
+        if open_task.state in FINAL_STATES:
+            self.tasks.pop(open_task.task, None)
             return True
-        if (committee := found.get("committee") or "") not in self._starts:
+        if (committee := status.get("committee") or "") not in self._starts:
             self._starts[committee] = await self._read_position(committee)
-            return await self._look(opened)  # the task may have ended before that position
-        if is_new := opened.state == "delivered" and not opened.is_answered:
-            opened.seen_until = await self._read_position(committee)
-        return is_new
+            return await self._look(open_task)  # the task may have ended before that position
+        awaits_acceptance = open_task.state == "delivered" and not open_task.is_answered
+        if awaits_acceptance:
+            open_task.seen_until = await self._read_position(committee)
+        return awaits_acceptance
 
     async def _read_position(self, committee: str) -> int:
         caller = self._caller.at(committee) if committee else self._caller
@@ -135,7 +138,7 @@ class Follower:
         """Yield the events of all committees with tasks, including any added later."""
         caller = self._caller
         starts = self._starts
-        after = dict[str, str]()
+        cursors = dict[str, str]()
         if starts.keys() == {""}:
             params: dict[str, Any] = {
                 "topic": "entries" if self._is_whole else "tasks",
@@ -147,13 +150,16 @@ class Follower:
                         yield {"id": fact.get("task"), **event, "fact": fact}
                     if len(starts) > 1:
                         item = "" if self._is_whole else f".{event['item']}"
-                        after[caller.committee] = f"{event['position']}{item}"
+                        cursors[caller.committee] = f"{event['position']}{item}"
                         break
         while True:  # the blocking client cannot read several streams at once
             for name, start in starts.items():
-                after.setdefault(name or caller.committee, str(start))
-            params = {"after": [f"{x}@{id_}" for x, id_ in after.items()], "seconds": _EVENTS_S}
+                cursors.setdefault(name or caller.committee, str(start))
+            params = {
+                "after": [f"{committee}@{id_}" for committee, id_ in cursors.items()],
+                "seconds": _EVENTS_S,
+            }
             page = await caller.ask_json("GET", "/v1/task-events", params)
-            after = dict(each.rsplit("@", 1) for each in page["after"])
+            cursors = dict(cursor.rsplit("@", 1) for cursor in page["after"])
             for event in page["events"]:
                 yield event

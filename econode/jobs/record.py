@@ -48,9 +48,11 @@ class Record:
     (marks) of their inputs. `shown` is the node's latest description of the job.
     """
 
-    def __init__(self, caller: Caller, tell: Callable[[str], None] = warn, **order: Any) -> None:
+    def __init__(
+        self, caller: Caller, on_warning: Callable[[str], None] = warn, **order: Any
+    ) -> None:
         self._caller = caller
-        self.tell = tell
+        self.tell = on_warning
         self.order = order
         self.run: str | None = uuid.uuid4().hex
         self.shown: Any = None
@@ -60,7 +62,7 @@ class Record:
     @property
     def credits(self) -> int | None:
         """The remaining budget at the last report; None without a budget."""
-        budget = self.shown and self.shown["budget"]
+        budget = self.shown["budget"] if self.shown else None
         return None if budget is None else max(0, budget - self.shown["paid"])
 
     async def open(self) -> None:
@@ -70,7 +72,7 @@ class Record:
         name = self.order["name"][:_NAME_CHARS].encode(errors="replace").decode()
         try:
             body = {**self.order, "name": name, "run": self.run}
-            shown = await self._caller.ask_json("POST", _PATH, body=body)
+            status = await self._caller.ask_json("POST", _PATH, body=body)
         except Refused as refused:
             if refused.status != 404:
                 raise
@@ -83,21 +85,23 @@ class Record:
                 self.tell(f"{detail}, so this job would pay again after an interruption: {remedy}")
             self.run = None
             return
-        params = {"resumable": True, "limit": 1_000, "cursor": "0" if shown["tasks"] else None}
+        params = {"resumable": True, "limit": 1_000, "cursor": "0" if status["tasks"] else None}
         outdated: set[bytes] = set()
         while params["cursor"]:
-            page = await self._caller.ask_json("GET", f"{_PATH}/{shown['id']}/tasks", params)
+            page = await self._caller.ask_json("GET", f"{_PATH}/{status['id']}/tasks", params)
             for task in page["tasks"]:
-                for at, mark in enumerate(_split_marks(task)):
-                    self.earlier[mark] = Placed(task["id"], at, task["items"])
-            outdated.update(x for task in page.get("outdated", ()) for x in _split_marks(task))
+                for index, mark in enumerate(_split_marks(task)):
+                    self.earlier[mark] = Placed(task["id"], index, task["items"])
+            outdated.update(
+                mark for task in page.get("outdated", ()) for mark in _split_marks(task)
+            )
             params["cursor"] = page["next"]
         if count := len(outdated - self.earlier.keys()):
             self.tell(
                 f"{count} of this job's inputs ran with another version of the capability: they"
                 " run and are paid again, and their earlier results are not used"
             )
-        self.shown = shown
+        self.shown = status
 
     def make_report_due(self) -> None:
         self._reported_s = time.monotonic() - _REPORT_S
@@ -105,15 +109,19 @@ class Record:
     async def report(self, *, closed: bool = False, **counts: int | str | None) -> None:
         """Report progress to the node, if a report is due. Raises Error if it is unreachable."""
         if self.shown and (closed or time.monotonic() >= self._reported_s + _REPORT_S):
-            told = {x: _fit(y) if isinstance(y, str) else y for x, y in counts.items()}
-            self._reported_s, body = time.monotonic(), {"run": self.run, "closed": closed, **told}
+            fields = {
+                name: _fit(value) if isinstance(value, str) else value
+                for name, value in counts.items()
+            }
+            self._reported_s = time.monotonic()
+            body = {"run": self.run, "closed": closed, **fields}
             with suppress(Refused):  # the next request to open tasks is refused too, and says why
                 self.shown = await self._caller.ask_json("PUT", _PATH, body=body)
 
 
 def _split_marks(task: dict[str, Any]) -> list[bytes]:
     marks = b64decode(task["marks"])
-    return [marks[at * MARK_BYTES : (at + 1) * MARK_BYTES] for at in range(task["items"])]
+    return [marks[index * MARK_BYTES : (index + 1) * MARK_BYTES] for index in range(task["items"])]
 
 
 def _fit(reason: str) -> str:
@@ -151,8 +159,10 @@ class AsyncJobs:
         Returns:
             The job.
         """
-        found: responses.JobShown = await self._caller.ask_json("GET", f"{_PATH}/{quote(job, '')}")
-        return found
+        response: responses.JobShown = await self._caller.ask_json(
+            "GET", f"{_PATH}/{quote(job, '')}"
+        )
+        return response
 
     async def cancel(self, job: str) -> responses.JobShown:
         """Cancel a job. Tasks that sellers have begun cost a share of their price.
@@ -164,8 +174,8 @@ class AsyncJobs:
             The job, whose tasks may not all have ended yet.
         """
         path = f"{_PATH}/{quote(job, '')}/cancel"
-        found: responses.JobShown = await self._caller.ask_json("POST", path)
-        return found
+        response: responses.JobShown = await self._caller.ask_json("POST", path)
+        return response
 
 
 jobs = Namespace(AsyncJobs)

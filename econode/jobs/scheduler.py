@@ -121,37 +121,46 @@ def choose_room(pace: Pace, load: Load, advice: Advice | None) -> Room | None:
     slots = advice.slots
     if pace.depth is not None:
         slots = max(pace.first, int(pace.depth * (slots or _UNKNOWN_SLOTS)))
-    most = _NO_BOUND if pace.ahead is None else pace.ahead
+    items_max = _NO_BOUND if pace.ahead is None else pace.ahead
     packs = slots
-    if is_growing := pace.is_lazy and pace.ahead is None:
-        most = max(AHEAD, GROWTH * load.ended)
+    is_growing = pace.is_lazy and pace.ahead is None
+    if is_growing:
+        items_max = max(AHEAD, GROWTH * load.ended)
         packs = slots // _EARLY_SHARE
         if advice.run_us:
-            packs = min(packs, max(_EARLY_PACKS_MIN, most * advice.run_us // _EARLY_RUN_US))
-    wanted = min(advice.items, load.affordable)
-    if (size := min(wanted, most // max(1, packs))) < PACK_ITEMS_MIN:
-        size = 1
+            packs = min(packs, max(_EARLY_PACKS_MIN, items_max * advice.run_us // _EARLY_RUN_US))
+    ideal_size = min(advice.items, load.affordable)
+    pack_size = min(ideal_size, items_max // max(1, packs))
+    if pack_size < PACK_ITEMS_MIN:
+        pack_size = 1
         count = _count_singles(pace, load, advice._replace(slots=slots))
-    elif is_growing and size < wanted and load.tasks > packs // 2:
+    elif is_growing and pack_size < ideal_size and load.tasks > packs // 2:
         return None  # wait: once the open tasks end, far larger packs may be allowed
     else:
-        count = min(slots - load.tasks, (most - load.items) // size)
-        count *= count >= packs // (2 if is_growing else 4)
+        count = min(slots - load.tasks, (items_max - load.items) // pack_size)
+        worthwhile_count = packs // 2 if is_growing else packs // 4
+        if count < worthwhile_count:
+            count = 0
     if count > 0 or not load.tasks:
-        return Room(max(1, count), size, advice.run_us)
+        return Room(max(1, count), pack_size, advice.run_us)
     return None
 
 
 def _count_singles(pace: Pace, load: Load, advice: Advice) -> int:
-    most = advice.slots if pace.depth else max(AHEAD * load.committees, 2 * advice.slots)
-    most, busy = (most, load.tasks) if pace.ahead is None else (pace.ahead, load.items)
+    """The number of single-input tasks to open now."""
+    if pace.ahead is None:
+        limit = advice.slots if pace.depth else max(AHEAD * load.committees, 2 * advice.slots)
+        free = limit - load.tasks
+    else:
+        limit = pace.ahead
+        free = limit - load.items
     # Run times are unknown: open just enough tasks to keep the sellers busy, and save the other
     # inputs for packs.
     if advice.is_measuring and advice.items == 1:
-        return min(most - busy, max(min(pace.first, FIRST_TASKS), advice.slots) - load.tasks)
-    if most - busy >= most // (4 if pace.depth else 2):
-        return most - busy
-    return 0
+        enough_tasks = max(min(pace.first, FIRST_TASKS), advice.slots)
+        return min(free, enough_tasks - load.tasks)
+    worthwhile_count = limit // 4 if pace.depth else limit // 2
+    return free if free >= worthwhile_count else 0
 
 
 class Scheduler:
@@ -187,8 +196,14 @@ class Scheduler:
         if self._bytes >= AHEAD_BYTES_MAX:
             return None
         affordable = _NO_BOUND if self.credits is None else int(self.credits / self._item_cost)
-        counts = self.tasks + self.others, self._items, self._ended, affordable
-        load = Load(*counts, max(1, len(self._committees)), self.is_waiting(now_s))
+        load = Load(
+            tasks=self.tasks + self.others,
+            items=self._items,
+            ended=self._ended,
+            affordable=affordable,
+            committees=max(1, len(self._committees)),
+            is_young=self.is_waiting(now_s),
+        )
         is_first = self.pace.may_pack and not self.like
         return choose_room(self.pace, load, None if is_first else self.advice)
 

@@ -14,6 +14,6 @@ def find_cache() -> Path:
     The path is relative if the system has no home directory, as in some containers. There is then
     no cache.
     """
-    if told := os.environ.get(CACHE_VARIABLE):
-        return Path(told)
+    if override := os.environ.get(CACHE_VARIABLE):
+        return Path(override)
     return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")) / "econode"

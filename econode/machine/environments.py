@@ -90,7 +90,9 @@ class Lock(NamedTuple):
 
     def encode(self) -> bytes:
         """Return the lock's bytes, in which packages and hashes are sorted."""
-        packages = sorted((name, version, sorted({*of})) for name, version, of in self.packages)
+        packages = sorted(
+            (name, version, sorted({*hashes})) for name, version, hashes in self.packages
+        )
         fields = [_FORMAT, self.python, self.machine, packages]
         return json.dumps(fields, separators=(",", ":")).encode()
 
@@ -105,7 +107,7 @@ def decode_lock(data: bytes) -> Lock:
             Package(
                 _expect(_NAME, name, "a package's name"),
                 _expect(_VERSION, version, f"a version of {name}"),
-                tuple(_expect(_HASH, each, f"a SHA-256 hash of {name}") for each in hashes),
+                tuple(_expect(_HASH, digest, f"a SHA-256 hash of {name}") for digest in hashes),
             )
             for name, version, hashes in entries
         )
@@ -113,16 +115,17 @@ def decode_lock(data: bytes) -> Lock:
         raise _refuse_lock(f"expected the format {_FORMAT}, got {data[:40]!r}") from None
     python = _expect(_PYTHON, python, "a version of Python")
     lock = Lock(python, _expect(_MACHINE, machine, "an architecture"), packages)
-    if not len({each.name for each in packages if each.hashes}) == len(packages) <= PACKAGES_MAX:
+    hashed_names = {package.name for package in packages if package.hashes}
+    if len(hashed_names) != len(packages) or len(packages) > PACKAGES_MAX:
         raise _refuse_lock(f"expected up to {PACKAGES_MAX} different packages, each with a hash")
     if lock.encode() != data:
         raise _refuse_lock(f"expected the format {_FORMAT}, sorted and without spaces")
     return lock
 
 
-def _expect(pattern: re.Pattern[str], value: object, what: str) -> str:
+def _expect(pattern: re.Pattern[str], value: object, description: str) -> str:
     if not isinstance(value, str) or not pattern.fullmatch(value):
-        raise _refuse_lock(f"expected {what}, got {value!r:.100}")
+        raise _refuse_lock(f"expected {description}, got {value!r:.100}")
     return value
 
 
@@ -148,12 +151,20 @@ def make_lock(
     if isinstance(requirements, str):
         detail = f"expected a list of requirements, got the text {requirements!r}"
         raise Error("invalid-requirement", detail, remedy=f"write [{requirements!r}]")
-    wanted = sorted({_parse(each, "packages") for each in (*requirements, "cloudpickle")})
+    wanted = sorted(
+        {_parse(requirement, "packages") for requirement in (*requirements, "cloudpickle")}
+    )
     pairs = ((normalize(name), version) for name, version in prefer.items())
-    pins = sorted(f"{n}=={v}" for n, v in pairs if _NAME.fullmatch(n) and _VERSION.fullmatch(v))
+    pins = sorted(
+        f"{name}=={version}"
+        for name, version in pairs
+        if _NAME.fullmatch(name) and _VERSION.fullmatch(version)
+    )
     command, environment = package_index.make_command("compile", machine=machine)
-    index = sorted(each for each in environment.items() if each[0].startswith("UV_"))
-    request = json.dumps([wanted, pins, command[1:], index, sorted(without)]).encode()
+    uv_settings = sorted(
+        (key, value) for key, value in environment.items() if key.startswith("UV_")
+    )
+    request = json.dumps([wanted, pins, command[1:], uv_settings, sorted(without)]).encode()
     path = find_cache() / "locks" / hashlib.sha256(request).hexdigest()
     with suppress(OSError, Error):  # absent or damaged
         if path.is_absolute() and _is_fresh(path):
@@ -174,7 +185,7 @@ def make_lock(
 def _drop_missing_builds(pins: list[str], entries: list[dict[str, Any]]) -> list[str]:
     """If uv did not use a preferred local build such as 2.0+cpu, return the preferred versions
     (`pins`) with the `+` suffix removed from all that it did not use."""
-    locked = {each["name"]: f"{each['name']}=={each.get('version')}" for each in entries}
+    locked = {entry["name"]: f"{entry['name']}=={entry.get('version')}" for entry in entries}
     if all(locked.get(pin.partition("=")[0], pin) == pin for pin in pins if "+" in pin):
         return pins
     return [pin if pin in locked.values() else pin.partition("+")[0] for pin in pins]
@@ -222,12 +233,14 @@ def _resolve(
         return _read_entries(text, folder)
 
 
-def _compile(command: list[str], environment: dict[str, str], given: str, machine: str) -> str:
-    """Run `uv pip compile` on the requirements `given`. Its last word is the file to return."""
+def _compile(
+    command: list[str], environment: dict[str, str], requirements: str, machine: str
+) -> str:
+    """Run `uv pip compile` on `requirements`, and read the file that `command` names last."""
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             [*command, "-", "--no-header", "--no-annotate"],
-            input=given.encode(),
+            input=requirements.encode(),
             capture_output=True,
             cwd=package_index.FOLDER,
             env=environment,
@@ -235,23 +248,23 @@ def _compile(command: list[str], environment: dict[str, str], given: str, machin
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise Error("cannot-lock", f"uv did not finish: {error}", remedy="try again") from None
-    if done.returncode:
-        said = " ".join(done.stderr.decode(errors="replace").split()).removeprefix("error: ")
-        raise _explain_failure(said.removesuffix("."), machine)
+    if process.returncode:
+        message = " ".join(process.stderr.decode(errors="replace").split()).removeprefix("error: ")
+        raise _explain_failure(message.removesuffix("."), machine)
     return Path(command[-1]).read_text()
 
 
 def _read_entries(text: str, folder: str) -> list[dict[str, Any]]:
     entries: list[dict[str, Any]] = tomllib.loads(text).get("packages", [])
     for entry in entries:
-        entry["wheels"] = [_read_hash(each, folder) for each in entry.get("wheels", ())]
+        entry["wheels"] = [_read_hash(wheel, folder) for wheel in entry.get("wheels", ())]
     return entries
 
 
 def list_torch_options(name: str, version: str) -> list[str]:
     """uv's option for PyTorch's own index, if the package is a build such as torch 2.0+cpu."""
-    found = _TORCH_BUILD.fullmatch(f"{name} {version}")
-    return [f"--torch-backend={found[1]}"] if found else []
+    match = _TORCH_BUILD.fullmatch(f"{name} {version}")
+    return [f"--torch-backend={match[1]}"] if match else []
 
 
 def lock_installed(versions: Mapping[str, str], python: str) -> bytes:
@@ -259,12 +272,16 @@ def lock_installed(versions: Mapping[str, str], python: str) -> bytes:
 
     A package without a wheel is left out; no other build replaces it. Raises Error.
     """
-    pins = {n: v for n, v in versions.items() if _NAME.fullmatch(n) and _VERSION.fullmatch(v)}
+    pins = {
+        name: version
+        for name, version in versions.items()
+        if _NAME.fullmatch(name) and _VERSION.fullmatch(version)
+    }
     for name, version in pins.items():
         if sys.platform != "linux" and list_torch_options(name, f"{version}+cpu"):
             pins[name] = f"{version}+cpu"  # on Linux the plain version is a CUDA build
     packages = _lock_available(dict(pins), python, [])
-    for name in pins.keys() - {each.name for each in packages}:
+    for name in pins.keys() - {package.name for package in packages}:
         if options := list_torch_options(name, pins[name]):
             with suppress(Error):  # the caller reports the package as left out
                 packages += _lock_available({name: pins[name]}, python, options)
@@ -277,9 +294,9 @@ def _lock_available(pins: dict[str, str], python: str, options: list[str]) -> li
     with tempfile.TemporaryDirectory(prefix="econode-lock-") as folder:
         command += [*options, "--no-deps", "--generate-hashes", "-o", f"{folder}/pylock.toml"]
         while pins:
-            given = "\n".join(f"{name}==={version}" for name, version in pins.items())
+            requirements = "\n".join(f"{name}==={version}" for name, version in pins.items())
             try:
-                text = _compile(command, environment, given, package_index.MACHINE)
+                text = _compile(command, environment, requirements, package_index.MACHINE)
             except Error as error:
                 missing = pins.keys() & re.findall(r"([a-z0-9-]+)==", error.detail)
                 if not missing or "No solution found" not in error.detail:
@@ -288,29 +305,29 @@ def _lock_available(pins: dict[str, str], python: str, options: list[str]) -> li
                     del pins[name]
             else:
                 entries = _read_entries(text, folder)
-                return [_make_package(each, []) for each in entries if any(each["wheels"])]
+                return [_make_package(entry, []) for entry in entries if any(entry["wheels"])]
     return []
 
 
-def _explain_failure(said: str, machine: str) -> Error:
+def _explain_failure(message: str, machine: str) -> Error:
     """Turn uv's message into an error."""
     platform = f"Python {package_index.FULL_PYTHON} on {machine}"
-    detail = f"the packages cannot be locked for {platform}: {said}"
+    detail = f"the packages cannot be locked for {platform}: {message}"
     remedy = (
         "check their names and versions, and that the index can be reached; a package that is"
         " published only as source must be pure Python, and installed here"
     )
-    if not (found := _NO_WHEEL.search(said)):
+    if not (match := _NO_WHEEL.search(message)):
         return Error("cannot-lock", detail, remedy=remedy)
     error = NoWheel("cannot-lock", detail, remedy=remedy)
-    error.package = normalize(next(filter(None, found.groups())))
+    error.package = normalize(next(filter(None, match.groups())))
     return error
 
 
 def _read_hash(wheel: dict[str, Any], folder: str) -> str:
     """A wheel's SHA-256. It is computed if the index is a folder, which states no hashes."""
-    if found := wheel.get("hashes", {}).get("sha256"):
-        return str(found)
+    if digest := wheel.get("hashes", {}).get("sha256"):
+        return str(digest)
     url = urlsplit(wheel.get("url", "file:"))
     if url.scheme != "file":
         return ""
@@ -321,11 +338,13 @@ def _read_hash(wheel: dict[str, Any], folder: str) -> str:
 def _make_package(entry: dict[str, Any], wanted: list[tuple[str, str, tuple[str, ...]]]) -> Package:
     name = entry["name"]
     hashes = set(filter(None, entry["wheels"]))
-    if given := {each for other, _, listed in wanted if other == name for each in listed}:
-        hashes &= given
+    if required_hashes := {
+        digest for other, _, listed in wanted if other == name for digest in listed
+    }:
+        hashes &= required_hashes
     if not hashes:
-        which = "one of the given hashes" if given else "a SHA-256 hash"
-        detail = f"the index has no wheel of {name} {entry.get('version', '')} with {which}"
+        expected = "one of the given hashes" if required_hashes else "a SHA-256 hash"
+        detail = f"the index has no wheel of {name} {entry.get('version', '')} with {expected}"
         raise Error("cannot-lock", detail, remedy="choose another version, or correct the hashes")
     return Package(name, entry["version"], tuple(hashes))
 
@@ -368,26 +387,31 @@ def read_requirements(path: str | os.PathLike[str]) -> list[str]:
 def _read_file(path: Path, seen: set[str]) -> Iterator[str]:
     try:
         data = path.read_bytes()
-        is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        lines = data.decode("utf-16" if is_wide else "utf-8-sig", "replace").splitlines()
+        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        lines = data.decode("utf-16" if is_utf16 else "utf-8-sig", "replace").splitlines()
     except (OSError, ValueError) as error:
         detail = f"the requirements file cannot be read: {getattr(error, 'strerror', error)}"
         raise Error("invalid-requirement", detail, str(path), "check its path") from None
     if os.path.realpath(path) in seen:
         return
     seen.add(os.path.realpath(path))
-    begun = ""
-    first = 0
+    continued = ""
+    first_line = 0
     for number, line in enumerate([*lines, ""], 1):
-        first = first if begun else number
-        text = begun + re.sub(r"(^|\s)#.*", "", line).rstrip()
-        begun = text[:-1] if text.endswith("\\") else ""
-        if text.endswith("\\") or not (text := " ".join(text.split())):
+        if not continued:
+            first_line = number
+        text = continued + re.sub(r"(^|\s)#.*", "", line).rstrip()
+        if text.endswith("\\"):
+            continued = text[:-1]
+            continue
+        continued = ""
+        text = " ".join(text.split())
+        if not text:
             continue
         if (included := _INCLUDE.fullmatch(text)) and "://" not in text:
             yield from _read_file(path.parent / included[1].strip("\"'"), seen)
         else:
-            _parse(text, f"{path}, line {first}")
+            _parse(text, f"{path}, line {first_line}")
             yield text
 
 
@@ -400,7 +424,7 @@ def read_script_header(source: str) -> list[str]:
         return Error("invalid-requirement", detail, "the script's `# /// script` block", remedy)
 
     source = "\n".join(line.rstrip() for line in source.removeprefix("\ufeff").splitlines())
-    blocks = [found["content"] for found in _HEADER.finditer(source)]
+    blocks = [match["content"] for match in _HEADER.finditer(source)]
     if not blocks and not re.search(r"(?m)^# /// script$(?!\n# ///$)", source):
         return []
     if len(blocks) != 1:
@@ -414,9 +438,9 @@ def read_script_header(source: str) -> list[str]:
     if not any(f"{package_index.PYTHON}.{patch}" in pythons for patch in range(40)):
         detail = f"the script requires Python {pythons}, and this is {package_index.PYTHON}"
         raise refuse(detail, "run Econode with such a Python, or change requires-python")
-    found = header.get("dependencies", [])
-    if not isinstance(found, list):
-        raise refuse(f"expected a list as dependencies, got {found!r:.200}")
-    for each in found:
-        _parse(each, "the script's dependencies")
-    return found
+    dependencies = header.get("dependencies", [])
+    if not isinstance(dependencies, list):
+        raise refuse(f"expected a list as dependencies, got {dependencies!r:.200}")
+    for dependency in dependencies:
+        _parse(dependency, "the script's dependencies")
+    return dependencies

@@ -93,20 +93,20 @@ class Layout:
                 names.update(dict(changed), before.executables ^ wanted.executables)
             if self._watch is not None:
                 self._watch.add(str(self._work), "")
-            for above, inner in groupby(sorted(names, key=os.path.split), os.path.dirname):
-                self._renew_in(above, list(inner))
+            for parent, children in groupby(sorted(names, key=os.path.split), os.path.dirname):
+                self._renew_in(parent, list(children))
             if self._watch is not None:
                 self._watch.skip()
             self._touched = set()
             self._missed = set()
             self._overwritten = set()
 
-    def _renew_in(self, above: str, names: list[str]) -> None:
-        if above and self.wanted.listing.get(above) != FOLDER:  # removed with all its content
+    def _renew_in(self, parent: str, names: list[str]) -> None:
+        if parent and self.wanted.listing.get(parent) != FOLDER:  # removed with all its content
             for name in names:
                 self._forget(name)
             return
-        with open_below(self._work, PurePosixPath(above).parts) as folder:
+        with open_below(self._work, PurePosixPath(parent).parts) as folder:
             for name in names:
                 if not self._is_intact(name, folder):
                     self._forget(name)
@@ -115,24 +115,27 @@ class Layout:
                         self._make(name, folder)
 
     def _is_intact(self, name: str, folder: int) -> bool:
-        laid = self._laid.get(name)
+        created = self._laid.get(name)
         wanted = self.wanted
-        if laid is None or laid.entry != wanted.listing.get(name):
+        if created is None or created.entry != wanted.listing.get(name):
             return False
-        if laid.entry == FOLDER:
+        if created.entry == FOLDER:
             return name not in self._touched
         is_executable = name in wanted.executables
-        if laid.content != wanted.contents.get(name) or laid.is_executable != is_executable:
+        if created.content != wanted.contents.get(name) or created.is_executable != is_executable:
             return False
         with suppress(FileNotFoundError):
-            found = os.lstat(os.path.basename(name), dir_fd=folder)
-            return found.st_mode == laid.mode and make_stamp(found) == laid.stamp
+            file_stat = os.lstat(os.path.basename(name), dir_fd=folder)
+            return file_stat.st_mode == created.mode and make_stamp(file_stat) == created.stamp
         return False
 
     def _forget(self, name: str) -> None:
-        laid = self._laid.pop(name, None)
-        if laid is not None and self._given.get(laid.inode, ("", None))[0] == name:
-            del self._given[laid.inode]  # else a newer entry has got its inode
+        created = self._laid.pop(name, None)
+        if created is None:
+            return
+        inode_owner, _ = self._given.get(created.inode, ("", None))
+        if inode_owner == name:
+            del self._given[created.inode]  # else a newer entry has got its inode
 
     def _make(self, name: str, folder: int) -> None:
         base = os.path.basename(name)
@@ -142,30 +145,30 @@ class Layout:
         else:
             flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
         mode = 0o755 if name in self.wanted.executables else 0o644
-        made = os.open(base, flags | os.O_NOFOLLOW, mode, dir_fd=folder)
+        descriptor = os.open(base, flags | os.O_NOFOLLOW, mode, dir_fd=folder)
         try:
             if self._owner is not None:
-                os.fchown(made, self._owner, self._owner)
-            self._write(name, made)
+                os.fchown(descriptor, self._owner, self._owner)
+            self._write(name, descriptor)
         finally:
-            os.close(made)
+            os.close(descriptor)
 
-    def _write(self, name: str, opened: int) -> None:
+    def _write(self, name: str, descriptor: int) -> None:
         entry = self.wanted.listing[name]
         content = None if entry == FOLDER else self.wanted.contents.get(name)
-        inode = os.fstat(opened).st_ino
+        inode = os.fstat(descriptor).st_ino
         self._given[inode] = name, content.size if content else None
         if entry != FOLDER:
-            os.ftruncate(opened, (content or entry).size)
+            os.ftruncate(descriptor, (content or entry).size)
             if content is not None:
-                _copy(content, opened)
-            os.utime(opened, ns=(entry.changed_ns,) * 2)
+                _copy(content, descriptor)
+            os.utime(descriptor, ns=(entry.changed_ns,) * 2)
         elif self._watch is not None:
-            self._watch.add(f"/proc/self/fd/{opened}", f"{name}/")
-        found = os.fstat(opened)
+            self._watch.add(f"/proc/self/fd/{descriptor}", f"{name}/")
+        file_stat = os.fstat(descriptor)
         is_executable = name in self.wanted.executables
-        stamp = make_stamp(found)
-        self._laid[name] = _Laid(entry, content, is_executable, inode, found.st_mode, stamp)
+        stamp = make_stamp(file_stat)
+        self._laid[name] = _Laid(entry, content, is_executable, inode, file_stat.st_mode, stamp)
 
     # --- during a call ----------------------------------------------------------------------------
 
@@ -176,19 +179,19 @@ class Layout:
             new = {name: content for name, content in contents.items() if self.lacks(name)}
             self.wanted = self.wanted._replace(contents={**self.wanted.contents, **new})
             for name in new:
-                *above, base = name.split("/")
-                with open_below(self._work, above) as folder:
+                *parent, base = name.split("/")
+                with open_below(self._work, parent) as folder:
                     flags = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK
-                    opened = os.open(base, flags, dir_fd=folder)
+                    descriptor = os.open(base, flags, dir_fd=folder)
                 try:
-                    self._write(name, opened)
+                    self._write(name, descriptor)
                 finally:
-                    os.close(opened)
+                    os.close(descriptor)
                 self._read_events()
 
     def lacks(self, name: str) -> bool:
         """Whether the file is a placeholder that the call has not touched so far."""
-        if (laid := self._laid.get(name)) is None or not laid.is_placeholder:
+        if (created := self._laid.get(name)) is None or not created.is_placeholder:
             return False
         self._read_events()
         return name not in self._touched
@@ -214,8 +217,8 @@ class Layout:
                     if name.rpartition("/")[0] in names:
                         names.add(name)
             self._touched |= names
-            laid = (self._laid.keys() & names) - self._overwritten
-            self._missed.update(name for name in laid if self._laid[name].is_placeholder)
+            created = (self._laid.keys() & names) - self._overwritten
+            self._missed.update(name for name in created if self._laid[name].is_placeholder)
 
     def list_missed(self) -> list[str]:
         """The placeholders that were touched since the folder was laid out."""
@@ -227,20 +230,22 @@ class Layout:
         """The entries that the call has opened or changed, with their stamps before it, if any."""
         with self._lock:
             self._read_events()
-            laid = self._laid
-            return {name: laid[name].stamp if name in laid else None for name in self._touched}
+            created = self._laid
+            return {
+                name: created[name].stamp if name in created else None for name in self._touched
+            }
 
     def list_all(self) -> dict[str, Stamp | None]:
         """Like `list_touched`, as if the call had touched everything."""
-        stamps = {name: laid.stamp for name, laid in self._laid.items()}
+        stamps = {name: created.stamp for name, created in self._laid.items()}
         return {**dict.fromkeys(os.listdir(self._work)), **stamps}
 
-    def is_given(self, found: os.stat_result) -> bool:
-        """Whether `found` is an entry that the layout created, and has not grown since."""
-        _, size = self._given.get(found.st_ino, ("", -1))
+    def is_given(self, file_stat: os.stat_result) -> bool:
+        """Whether `file_stat` is an entry that the layout created, and has not grown since."""
+        _, size = self._given.get(file_stat.st_ino, ("", -1))
         if size is not None:
-            return found.st_size <= size
-        return stat.S_ISDIR(found.st_mode) or found.st_blocks <= 1
+            return file_stat.st_size <= size
+        return stat.S_ISDIR(file_stat.st_mode) or file_stat.st_blocks <= 1
 
     def close(self) -> None:
         with self._lock:
@@ -252,8 +257,8 @@ class Layout:
 def _copy(content: Content, target: int) -> None:
     with content.path.open("rb") as source, open(target, "wb", closefd=False) as copy:
         source.seek(content.offset)
-        for done in range(0, content.size, _COPY_BYTES):
-            copy.write(source.read(min(_COPY_BYTES, content.size - done)))
+        for copied in range(0, content.size, _COPY_BYTES):
+            copy.write(source.read(min(_COPY_BYTES, content.size - copied)))
 
 
 @contextmanager
@@ -262,9 +267,9 @@ def open_below(top: Path, names: Sequence[str]) -> Iterator[int]:
     folder = os.open(top, os.O_RDONLY)
     try:
         for name in names:
-            above = folder
-            folder = os.open(name, _OPEN_FOLDER, dir_fd=above)
-            os.close(above)
+            parent = folder
+            folder = os.open(name, _OPEN_FOLDER, dir_fd=parent)
+            os.close(parent)
         yield folder
     finally:
         os.close(folder)
@@ -283,8 +288,8 @@ def remove_entry(name: str, folder: int, depth_max: int = 64) -> None:
         raise OSError(0, "its folders are nested too deeply")
     inner = os.open(name, _OPEN_FOLDER, dir_fd=folder)
     try:
-        for each in os.listdir(inner):
-            remove_entry(each, inner, depth_max - 1)
+        for child in os.listdir(inner):
+            remove_entry(child, inner, depth_max - 1)
     finally:
         os.close(inner)
     os.rmdir(name, dir_fd=folder)

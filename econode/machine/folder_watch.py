@@ -10,7 +10,13 @@ import struct
 import sys
 from collections.abc import Iterator
 
-CHANGES = 0x2 | 0x4 | 0x40 | 0x80 | 0x100 | 0x200
+_IN_MODIFY = 0x2
+_IN_ATTRIB = 0x4
+_IN_MOVED_FROM = 0x40
+_IN_MOVED_TO = 0x80
+_IN_CREATE = 0x100
+_IN_DELETE = 0x200
+CHANGES = _IN_MODIFY | _IN_ATTRIB | _IN_MOVED_FROM | _IN_MOVED_TO | _IN_CREATE | _IN_DELETE
 """The events of modifying an entry or its attributes, and of moving, creating or deleting it."""
 OPENS = 0x20
 _OVERFLOW = 0x4000
@@ -44,17 +50,17 @@ class FolderWatch:
 
     def add(self, folder: str, prefix: str) -> None:
         """Watch the entries of a folder. Each is reported by its name, with `prefix` in front."""
-        number = _call("inotify_add_watch", self._descriptor, os.fsencode(folder), self._mask)
-        self._prefixes[number] = prefix
+        watch_id = _call("inotify_add_watch", self._descriptor, os.fsencode(folder), self._mask)
+        self._prefixes[watch_id] = prefix
 
     def take(self) -> set[str]:
         """Return the entries touched since the last `take` or `skip`. Raises Overflow."""
-        events = [each for data in self._read() for each in _split(data)]
+        events = [event for data in self._read() for event in _split(data)]
         if any(mask & _OVERFLOW for _, mask, _ in events):
             raise Overflow
         return {
-            self._prefixes[number] + name
-            for number, mask, name in events
+            self._prefixes[watch_id] + name
+            for watch_id, mask, name in events
             if name and mask != OPENS | _IS_FOLDER
         }
 
@@ -77,6 +83,6 @@ class FolderWatch:
 def _split(data: bytes) -> Iterator[tuple[int, int, str]]:
     offset = 0
     while offset < len(data):
-        number, mask, _, size = _EVENT.unpack_from(data, offset)
+        watch_id, mask, _, size = _EVENT.unpack_from(data, offset)
         offset += _EVENT.size + size
-        yield number, mask, os.fsdecode(data[offset - size : offset].rstrip(b"\0"))
+        yield watch_id, mask, os.fsdecode(data[offset - size : offset].rstrip(b"\0"))

@@ -13,15 +13,16 @@ MEMBERSHIP = Path("/proc/self/cgroup")
 
 def count_cores() -> int:
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-    found = [*_read_all("", "cpu.max"), *_read_all("cpu", "cpu.cfs_quota_us", "cpu.cfs_period_us")]
-    quotas = [math.ceil(each[0] / each[1]) for each in found if len(each) == 2]
+    limits = [*_read_all("", "cpu.max"), *_read_all("cpu", "cpu.cfs_quota_us", "cpu.cfs_period_us")]
+    pairs = (numbers for numbers in limits if len(numbers) == 2)
+    quotas = [math.ceil(quota_us / period_us) for quota_us, period_us in pairs]
     return max(1, min([cores or 1, *quotas]))
 
 
 def read_memory_bytes() -> int:
-    whole = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    found = [*_read_all("", "memory.max"), *_read_all("memory", "memory.limit_in_bytes")]
-    return min([whole, *(each[0] for each in found)])
+    physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    limits = [*_read_all("", "memory.max"), *_read_all("memory", "memory.limit_in_bytes")]
+    return min([physical, *(numbers[0] for numbers in limits)])
 
 
 def _read_all(controller: str, *names: str) -> Iterator[list[int]]:
@@ -34,12 +35,15 @@ def _read_all(controller: str, *names: str) -> Iterator[list[int]]:
         lines = [line.split(":", 2) for line in os.fsdecode(MEMBERSHIP.read_bytes()).splitlines()]
     except OSError:
         return
-    mine = (line[1:] for line in lines if len(line) == 3 and controller in line[1].split(","))
-    joined, path = next(mine, (controller, "/"))
-    own = Path(path.lstrip("/"))
+    rows = (line for line in lines if len(line) == 3)
+    memberships = (
+        (controllers, path) for _, controllers, path in rows if controller in controllers.split(",")
+    )
+    controllers, path = next(memberships, (controller, "/"))
+    own_group = Path(path.lstrip("/"))
     # Also try the parent paths: a container may see its own cgroup as the root of the tree,
     # although `path` is the cgroup's path on the host.
-    for tree, group in product({controller, joined}, (own, *own.parents)):
+    for tree, group in product({controller, controllers}, (own_group, *own_group.parents)):
         try:
             texts = [(CGROUPS / tree / group / name).read_text() for name in names]
             numbers = [int(word) for text in texts for word in text.split()]

@@ -92,16 +92,16 @@ def make_command(
 def _list_config_folders() -> list[Path]:
     """The system's and the user's configuration folders. Later ones take precedence."""
     shared = (os.environ.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")
-    own = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
-    return [*map(Path, shared), Path("/etc"), Path(own)]
+    user_folder = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
+    return [*map(Path, shared), Path("/etc"), Path(user_folder)]
 
 
 def _has_own_index() -> bool:
     if any(os.environ.get(f"UV_{key.upper().replace('-', '_')}") for key in _UV_KEYS):
         return True
     paths = [folder / "uv" / "uv.toml" for folder in _list_config_folders()]
-    if told := os.environ.get("UV_CONFIG_FILE"):
-        paths = [Path(told)]
+    if config_file := os.environ.get("UV_CONFIG_FILE"):
+        paths = [Path(config_file)]
     for path in paths:
         with suppress(OSError, ValueError):  # uv itself reports a damaged file
             settings = tomllib.loads(path.read_text())
@@ -111,12 +111,12 @@ def _has_own_index() -> bool:
 
 
 def _read_pip_settings() -> dict[str, str]:
-    *system, own = _list_config_folders()
-    paths = [*(each / "pip" / "pip.conf" for each in system), Path("/etc/pip.conf")]
-    paths += [Path(os.path.expanduser("~/.pip/pip.conf")), own / "pip" / "pip.conf"]
+    *system, user_folder = _list_config_folders()
+    paths = [*(folder / "pip" / "pip.conf" for folder in system), Path("/etc/pip.conf")]
+    paths += [Path(os.path.expanduser("~/.pip/pip.conf")), user_folder / "pip" / "pip.conf"]
     paths += [Path(sys.prefix, "pip.conf")]
-    if told := os.environ.get("PIP_CONFIG_FILE"):
-        paths = [] if told == os.devnull else [*paths, Path(told)]
+    if config_file := os.environ.get("PIP_CONFIG_FILE"):
+        paths = [] if config_file == os.devnull else [*paths, Path(config_file)]
     parser = configparser.RawConfigParser()
     try:
         parser.read(paths)
@@ -125,5 +125,9 @@ def _read_pip_settings() -> dict[str, str]:
         raise Error("invalid-config", detail, remedy="see `pip config debug`") from None
     sections = filter(parser.has_section, ("global", "install"))
     pairs = [pair for section in sections for pair in parser.items(section)]
-    pairs += [(key[4:], value) for key, value in os.environ.items() if key.startswith("PIP_")]
+    pairs += [
+        (key.removeprefix("PIP_"), value)
+        for key, value in os.environ.items()
+        if key.startswith("PIP_")
+    ]
     return {key.lower().replace("_", "-"): value for key, value in pairs if value}

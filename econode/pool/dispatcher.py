@@ -38,7 +38,9 @@ class Dispatcher:
         self.is_closed = False
         self.submissions = 0
         self._state = self.scheduler.state
-        self._performers: dict[type, Callable[[Any], None]] = {Warn: lambda x: self.warn(*x)}
+        self._performers: dict[type, Callable[[Any], None]] = {
+            Warn: lambda warning: self.warn(*warning)
+        }
         self._note_cancelled = lambda call: self.tell(Ended(call))
         self._thread = threading.local()
 
@@ -66,12 +68,16 @@ class Dispatcher:
     def list_calls(self, *stages: Stage) -> list[Call]:
         """List the calls that have not ended; with `stages`, only those in one of them."""
         with self.changed:
-            return [cast(Call, x) for x in self._state.items if not stages or x.stage in stages]
+            return [
+                cast(Call, item) for item in self._state.items if not stages or item.stage in stages
+            ]
 
     def list_programs(self) -> list[Program]:
         """List the programs that have waiting calls."""
         with self.changed:
-            return [cast(Program, each) for each in self._state.workloads if each.waiting]
+            return [
+                cast(Program, workload) for workload in self._state.workloads if workload.waiting
+            ]
 
     def submit(
         self,
@@ -114,8 +120,10 @@ class Dispatcher:
     def take_for_task(self, program: Program) -> Call | None:
         with self.changed:
             actions = self._handle(TaskWanted(program))
-        self._perform([each for each in actions if not isinstance(each, PutInTask)])
-        return next((cast(Call, x.item) for x in actions if isinstance(x, PutInTask)), None)
+        self._perform([action for action in actions if not isinstance(action, PutInTask)])
+        return next(
+            (cast(Call, action.item) for action in actions if isinstance(action, PutInTask)), None
+        )
 
     def _handle(self, event: Event) -> list[Action]:
         actions = self.scheduler.handle(event, time.monotonic())
@@ -128,21 +136,21 @@ class Dispatcher:
 
     def _perform(self, actions: list[Action]) -> None:
         """Carry out actions. Those that they cause follow in the same loop, to bound the stack."""
-        if (due := getattr(self._thread, "due", None)) is not None:
-            due.extend(actions)
+        if (pending := getattr(self._thread, "due", None)) is not None:
+            pending.extend(actions)
             return
-        due = self._thread.due = deque(actions)
+        pending = self._thread.due = deque(actions)
         try:
-            while due:
-                action = due.popleft()
+            while pending:
+                action = pending.popleft()
                 try:
                     self._performers[type(action)](action)
                 except Exception as error:  # a future that never ends would hang its program
                     self.on_fault(error)
         finally:
             self._thread.due = None
-            if due:  # a callback or a signal handler of the program has raised
-                start_thread(self._perform, list(due))
+            if pending:  # a callback or a signal handler of the program has raised
+                start_thread(self._perform, list(pending))
 
 
 def _list_begun(action: Action) -> list[Item]:

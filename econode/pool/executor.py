@@ -170,14 +170,17 @@ class Executor(concurrent.futures.Executor):
         setup.check_names(env=env, trust=trust)
         with ExitStack() as stack:
             client = stack.enter_context(connect_anew(node))
-            self._market = Market(caller := client._caller, terms, may_sample=checks != "all")
+            caller = client._caller
+            self._market = Market(caller, terms, may_sample=checks != "all")
             self._own, absence = finish(setup.count_workers(self._market, needs, local))
             trust = [*trust, *finish(self._market.list_trusted())]
             self._rules = self._rules._replace(trusted=frozenset(trust))
             requirements = setup.read_packages(packages)
-            kept = Cache(find_cache() / "results", checks, tolerance, avoid) if cache else None
-            if kept is not None:
-                stack.callback(kept.close)
+            result_cache = (
+                Cache(find_cache() / "results", checks, tolerance, avoid) if cache else None
+            )
+            if result_cache is not None:
+                stack.callback(result_cache.close)
             self._scratch = Path(tempfile.mkdtemp(prefix="econode-pool-"))
             self._cleanup = stack.pop_all()
         store = Store(partial(client.files.put, sealed=sealed), self._scratch)
@@ -189,7 +192,7 @@ class Executor(concurrent.futures.Executor):
         )
         policy = self._make_policy(needs, checks, cache, trust)
         self._dispatcher = _make_dispatcher(policy, tolerance)
-        self._prepare_calls(options, store, kept, trust, folder)
+        self._prepare_calls(options, store, result_cache, trust, folder)
         record = Record(caller, name=name, kind="executor", budget=budget)
         self._prepare_buying(caller, record, Offer(self._rules, store, env), progress)
         if absence is not None and not finish(self._direct.has_sellers()):
@@ -199,8 +202,12 @@ class Executor(concurrent.futures.Executor):
     def _make_policy(
         self, needs: Mapping[str, Any] | None, checks: str, cache: bool, trust: Sequence[str]
     ) -> Policy:
+        workers = self._own
+        if not workers:
+            available = setup.count_own_workers(needs)
+            workers = available if self._checks_here else 0
         return Policy(
-            self._own or setup.count_own_workers(needs) * self._checks_here,
+            workers,
             checks,
             max(self._market.task_seconds, ALLOWANCE_MS_MIN / 1_000),
             must_outlive=cache,
@@ -244,11 +251,27 @@ class Executor(concurrent.futures.Executor):
         is_shown = is_watched() if progress is None else progress
         self._traffic, self._purse = Traffic(caller), Purse()
         self._progress = Progress(self._describe if is_shown else None)
-        shared = self._dispatcher, self._purse, record, offer
         is_direct = self._goes_direct and not sealed
-        self._direct = Direct(caller, self._market, *shared, is_direct, self._endings.cache)
-        parts = self._market, intake, self._purse, self._direct, record, self._progress.count
-        self._network = Network(caller, *parts, self._traffic if is_shown else None)
+        self._direct = Direct(
+            caller,
+            self._market,
+            self._dispatcher,
+            self._purse,
+            record,
+            offer,
+            is_direct,
+            self._endings.cache,
+        )
+        self._network = Network(
+            caller,
+            self._market,
+            intake,
+            self._purse,
+            self._direct,
+            record,
+            self._progress.count,
+            self._traffic if is_shown else None,
+        )
 
     def _start(self, count: int, tolerance: float) -> None:
         listen = self._endings.speaker.repeat
@@ -276,9 +299,9 @@ class Executor(concurrent.futures.Executor):
         if not self._has_ended.is_set():
             return self._purse.spent
         self._buying.join(self._ended_s + _SETTLING_SECONDS - time.monotonic())
-        if held := self._purse.reserved:
-            told = f"open tasks still hold {held} credits, which `spent` does not count"
-            self._warn(f"{told}; what is not paid comes back: see `econode task list`", "held")
+        if reserved := self._purse.reserved:
+            warning = f"open tasks still hold {reserved} credits, which `spent` does not count"
+            self._warn(f"{warning}; what is not paid comes back: see `econode task list`", "held")
         return self._purse.spent
 
     @property
@@ -297,8 +320,12 @@ class Executor(concurrent.futures.Executor):
         return min(1.0, checking.passed / max(1, checking.delivered))
 
     def _describe(self) -> str:
-        away = sum(count for kind, count in self._endings.checks.copy().items() if kind != OWN)
-        return ", ".join([*self._traffic.parts, f"{away} by partners, {self._purse.spent} credits"])
+        remote_count = sum(
+            count for kind, count in self._endings.checks.copy().items() if kind != OWN
+        )
+        return ", ".join(
+            [*self._traffic.parts, f"{remote_count} by partners, {self._purse.spent} credits"]
+        )
 
     def share(self, data: Any) -> Shared:
         """Have a file or a value travel to each worker once, however many calls use it.
@@ -357,7 +384,7 @@ class Executor(concurrent.futures.Executor):
             raise ValueError(f"expected a buffersize of at least 1, got {buffersize}")
         if chunksize < 1:
             raise ValueError(f"expected a chunksize of at least 1, got {chunksize}")
-        until_s = None if timeout is None else time.monotonic() + timeout
+        deadline_s = None if timeout is None else time.monotonic() + timeout
         seen: Seen = {}
         is_steady = buffersize is None and all(map(mapping.is_steady, iterables))
         make_call = self._programs.bind(fn, seen, is_chunked=chunksize > 1, is_steady=is_steady)
@@ -365,7 +392,9 @@ class Executor(concurrent.futures.Executor):
         first = (self._submit(call, has_more=True) for call in islice(calls, buffersize))
         futures = mapping.take_or_cancel(first, self._abandon)
         self._dispatcher.tick_if_due()
-        results = mapping.yield_in_order(futures, map(self._submit, calls), until_s, self._abandon)
+        results = mapping.yield_in_order(
+            futures, map(self._submit, calls), deadline_s, self._abandon
+        )
         return mapping.unchunk(results) if chunksize > 1 else results
 
     def joblib(self) -> AbstractContextManager[Any]:
@@ -394,9 +423,10 @@ class Executor(concurrent.futures.Executor):
         if self._is_inherited:
             return
         self._dispatcher.close()
-        for call in self._dispatcher.list_calls(Stage.WAITING) if cancel_futures else ():
-            if not call.future.cancel():
-                self._endings.fail(call, concurrent.futures.CancelledError())
+        if cancel_futures:
+            for call in self._dispatcher.list_calls(Stage.WAITING):
+                if not call.future.cancel():
+                    self._endings.fail(call, concurrent.futures.CancelledError())
         if wait:
             self._has_closed.wait()
             termination.unregister(self._stop)
@@ -446,14 +476,14 @@ class Executor(concurrent.futures.Executor):
 
     def _bind_batches(self, name: str, seen: Seen) -> Callable[[Any], Future[Any]]:
         make_call = self._programs.bind(travelling.run_batch, seen)
-        own = dict[Program, Program]()
+        renamed = dict[Program, Program]()
 
         def submit(batch: Any) -> Future[Any]:
             self._check_open()
             call = make_call((batch,), {})
-            if call.program not in own:
-                own[call.program] = replace(call.program, name=name)
-            call.program = own[call.program]
+            if call.program not in renamed:
+                renamed[call.program] = replace(call.program, name=name)
+            call.program = renamed[call.program]
             return self._submit(call)
 
         return submit
@@ -465,30 +495,30 @@ class Executor(concurrent.futures.Executor):
         otherwise each repeat gets a key of its own.
         """
         with self._dispatcher.changed:
-            number = self._repeats[call.key]
+            repeat_index = self._repeats[call.key]
             self._repeats[call.key] += 1
-        found = cache.find(call)
-        if not number or (
-            isinstance(found, Outcome)
-            and self._is_checked
-            and not read_result(call, found).notes.drew
-        ):
-            return found
-        call.key += number.to_bytes(8)
+        cached = cache.find(call)
+        if not repeat_index:
+            return cached
+        if isinstance(cached, Outcome) and self._is_checked:
+            used_randomness = read_result(call, cached).notes.drew
+            if not used_randomness:
+                return cached
+        call.key += repeat_index.to_bytes(8)
         return cache.find(call)
 
     def _submit(self, call: Call, *, has_more: bool = False) -> Future[Any]:
         cache = self._endings.cache
-        found = self._find_cached(cache, call) if cache else None
+        cached = self._find_cached(cache, call) if cache else None
         follow = self._progress.follow
-        if found is None:
+        if cached is None:
             self._dispatcher.submit(call, has_more=has_more, follow=follow)
-        elif isinstance(found, Placed):
+        elif isinstance(cached, Placed):
             self._dispatcher.submit(call, Stage.IN_TASK, follow=follow)
-            self._network.adopt(call, found)
+            self._network.adopt(call, cached)
         else:
             self._dispatcher.submit(call, Stage.RESERVED, follow=follow)
-            self._endings.end(call, found, is_new=False)
+            self._endings.end(call, cached, is_new=False)
         return call.future
 
     def _buy(self) -> None:
@@ -522,5 +552,6 @@ class Executor(concurrent.futures.Executor):
 
 def _make_dispatcher(policy: Policy, tolerance: float) -> Dispatcher:
     return Dispatcher(
-        policy, lambda function, x, y: not compare_deliveries(function, x, y, tolerance)
+        policy,
+        lambda function, first, second: not compare_deliveries(function, first, second, tolerance),
     )

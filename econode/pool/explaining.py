@@ -27,14 +27,14 @@ def list_notes(scheduler: Scheduler) -> list[str]:
 
 def explain_idleness(scheduler: Scheduler) -> str:
     """One line on the idlest partner of a job that took a while; empty if all were well used."""
-    found = scheduler.idleness.list_idle()
+    idle_times = scheduler.idleness.list_idle()
     shares: defaultdict[str, float] = defaultdict(float)
-    for each in found:
-        shares[each.peer] += each.share
+    for idle in idle_times:
+        shares[idle.peer] += idle.share
     if scheduler.idleness.seconds < WORTH_TELLING_SECONDS or not shares:
         return ""
     peer = max(shares, key=shares.__getitem__)
     if shares[peer] <= _IDLE_SHARE:
         return ""
-    reason = clean(next(each.reason for each in found if each.peer == peer))
+    reason = clean(next(idle.reason for idle in idle_times if idle.peer == peer))
     return f"partner {peer} was {shares[peer]:.0%} idle during this job: {reason}"

@@ -51,7 +51,8 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]
 
     def submit(self, func: Any, callback: Callable[[Any], None] | None = None) -> "Future[Any]":
         try:
-            name = getattr(func.items[0][0], "__name__", "joblib's function")
+            first_function, *_ = func.items[0]
+            name = getattr(first_function, "__name__", "joblib's function")
             self._submit = submit = self._submit or self._bind(name, {})
             future = submit(func)
         except Exception as error:  # if raised in a callback, it would make joblib wait forever

@@ -23,10 +23,10 @@ def make_calls(
     make_call: Callable[..., Call], iterables: Sequence[Iterable[Any]], seen: Seen, chunksize: int
 ) -> Iterator[Call]:
     """Yield one call for each set of arguments, or for each chunk if `chunksize` is above 1."""
-    coming = zip_arguments(iterables, seen)
+    arguments = zip_arguments(iterables, seen)
     if chunksize == 1:
-        yield from (make_call(args, {}) for args in coming)
-    while chunk := list(islice(coming, chunksize)):
+        yield from (make_call(args, {}) for args in arguments)
+    while chunk := list(islice(arguments, chunksize)):
         yield from make_chunk(make_call, chunk)
 
 
@@ -59,23 +59,23 @@ def zip_arguments(iterables: Sequence[Iterable[Any]], seen: Seen) -> Iterator[tu
     yield it again, so values that came from iterators are removed from `seen` after each call.
     """
     steady = [*map(is_steady, iterables)]
-    kept = set(seen)
+    steady_ids = set(seen)
     for args in zip(*iterables, strict=False):
         yield args
         if not all(steady):
-            kept &= seen.keys()  # the id of a forgotten value may be reused
-            kept.update(seen.keys() & map(id, compress(args, steady)))
-            for key in seen.keys() - kept:
+            steady_ids &= seen.keys()  # the id of a forgotten value may be reused
+            steady_ids.update(seen.keys() & map(id, compress(args, steady)))
+            for key in seen.keys() - steady_ids:
                 del seen[key]
 
 
 def take_or_cancel(
-    coming: Iterable[Future[T]], abandon: Callable[[Iterable[Future[T]]], None]
+    submissions: Iterable[Future[T]], abandon: Callable[[Iterable[Future[T]]], None]
 ) -> deque[Future[T]]:
     """Collect futures as their calls are submitted. If a submission fails, abandon them all."""
     futures: deque[Future[T]] = deque()
     try:
-        for future in coming:
+        for future in submissions:
             futures.append(future)
     except BaseException:  # Ctrl-C, too
         abandon(futures)
@@ -85,14 +85,16 @@ def take_or_cancel(
 
 def yield_in_order(
     futures: deque[Future[T]],
-    coming: Iterator[Future[T]],
-    until_s: float | None,
+    submissions: Iterator[Future[T]],
+    deadline_s: float | None,
     abandon: Callable[[Iterable[Future[T]]], None],
 ) -> Generator[T, None, None]:
+    """Yield the results of `futures`, and submit one of `submissions` for each."""
     try:
         while futures:
-            futures[0].exception(None if until_s is None else until_s - time.monotonic())
-            futures.extend(islice(coming, 1))
+            timeout = None if deadline_s is None else deadline_s - time.monotonic()
+            futures[0].exception(timeout)  # waits, without raising the call's exception
+            futures.extend(islice(submissions, 1))
             yield futures.popleft().result()
     finally:
         abandon(futures)

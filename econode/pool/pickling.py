@@ -207,7 +207,9 @@ class Packer:
         pickled.data = b""
         for buffer in buffers:
             gap = -end % _ALIGNMENT
-            spans.append((end + gap, end := end + gap + len(buffer)))
+            start = end + gap
+            end = start + len(buffer)
+            spans.append((start, end))
             parts += [bytes(gap), buffer]
         return Shared(*self._store(b"".join(parts), "value.pickle"), pickled, tuple(spans))
 
@@ -225,15 +227,17 @@ class Packer:
         def is_inline(buffer: pickle.PickleBuffer) -> bool:
             if buffers is None or len(buffer.raw()) < _MAPPED_BYTES:
                 return True
-            found.append(buffer.raw())
+            out_of_band.append(buffer.raw())
             return False
 
         picklers = self._list_picklers()
-        for kind in picklers[-1:] if stand_ins else picklers:
+        if stand_ins:  # only the sorting pickler applies them
+            picklers = picklers[-1:]
+        for pickler_class in picklers:
             stream = io.BytesIO()
             pickled = Pickled()
-            found = list[memoryview]()
-            pickler = kind(stream, pickled, self, seen, is_inline)
+            out_of_band = list[memoryview]()
+            pickler = pickler_class(stream, pickled, self, seen, is_inline)
             if is_inherited:
                 pickler.inherited.append(value)
             pickler.replaced = stand_ins or {}
@@ -244,7 +248,7 @@ class Packer:
         # A copy, or the pickler and its notes would keep each other and the value alive.
         pickled = replace(pickled, pickler=pickler)
         if buffers is not None:
-            buffers += found
+            buffers += out_of_band
         if name := self.secrets.find(pickled.data):
             pickled.obstacle = explain_secret(name)
         return pickled
@@ -342,8 +346,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
     def _is_inherited(self, value: Any) -> bool:
         """Whether a global holds this handle, or a view of the same shared memory."""
-        found = shared_state.list_shared(self.inherited)
-        self._inherited_state.update(map(shared_state.identify, found))
+        shared = shared_state.list_shared(self.inherited)
+        self._inherited_state.update(map(shared_state.identify, shared))
         self.inherited.clear()
         return shared_state.identify(value) in self._inherited_state
 
@@ -363,33 +367,39 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         module = value.__module__ or "builtins"
         notes = self._notes
         notes.has_generators |= value is seeds.vary
-        home = (
+        globals_module = (
             getattr(value, "__globals__", {}).get("__name__") if type(value) is FunctionType else ""
         )
-        is_named = home != "__main__" and _find_by_name(value)
+        is_named = globals_module != "__main__" and _find_by_name(value)
         if is_named:
             self._note_name(module, value.__qualname__)
-        notes.has_main |= "__main__" in (home, module)
+        notes.has_main |= "__main__" in (globals_module, module)
         if isinstance(value, type):
             if module != "builtins" and (not is_named or self._packer.is_own(module)):
                 notes.classes.add(value)
                 _name_class(value)
             reduced = NotImplemented if is_named else super().reducer_override(value)
             if reduced is not NotImplemented and len(reduced) > 2:
-                parts = reduced[2][0]
-                parts |= {key: self._as_global(x) for key, x in parts.items()}
-                parts["__qualname__"] = value.__qualname__  # cloudpickle loses the qualified name
+                class_state = reduced[2]
+                attributes = class_state[0]
+                attributes |= {
+                    key: self._as_global(attribute) for key, attribute in attributes.items()
+                }
+                attributes["__qualname__"] = (
+                    value.__qualname__
+                )  # cloudpickle loses the qualified name
             return reduced
         if is_named:
             return NotImplemented
         if isinstance(value, _CACHED):
             return loading.make_cached, (value.__wrapped__, value.cache_parameters())
-        if home == "functools" and hasattr(value, "registry"):
-            made = functools.singledispatch, (value.__wrapped__,)
-            return *made, dict(value.registry), None, None, loading.register_all
-        return self._reduce_function(value, home)
+        if globals_module == "functools" and hasattr(value, "registry"):
+            args = (value.__wrapped__,)
+            state = dict(value.registry)
+            return functools.singledispatch, args, state, None, None, loading.register_all
+        return self._reduce_function(value, globals_module)
 
-    def _reduce_function(self, function: FunctionType, home: Any) -> tuple[Any, ...]:
+    def _reduce_function(self, function: FunctionType, module: Any) -> tuple[Any, ...]:
         """Pickle a function by value.
 
         Functions of one module share their globals after loading, even if they come in different
@@ -399,24 +409,30 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             function
         )
         self.inherited.append(state)
-        held = function.__globals__
+        function_globals = function.__globals__
         names = sources.list_names(code)
-        is_real = getattr(sys.modules.get(home), "__dict__", None) is held
-        self._notes.codes[code] = home if is_real else ""
+        is_real = getattr(sys.modules.get(module), "__dict__", None) is function_globals
+        self._notes.codes[code] = module if is_real else ""
         self._stand_in_defaults(slots)
         copies = slots["__globals__"]
         if names & {"globals", "eval", "exec", "query"}:
-            copies |= {x: held[x] for x in sorted(names.intersection(held)) if x[:2] != "__"}
+            copies |= {
+                name: function_globals[name]
+                for name in sorted(names.intersection(function_globals))
+                if not name.startswith("__")
+            }
         if "globals" in names:
             copies |= {
-                key: x
-                for key, x in held.items()
-                if type(x) is FunctionType and x.__globals__ is held
+                key: value
+                for key, value in function_globals.items()
+                if type(value) is FunctionType and value.__globals__ is function_globals
             }
-        copies = slots["__globals__"] = {key: self._stand_in(x) for key, x in copies.items()}
-        if home == "__main__" or (is_real and self._packer.is_own(home)):
-            basics = Later(own_modules.get_globals, home, basics) if is_real else basics
-            slots["__globals__"] = Later(own_modules.choose_globals, home, copies)
+        copies = slots["__globals__"] = {
+            key: self._stand_in(value) for key, value in copies.items()
+        }
+        if module == "__main__" or (is_real and self._packer.is_own(module)):
+            basics = Later(own_modules.get_globals, module, basics) if is_real else basics
+            slots["__globals__"] = Later(own_modules.choose_globals, module, copies)
         return make, (code, basics, *others), (state, slots), *rest
 
     def _stand_in_defaults(self, slots: dict[str, Any]) -> None:
@@ -424,7 +440,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if defaults := slots["__defaults__"]:
             slots["__defaults__"] = tuple(map(self._stand_in, defaults))
         if defaults := slots["__kwdefaults__"]:
-            slots["__kwdefaults__"] = {key: self._stand_in(x) for key, x in defaults.items()}
+            slots["__kwdefaults__"] = {
+                key: self._stand_in(value) for key, value in defaults.items()
+            }
 
     def _stand_in(self, value: Any) -> Any:
         """Wrap a function's global for pickling. If one of the user's modules holds the same
@@ -443,18 +461,22 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         self.inherited.append(value)
         if isinstance(value, type | ModuleType):
             return value
-        found = seeds.list_generators(value, lambda x: x == "__main__" or self._packer.is_own(x))
-        generators = [each for each in found if not _find_singleton(each, self._packer)]
+        candidates = seeds.list_generators(
+            value, lambda module: module == "__main__" or self._packer.is_own(module)
+        )
+        generators = [
+            generator for generator in candidates if not _find_singleton(generator, self._packer)
+        ]
         self._varied.update(map(id, generators))
         return Later(seeds.vary, value, generators) if generators else value
 
     def _refer(self, shared: Shared) -> tuple[Any, ...]:
         self._notes.paths[shared._file] = shared._path
-        place = str(locate(shared._file))
+        path = str(locate(shared._file))
         if shared._pickled is None:
-            return loading.find_shared, (place,)
+            return loading.find_shared, (path,)
         self._notes.add(shared._pickled)
-        return loading.load_file, (place, shared._spans)
+        return loading.load_file, (path, shared._spans)
 
 
 class OrderingPickler(Pickler):
@@ -466,13 +488,17 @@ class OrderingPickler(Pickler):
     def persistent_id(self, value: Any) -> Any:
         if id(value) in self.replaced:
             return self.replaced[id(value)]
-        if type(value) not in (set, frozenset) or all(type(x) in (int, float) for x in value):
+        if type(value) not in (set, frozenset) or all(
+            type(element) in (int, float) for element in value
+        ):
             return None
-        if -id(value) not in self._stand_ins:
+        key = -id(value)  # negative, since a set may also have a stand-in as a global
+        if key not in self._stand_ins:
             is_sortable = all(map(_has_steady_text, value))
             ordered = Later(type(value), sorted(value, key=ascii)) if is_sortable else None
-            self._stand_ins[-id(value)] = value, ordered
-        return self._stand_ins[-id(value)][1]
+            self._stand_ins[key] = value, ordered
+        _, stand_in = self._stand_ins[key]
+        return stand_in
 
 
 def _has_sets(data: bytes, pickler: Pickler) -> bool:
@@ -500,21 +526,28 @@ def _has_steady_text(value: Any) -> bool:
 
 
 def _find_by_name(value: Any) -> bool:
-    found = cloudpickle.cloudpickle._lookup_module_and_qualname(value)
-    return found is not None and getattr(found[0], "__spec__", None) is not None
+    location = cloudpickle.cloudpickle._lookup_module_and_qualname(value)
+    return location is not None and getattr(location[0], "__spec__", None) is not None
 
 
 def _is_importable(value: Any) -> bool:
     """Whether `value` is a decorator's result, importable under the wrapped function's name."""
-    held = getattr(value, "__dict__", {})
+    attributes = getattr(value, "__dict__", {})
     return (
-        "__wrapped__" in held and "." not in held.get("__qualname__", ".") and _find_by_name(value)
+        "__wrapped__" in attributes
+        and "." not in attributes.get("__qualname__", ".")
+        and _find_by_name(value)
     )
 
 
 def _search(modules: list[str], value: Any) -> tuple[Place, ...]:
-    held = ((name, getattr(sys.modules.get(name), "__dict__", {})) for name in modules)
-    return tuple((name, key) for name, each in held for key, x in list(each.items()) if x is value)
+    namespaces = ((name, getattr(sys.modules.get(name), "__dict__", {})) for name in modules)
+    return tuple(
+        (name, key)
+        for name, namespace in namespaces
+        for key, candidate in list(namespace.items())
+        if candidate is value
+    )
 
 
 def _find_singleton(value: Any, packer: Packer) -> Place | None:
@@ -559,7 +592,7 @@ def _name_class(kind: type) -> None:
     """
     ids = cloudpickle.cloudpickle._DYNAMIC_CLASS_TRACKER_BY_CLASS
     if kind not in ids:
-        parts = [(x.__qualname__, _outline(_list_parts(x))) for x in kind.__mro__]
+        parts = [(base.__qualname__, _outline(_list_parts(base))) for base in kind.__mro__]
         name = f"{name_class(kind)}.{hashlib.sha256(ascii(parts).encode()).hexdigest()[:16]}"
         if getattr(sys.modules.get(kind.__module__), kind.__qualname__, None) is not kind:
             _made_classes[name] += 1
@@ -573,7 +606,7 @@ _made_classes = Counter[str]()
 def _list_parts(kind: type) -> tuple[Any, ...]:
     """A class's attributes, except those that Python adds on pickling or inspection."""
     added = ("__slotnames__", "__annotations__")
-    return tuple(each for each in vars(kind).items() if each[0] not in added)
+    return tuple((name, value) for name, value in vars(kind).items() if name not in added)
 
 
 def _outline(part: Any) -> Any:

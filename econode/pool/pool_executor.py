@@ -37,6 +37,8 @@ class Order:
 
 
 class PoolExecutor(Executor):
+    """An Executor with a Pool's life cycle, and a thread that passes results to their handles."""
+
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self.slots = self._own + max(finish(self._market.count_cores()), _PARTNER_CORES_MIN)
@@ -71,20 +73,28 @@ class PoolExecutor(Executor):
         seen: Seen = {}
         is_steady = mapping.is_steady(items)
         try:
-            bound = self._programs.bind(
+            make_call = self._programs.bind(
                 function, seen, is_chunked=chunksize > 1, is_steady=is_steady
             )
         except Exception as error:  # the user's classes may raise anything
             return iter([_make_failed(error)])
         arguments = map(tuple, items) if is_starred else mapping.zip_arguments([items], seen)
-        return self._submit_chunks(bound, arguments, chunksize, is_steady)
+        return self._submit_chunks(make_call, arguments, chunksize, is_steady)
 
     def _submit_chunks(
-        self, bound: Callable[..., Call], arguments: Iterator[Any], chunksize: int, has_more: bool
+        self,
+        make_call: Callable[..., Call],
+        arguments: Iterator[Any],
+        chunksize: int,
+        has_more: bool,
     ) -> Iterator[Future[Any]]:
         while chunk := list(islice(arguments, chunksize)):
             try:
-                calls = mapping.make_chunk(bound, chunk) if chunksize > 1 else [bound(chunk[0], {})]
+                calls = (
+                    mapping.make_chunk(make_call, chunk)
+                    if chunksize > 1
+                    else [make_call(chunk[0], {})]
+                )
             except Exception as error:  # an item that cannot be pickled fails alone
                 yield _make_failed(error)
             else:
@@ -107,9 +117,9 @@ class PoolExecutor(Executor):
             self._due.put(partial(self._note_fed, order))
 
     def _follow(self, order: Order, future: Future[Any]) -> None:
-        take = partial(self._take, order, order.submitted)
+        deliver = partial(self._take, order, order.submitted)
         order.submitted += 1
-        future.add_done_callback(lambda ended: self._due.put(partial(take, ended)))
+        future.add_done_callback(lambda ended: self._due.put(partial(deliver, ended)))
 
     def _take(self, order: Order, index: int, future: Future[Any]) -> None:
         if not self.monitor.is_terminated:
@@ -131,7 +141,9 @@ class PoolExecutor(Executor):
 
     def _hand_over(self) -> None:
         while (self.is_running or self._orders) and not self.monitor.is_terminated:
-            self._due.get()()
+            action = self._due.get()
+            action()
+            del action  # else an idle pool would keep its last result alive
         self.shutdown()
         atexit.unregister(self.terminate)
         self._has_handed_over.set()

@@ -244,8 +244,8 @@ class Pool:
     def __del__(self) -> None:
         if hasattr(self, "_executor") and self._executor.is_running:
             self._executor.abandon()
-            told = f"unclosed running multiprocessing pool {self!r}"
-            warnings.warn(told, ResourceWarning, stacklevel=1, source=self)
+            message = f"unclosed running multiprocessing pool {self!r}"
+            warnings.warn(message, ResourceWarning, stacklevel=1, source=self)
 
     def _map(
         self,

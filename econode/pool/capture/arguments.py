@@ -59,7 +59,8 @@ class ArgumentPacker:
         """Forget the values that only the previous call has had, so that their files end with it.
         A value that comes again later is pickled once more, and then remembered."""
         for key in self._on_trial & self._seen.keys():
-            if self._seen[key][1]._file not in pickled.paths:
+            _, shared = self._seen[key]
+            if shared._file not in pickled.paths:
                 del self._seen[key]
         newest = islice(reversed(self._seen), FILES_MAX)
         self._on_trial = {key for key in newest if key not in self._met}
@@ -137,4 +138,7 @@ def _list_objects(pickled: Pickled) -> dict[int, Any]:
 def _are_separate(parts: list[_Part], others: set[int]) -> bool:
     if others and not all(part.objects.keys().isdisjoint(others) for part in parts):
         return False
-    return all(x.objects.keys().isdisjoint(y.objects.keys()) for x, y in combinations(parts, 2))
+    return all(
+        first.objects.keys().isdisjoint(second.objects.keys())
+        for first, second in combinations(parts, 2)
+    )

@@ -21,25 +21,30 @@ def list_needed(names: Iterable[str]) -> set[str]:
     from packaging.requirements import InvalidRequirement, Requirement
 
     installed = modules.list_versions()
-    found = set[tuple[str, str]]()
+    visited = set[tuple[str, str]]()
     waiting = [(name, "") for name in names]
     while waiting:
         name, extra = pair = waiting.pop()
-        if name not in installed or pair in found:
+        if name not in installed or pair in visited:
             continue
-        found.add(pair)
+        visited.add(pair)
         for line in metadata.requires(name) or ():
             with suppress(InvalidRequirement):
                 needed = Requirement(line)
                 if needed.marker is None or needed.marker.evaluate({"extra": extra}):
-                    waiting += [(modules.normalize(needed.name), x) for x in ("", *needed.extras)]
-    return {name for name, _ in found}
+                    waiting += [
+                        (modules.normalize(needed.name), needed_extra)
+                        for needed_extra in ("", *needed.extras)
+                    ]
+    return {name for name, _ in visited}
 
 
 def is_pure(name: str) -> bool:
     """Whether an installed package lists its files, and none of them is compiled code."""
     files = metadata.files(name)
-    return bool(files) and not any(x in _COMPILED for path in files or () for x in path.suffixes)
+    return bool(files) and not any(
+        suffix in _COMPILED for path in files or () for suffix in path.suffixes
+    )
 
 
 def list_files(name: str) -> Iterator[tuple[str, Path]]:
@@ -53,14 +58,19 @@ def list_files(name: str) -> Iterator[tuple[str, Path]]:
 def list_metadata(module_paths: Iterable[str]) -> Iterator[tuple[str, Path]]:
     """Yield the metadata files of those packages that the user installed from a folder or a
     repository, and that contain one of `module_paths`. Each comes with its relative name."""
-    paths = [Path(each) for each in module_paths]
+    paths = [Path(name) for name in module_paths]
     for folder in modules.list_own_metadata() if paths else ():
         with suppress(OSError, ValueError, KeyError):
             origin = json.loads((folder / "direct_url.json").read_text())
             record = (folder / "RECORD").read_text().splitlines()
-            places = {folder.parent / line.partition(",")[0] for line in record}
+            installed_paths = {folder.parent / line.partition(",")[0] for line in record}
             if origin.get("dir_info", {}).get("editable"):
-                places.add(Path(unquote(urlsplit(origin["url"]).path)))
-            if not places.isdisjoint(x for path in paths for x in (path, *path.parents)):
-                described = (folder / each for each in _DESCRIBING)
-                yield from ((f"{folder.name}/{x.name}", x) for x in described if x.is_file())
+                installed_paths.add(Path(unquote(urlsplit(origin["url"]).path)))
+            ancestors = (ancestor for path in paths for ancestor in (path, *path.parents))
+            if not installed_paths.isdisjoint(ancestors):
+                metadata_files = (folder / name for name in _DESCRIBING)
+                yield from (
+                    (f"{folder.name}/{file.name}", file)
+                    for file in metadata_files
+                    if file.is_file()
+                )

@@ -23,15 +23,15 @@ _CHARS_MIN = 8
 
 
 class Secrets:
-    """The secret values among the environment `variables`. The variables in `named` are left out,
+    """The secret values among the environment `variables`. Those in `allowed_names` are left out,
     because the user has allowed sending them with `Executor(env=...)`."""
 
-    def __init__(self, variables: Mapping[str, str], named: Collection[str] = ()) -> None:
-        allowed = {variables[name] for name in named if name in variables}
+    def __init__(self, variables: Mapping[str, str], allowed_names: Collection[str] = ()) -> None:
+        allowed = {variables[name] for name in allowed_names if name in variables}
         self._names: dict[bytes, str] = {}
         for name, value in variables.items():
             for secret in _list_secrets(name, value):
-                if not any(secret in each for each in allowed):
+                if not any(secret in allowed_value for allowed_value in allowed):
                     self._names.setdefault(os.fsencode(secret), name)
 
     def compute_digest(self) -> bytes:

@@ -36,16 +36,18 @@ _ONLY_HERE = Locked(b"{}", frozenset())
 class Locker:
     """Makes the locks of one Executor.
 
-    `asked` are the user's requirements. `works_along` is True if this machine runs calls too.
+    `requirements` come from the user. `runs_locally` is True if this machine runs calls too.
     `machine` is the sellers' processor architecture.
     """
 
-    def __init__(self, asked: Sequence[str], works_along: bool, warn: Warner, machine: str) -> None:
+    def __init__(
+        self, requirements: Sequence[str], runs_locally: bool, warn: Warner, machine: str
+    ) -> None:
         self._make_lock = partial(environments.make_lock, machine=machine)
-        self._asked = asked
-        self._works_along = works_along
+        self._asked = requirements
+        self._works_along = runs_locally
         self._warn = warn
-        self._named = set(map(modules.read_name, asked))
+        self._named = set(map(modules.read_name, requirements))
 
     def lock(self, name: str, packages: set[str], obstacle: str) -> Locked:
         """Lock the `packages` that the function `name` uses. Raises Error.
@@ -65,14 +67,18 @@ class Locker:
         locked = _list_locked(lock)
         installed = modules.list_versions()
         differing = _compare(lock)
-        told = [
-            f"{x} {locked[x]} (here {installed[x]})" for x in sorted(differing) if x in installed
+        mismatches = [
+            f"{package} {locked[package]} (here {installed[package]})"
+            for package in sorted(differing)
+            if package in installed
         ]
         if self._works_along and differing & packages and not differing & self._named:
-            self._warn(f"{name} runs on this machine alone: workers would get {', '.join(told)}")
+            self._warn(
+                f"{name} runs on this machine alone: workers would get {', '.join(mismatches)}"
+            )
             return _ONLY_HERE
-        if told:
-            self._warn(f"workers get other versions than this program has: {', '.join(told)}")
+        if mismatches:
+            self._warn(f"workers get other versions than this program has: {', '.join(mismatches)}")
         self._warn_of_builds(locked)
         is_installed = not differing & (self._named | packages)
         return Locked(lock, frozenset(locked), is_installed, frozenset(carried))
@@ -84,7 +90,7 @@ class Locker:
         changed = [
             f"{name} {version} (here {installed[name]})"
             for name, version in locked.items()
-            if installed.get(name, "").partition("+")[0] == version.partition("+")[0]
+            if _strip_build(installed.get(name, "")) == _strip_build(version)
             and (installed[name] != version or (name == "torch" and has_cuda))
         ]
         if changed:
@@ -104,7 +110,11 @@ class Locker:
         if carried - first.carried or _compare(lock) & packages:
             return None
         self._warn_of_builds(
-            {x: v for x, v in _list_locked(lock).items() if x not in first.packages}
+            {
+                name: version
+                for name, version in _list_locked(lock).items()
+                if name not in first.packages
+            }
         )
         return first._replace(lock=lock, packages=frozenset(_list_locked(lock)))
 
@@ -138,7 +148,7 @@ class Locker:
         needed = distributions.list_needed(packages | self._named)
         pure = {name for name in needed if distributions.is_pure(name) and self._permits(name)}
         while True:
-            lines = [x for x in self._asked if modules.read_name(x) not in carried]
+            lines = [line for line in self._asked if modules.read_name(line) not in carried]
             lines += sorted((needed | packages) - pure - self._named)
             lines += [f"{name}=={installed[name]}" for name in sorted(pure - carried)]
             try:
@@ -152,15 +162,23 @@ class Locker:
         """Whether the user's requirements permit the installed version of a package."""
         from packaging.requirements import Requirement
 
-        asked = (x.partition("--hash")[0] for x in self._asked if modules.read_name(x) == name)
+        requirements = (
+            line.partition("--hash")[0] for line in self._asked if modules.read_name(line) == name
+        )
         version = modules.list_versions()[name]
         return all(
-            Requirement(each).specifier.contains(version, prereleases=True) for each in asked
+            Requirement(requirement).specifier.contains(version, prereleases=True)
+            for requirement in requirements
         )
 
 
+def _strip_build(version: str) -> str:
+    """Drop a version's local suffix: 2.0+cpu becomes 2.0."""
+    return version.partition("+")[0]
+
+
 def _list_locked(lock: bytes) -> dict[str, str]:
-    return {each.name: each.version for each in environments.decode_lock(lock).packages}
+    return {package.name: package.version for package in environments.decode_lock(lock).packages}
 
 
 def _compare(lock: bytes) -> set[str]:
@@ -169,5 +187,5 @@ def _compare(lock: bytes) -> set[str]:
     return {
         name
         for name, version in _list_locked(lock).items()
-        if installed.get(name, "").partition("+")[0] != version.partition("+")[0]
+        if _strip_build(installed.get(name, "")) != _strip_build(version)
     }

@@ -25,7 +25,9 @@ class _Package:
         self.path = path
         head = self._read("METADATA", 4096) or self._read("PKG-INFO", 4096) or self._read("", 4096)
         fields = dict(reversed(re.findall(r"\n(Name|Version): *(\S+)", f"\n{head}")))
-        name, version, *_ = *os.path.basename(path).rpartition(".")[0].split("-"), ""
+        stem = os.path.basename(path).rpartition(".")[0]
+        name, _, rest = stem.partition("-")
+        version = rest.partition("-")[0]
         self.name = normalize(fields.get("Name", name))
         self.version: str = fields.get("Version", version)
 
@@ -66,11 +68,11 @@ class _Folder:
 
     @cached_property
     def by_top(self) -> dict[str, list[_Package]]:
-        found: dict[str, list[_Package]] = {}
+        packages_by_top: dict[str, list[_Package]] = {}
         for package in self.packages:
             for top in package.list_tops():
-                found.setdefault(top, []).append(package)
-        return found
+                packages_by_top.setdefault(top, []).append(package)
+        return packages_by_top
 
     def is_installed(self, relative: str) -> bool:
         """Whether a path in this folder belongs to an installed package that may come from a
@@ -80,9 +82,9 @@ class _Folder:
         # No package owns the path: it is the user's, unless it is an installer's file.
         if not packages:
             return _is_site(self.path) and (first[:1] in "_." or first.endswith(_METADATA))
-        if all(each.is_own for each in packages):
+        if all(package.is_own for package in packages):
             return first.startswith("__editable__")
-        return not any(each.is_own and each.has(relative) for each in packages)
+        return not any(package.is_own and package.has(relative) for package in packages)
 
 
 _open_folder = lru_cache(256)(_Folder)
@@ -99,9 +101,11 @@ def _scan(path: str, *stamp: int) -> _Folder:
 
     An egg-info outside site-packages is ignored: it is left over from building a project.
     """
-    ends = _METADATA if _is_site(path) else _METADATA[:1]
-    names = sorted(name for name in os.listdir(path) if name.endswith(ends))
-    return _open_folder(path, tuple((x, os.lstat(f"{path}/{x}").st_mtime_ns) for x in names))
+    suffixes = _METADATA if _is_site(path) else _METADATA[:1]
+    names = sorted(name for name in os.listdir(path) if name.endswith(suffixes))
+    return _open_folder(
+        path, tuple((name, os.lstat(f"{path}/{name}").st_mtime_ns) for name in names)
+    )
 
 
 def _list_folders() -> tuple[_Folder, ...]:
@@ -118,8 +122,8 @@ def _list_folders() -> tuple[_Folder, ...]:
 @cache
 def _list_standard_folders() -> tuple[str, ...]:
     folders = {sysconfig.get_path("stdlib"), os.path.dirname(os.__file__)}
-    folders.update(each for each in map(str, sys.path) if each.endswith("/lib-dynload"))
-    return tuple(f"{each}/" for each in {*folders, *map(os.path.realpath, folders)})
+    folders.update(folder for folder in map(str, sys.path) if folder.endswith("/lib-dynload"))
+    return tuple(f"{folder}/" for folder in {*folders, *map(os.path.realpath, folders)})
 
 
 def is_own(path: str) -> bool:
@@ -146,19 +150,19 @@ def _is_own_path(path: str) -> bool:
 
 def name_packages(modules: Iterable[str]) -> set[str]:
     """Name the installed packages that have these modules. Unknown names are passed over."""
-    tops = {name.partition(".")[0] for name in modules} - sys.stdlib_module_names
-    tops -= {"econode", "__main__"}
-    folders = _list_folders() if tops else ()
-    return {name for top in tops for name in _name_providers(top, folders)}
+    top_names = {name.partition(".")[0] for name in modules} - sys.stdlib_module_names
+    top_names -= {"econode", "__main__"}
+    folders = _list_folders() if top_names else ()
+    return {name for top in top_names for name in _name_providers(top, folders)}
 
 
 @lru_cache(_REMEMBERED)
 def _name_providers(top: str, folders: tuple[_Folder, ...]) -> frozenset[str]:
-    packages = [each for folder in folders for each in folder.by_top.get(top, ())]
+    packages = [package for folder in folders for package in folder.by_top.get(top, ())]
     spec = PathFinder.find_spec(top) if packages else None
     if spec and spec.origin and is_own(spec.origin):  # the user's module hides the package's
         return frozenset()
-    return frozenset(each.name for each in packages).intersection(_map_versions(folders))
+    return frozenset(package.name for package in packages).intersection(_map_versions(folders))
 
 
 def list_versions() -> dict[str, str]:
@@ -168,13 +172,18 @@ def list_versions() -> dict[str, str]:
 
 @lru_cache(1)
 def _map_versions(folders: tuple[_Folder, ...]) -> dict[str, str]:
-    first = {each.name: each for folder in reversed(folders) for each in folder.packages}
-    return {name: each.version for name, each in first.items() if not each.is_own}
+    first = {package.name: package for folder in reversed(folders) for package in folder.packages}
+    return {name: package.version for name, package in first.items() if not package.is_own}
 
 
 def list_own_metadata() -> list[Path]:
     """List the metadata folders of packages that the user installed from a folder or repository."""
-    return [Path(x.path) for folder in _list_folders() for x in folder.packages if x.is_own]
+    return [
+        Path(package.path)
+        for folder in _list_folders()
+        for package in folder.packages
+        if package.is_own
+    ]
 
 
 def read_name(requirement: str) -> str:

@@ -29,16 +29,18 @@ def find_mentioned(values: Iterable[Any]) -> dict[str, tuple[int, int]]:
 
     Files in the working folder are keyed by their relative paths.
     """
-    found, folder = {}, os.path.join(os.getcwd(), "")
+    files = {}
+    folder = os.path.join(os.getcwd(), "")
     for text in dict.fromkeys(_list_texts(values)):
         for word in dict.fromkeys([text, *map("".join, _QUOTED.findall(text))]):
             is_pattern = "*" in word and "." in word and not word.startswith(("/", "~"))
-            for path in islice(glob.iglob(word), _MATCHES_MAX) if is_pattern else [word]:
+            candidates = islice(glob.iglob(word), _MATCHES_MAX) if is_pattern else [word]
+            for path in candidates:
                 if os.path.isfile(path):
                     status = os.stat(path)
                     name = os.path.abspath(path).removeprefix(folder)
-                    found[name] = status.st_size, status.st_mtime_ns
-    return found
+                    files[name] = status.st_size, status.st_mtime_ns
+    return files
 
 
 def _list_texts(values: Iterable[Any]) -> Iterator[str]:

@@ -26,6 +26,7 @@ _COMMON_MAX = 32
 _WHOLE_FILES_MAX, _WHOLE_BYTES_MAX = 500, 8 << 20
 """A trusted seller gets a folder of up to this size whole, once a function has missed a file."""
 _MISSES_BEFORE_READING_AHEAD = 4
+_READ_AHEAD_DOUBLINGS_MAX = 20
 
 
 class Offer:
@@ -84,26 +85,30 @@ class Offer:
             reads.listed = self._lister.renew()
         files, body = decode_with_files(reads.bare)
         files += reads.listed.files
-        if (room := FILES_MAX - len(files)) < 1:  # `Executor.share` has used up the limit
+        if (free_slots := FILES_MAX - len(files)) < 1:  # `Executor.share` has used up the limit
             reads.listed = Listed({})
             return
         wanted = self._select_sendable(call, names)
         if program.needs_single_files:
-            groups = [frozenset([each]) for each in wanted.items()][:room]
+            groups = [frozenset([version]) for version in wanted.items()][:free_slots]
         else:
-            groups = self._contents.group(wanted, room)
+            groups = self._contents.group(wanted, free_slots)
         files += map(self._contents.upload, groups)
         reads.sent = frozenset(name for group in groups for name, _ in group)
         call.data = encode_with_files(files, body)
 
     def _is_current(self, files: Iterable[tuple[str, Entry]]) -> bool:
-        return all(read_entry(os.path.join(self.rules.folder, x)) == entry for x, entry in files)
+        return all(
+            read_entry(os.path.join(self.rules.folder, name)) == entry for name, entry in files
+        )
 
     def _select_sendable(self, call: Call, names: Iterable[str]) -> dict[str, Entry]:
         if not (files := _select(call.reads.listing, names)):
             return {}
         secrets = Secrets(call.context.variables, self._variables)
-        return dict(each for each in files.items() if self._contents.may_send(each, secrets))
+        return dict(
+            version for version in files.items() if self._contents.may_send(version, secrets)
+        )
 
     def make_input(self, call: Call, seller: str) -> bytes:
         """A supplied call's input. For a trusted seller it also has files that the call may open
@@ -120,7 +125,7 @@ class Offer:
             else:
                 groups = self._contents.group(self._read_ahead(call), FILES_MAX - len(files))
             call.reads.sent |= {name for group in groups for name, _ in group}
-            files += [x for x in map(self._contents.upload, groups) if x not in files]
+            files += [file for file in map(self._contents.upload, groups) if file not in files]
         return encode_with_files(files, body)
 
     def _find_whole(self, call: Call) -> Group | None:
@@ -143,15 +148,16 @@ class Offer:
         if len(reads.missed) < _MISSES_BEFORE_READING_AHEAD:
             return {}
         folders = set(map(os.path.dirname, reads.missed))
-        near = sorted(
+        siblings = sorted(
             name
             for name, entry in reads.listing.items()
             if entry.size <= SMALL_BYTES and os.path.dirname(name) in folders
         )
-        start = bisect(near, min(reads.missed))
-        ahead = [*near[start:], *near[:start]][: 2 ** min(len(reads.missed), 20)]
+        start = bisect(siblings, min(reads.missed))
+        count = 2 ** min(len(reads.missed), _READ_AHEAD_DOUBLINGS_MAX)
+        ahead = [*siblings[start:], *siblings[:start]][:count]
         files = self._select_sendable(call, ahead)
-        return dict(each for each in files.items() if self._is_current([each]))
+        return dict(version for version in files.items() if self._is_current([version]))
 
 
 def _select(listing: Listing, names: Iterable[str]) -> dict[str, Entry]:
@@ -189,16 +195,16 @@ def note_missing(call: Call, names: Collection[str]) -> str:
     _count_missed(call, new)
     files = decode_with_files(call.data)[0]
     # Sellers of release 0.3.0 ignore bundles.
-    single = {file.name for file in files}
-    ignored = {name for name in known & reads.sent if name_content(name) not in single}
+    input_names = {file.name for file in files}
+    ignored = {name for name in known & reads.sent if name_content(name) not in input_names}
     program.needs_single_files |= bool(ignored)
     reads.missed |= ignored
-    is_crowded = program.needs_single_files and len(reads.missed) > FILES_MAX - 3
-    if (new or ignored) and not is_crowded:
+    exceeds_file_limit = program.needs_single_files and len(reads.missed) > FILES_MAX - 3
+    if (new or ignored) and not exceeds_file_limit:
         if reads.misses > (MISSES_MAX if program.runs_here else MISSES_AWAY_MAX):
             return "opens too many files one by one; pass their paths as arguments"
         return ""
-    if is_crowded or len(files) == FILES_MAX or not known:
+    if exceeds_file_limit or len(files) == FILES_MAX or not known:
         return "reads more files in one call than a partner with an older Econode can take"
     return (
         f"reads {min(known)!r}, which holds a key or cannot be read; to send it, name it in `files`"

@@ -18,11 +18,14 @@ _BUNDLED_MIN = 9
 _READ_BYTES = 1 << 20
 
 Version = tuple[str, Entry]
+"""One version of a file: its relative path, with its size and times."""
 Group = frozenset[Version]
 """The files that travel as one."""
 
 
 class Contents:
+    """Groups and uploads the offered files of one Executor, and remembers the uploads."""
+
     def __init__(self, rules: OfferRules, store: Store) -> None:
         self._rules = rules
         self._store = store
@@ -43,29 +46,29 @@ class Contents:
 
     def group(self, files: Mapping[str, Entry], count_max: int) -> list[Group]:
         """Divide files into at most `count_max` groups, with as few new bytes as is easy."""
-        left = set(files.items())
+        ungrouped = set(files.items())
         groups = []
-        earlier = {self._latest[each] for each in left if each in self._latest}
+        earlier = {self._latest[version] for version in ungrouped if version in self._latest}
         for group in sorted(earlier, key=len, reverse=True):
-            if group <= left:
+            if group <= ungrouped:
                 groups.append(group)
-                left -= group
-        small = {each for each in left if each[1].size <= SMALL_BYTES}
+                ungrouped -= group
+        small = {(name, entry) for name, entry in ungrouped if entry.size <= SMALL_BYTES}
         # Files that an earlier call had, too, are likely to come together again.
-        repeated = {each for each in small if each in self._latest}
+        repeated = {version for version in small if version in self._latest}
         for bundle in (repeated, small - repeated):
             if len(bundle) >= _BUNDLED_MIN:
                 groups.append(frozenset(bundle))
-                left -= bundle
-        groups += (frozenset([each]) for each in left)
+                ungrouped -= bundle
+        groups += (frozenset([version]) for version in ungrouped)
         groups.sort(key=lambda group: (-sum(entry.size for _, entry in group), min(group)))
         if len(groups) > count_max:
-            kept = count_max * 3 // 4  # so that the next few files need no new bundle
-            groups[kept:] = [frozenset().union(*groups[kept:])]
+            separate_count = count_max * 3 // 4  # so that the next few files need no new bundle
+            groups[separate_count:] = [frozenset().union(*groups[separate_count:])]
         return groups
 
     def upload(self, group: Group) -> NamedFile:
-        """Raises Error."""
+        """Upload a group once, as a single file or as a bundle. Raises Error."""
         if group not in self._uploaded:
             try:
                 self._uploaded[group] = self._put(sorted(group))
@@ -77,16 +80,16 @@ class Contents:
     def _put(self, files: list[Version]) -> NamedFile:
         folder = Path(self._rules.folder)
         if len(files) == 1:
-            name = files[0][0]
+            name, _ = files[0]
             return self._store.put(folder / name)._replace(name=name_content(name))
         with tempfile.NamedTemporaryFile(dir=self._store.scratch) as bundle:
             for name, entry in files:
                 bundle.write(encode_member_header(name, entry.size))
-                left = entry.size
+                bytes_left = entry.size
                 with open(folder / name, "rb") as file:
-                    while part := file.read(min(left, _READ_BYTES)):
-                        left -= bundle.write(part)
-                if left:
+                    while part := file.read(min(bytes_left, _READ_BYTES)):
+                        bytes_left -= bundle.write(part)
+                if bytes_left:
                     raise OSError(f"{name} has shrunk while it was read")
             bundle.flush()
             return self._store.put(Path(bundle.name))._replace(name=BUNDLE_NAME)

@@ -40,10 +40,10 @@ def read_entry(path: str) -> Entry | None:
     return None
 
 
-def _make_entry(found: os.stat_result) -> Entry | None:
-    if stat.S_ISREG(found.st_mode) and found.st_size <= folder_listing.FILE_BYTES_MAX:
-        return Entry(found.st_size, max(0, found.st_mtime_ns), found.st_ctime_ns)
-    return FOLDER if stat.S_ISDIR(found.st_mode) else None
+def _make_entry(file_stat: os.stat_result) -> Entry | None:
+    if stat.S_ISREG(file_stat.st_mode) and file_stat.st_size <= folder_listing.FILE_BYTES_MAX:
+        return Entry(file_stat.st_size, max(0, file_stat.st_mtime_ns), file_stat.st_ctime_ns)
+    return FOLDER if stat.S_ISDIR(file_stat.st_mode) else None
 
 
 class Lister:
@@ -70,12 +70,13 @@ class Lister:
         began_s = self._reused_until_s = time.monotonic()
         self._start_watching()
         entries, executables, _ = list_offered(self._rules, self._watch_folder)
-        if not self._listed.files or (entries, executables) != self._listed[:2]:
+        previous = self._listed
+        if not previous.files or entries != previous.entries or executables != previous.executables:
             files = {folder_listing.LISTING_NAME: folder_listing.encode_listing(entries)}
             if executables:
                 files[folder_listing.EXECUTABLES_NAME] = "\n".join(sorted(executables)).encode()
-            held = [self._store.hold(data, name) for name, data in files.items()]
-            uploaded = tuple(self._store.upload(*each)[0] for each in held)
+            stored = [self._store.hold(data, name) for name, data in files.items()]
+            uploaded = tuple(self._store.upload(file, path)[0] for file, path in stored)
             self._listed = Listed(entries, executables, uploaded)
         self._valid_at_s = began_s
         if len(entries) >= _WATCHED_ENTRIES_MIN:
@@ -128,16 +129,16 @@ def list_offered(rules: OfferRules, on_folder: Callable[[str], None] = lambda _:
         if name in listing or not folder_listing.is_listable(name):
             continue
         try:
-            found = os.stat(path)
+            file_stat = os.stat(path)
         except OSError:
             continue
-        if (entry := _make_entry(found)) is None:
+        if (entry := _make_entry(file_stat)) is None:
             continue
         listing[name] = entry
         if entry == FOLDER:
             folders += 1
             on_folder(path)
-        elif found.st_mode & stat.S_IXUSR:
+        elif file_stat.st_mode & stat.S_IXUSR:
             executables.add(name)
         _check_size(len(listing), folders)
     return Listed(listing, frozenset(executables))
@@ -156,22 +157,23 @@ def _check_size(entries: int, folders: int) -> None:
 def walk_offered(rules: OfferRules) -> Iterator[str]:
     """The absolute paths of the offered files and folders, and of the folders above them."""
     for root in rules.roots:
-        above = Path(root).relative_to(rules.folder).parents
-        yield from (os.path.join(rules.folder, each) for each in reversed(above))
+        parents = Path(root).relative_to(rules.folder).parents
+        yield from (os.path.join(rules.folder, parent) for parent in reversed(parents))
         waiting = [root]
         while waiting:
-            yield (path := waiting.pop())
+            path = waiting.pop()
+            yield path
             with suppress(OSError):  # a file, or a folder that has gone
-                inner = (os.path.join(path, name) for name in os.listdir(path))
-                waiting += filter(rules.admits, inner)
+                children = (os.path.join(path, name) for name in os.listdir(path))
+                waiting += filter(rules.admits, children)
 
 
 def _walk_outputs(rules: OfferRules) -> Iterator[str]:
     """The existing output folders, and the folders above and within them. Compiled code fails to
     write a file unless the sandbox has its folder."""
     for root in rules.outputs:
-        above = Path(root).relative_to(rules.folder).parents
-        yield from (os.path.join(rules.folder, each) for each in reversed(above))
-        for path, inner, _ in os.walk(root):
-            inner[:] = [name for name in inner if rules.admits(os.path.join(path, name))]
+        parents = Path(root).relative_to(rules.folder).parents
+        yield from (os.path.join(rules.folder, parent) for parent in reversed(parents))
+        for path, children, _ in os.walk(root):
+            children[:] = [name for name in children if rules.admits(os.path.join(path, name))]
             yield path

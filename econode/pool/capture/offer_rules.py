@@ -54,8 +54,8 @@ class OfferRules(NamedTuple):
     def is_output(self, path: str) -> bool:
         """Whether this absolute path lies within an output folder, and no link leads it out."""
         return any(
-            os.path.realpath(path).startswith(os.path.join(os.path.realpath(each), ""))
-            for each in self.outputs
+            os.path.realpath(path).startswith(os.path.join(os.path.realpath(output), ""))
+            for output in self.outputs
         )
 
     def covers(self, path: str) -> bool:
@@ -93,7 +93,8 @@ class OfferRules(NamedTuple):
             target = os.path.realpath(path)
             return os.path.isfile(target) and real.covers(target)
         return not (
-            os.path.isdir(path) and any(os.path.exists(f"{path}/{x}") for x in ENVIRONMENT_MARKS)
+            os.path.isdir(path)
+            and any(os.path.exists(f"{path}/{marker}") for marker in ENVIRONMENT_MARKS)
         )
 
 
@@ -125,14 +126,14 @@ def read_rules(files: Given, outputs: Given = ()) -> OfferRules:
 
 def _read_paths(option: str, paths: Given) -> tuple[str, ...]:
     folder = os.getcwd()
-    found = []
-    for given in [paths] if isinstance(paths, str | os.PathLike) else paths:
-        path = os.path.abspath(os.path.expanduser(given))
+    absolute_paths = []
+    for raw_path in [paths] if isinstance(paths, str | os.PathLike) else paths:
+        path = os.path.abspath(os.path.expanduser(raw_path))
         if os.path.commonpath([folder, path]) != folder:
             raise ValueError(
-                f"expected paths within the working folder {folder} as `{option}`, got {given!r};"
-                " link to it from there and name the link"
+                f"expected paths within the working folder {folder} as `{option}`, got"
+                f" {raw_path!r}; link to it from there and name the link"
                 + (", or use `share`" if option == "files" else "")
             )
-        found.append(path)
-    return tuple(found)
+        absolute_paths.append(path)
+    return tuple(absolute_paths)

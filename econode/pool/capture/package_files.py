@@ -45,23 +45,33 @@ class PackageFiles:
         self._too_large: set[str] = set()
 
     def find(self, sources: Mapping[str, Source]) -> PackageData:
-        tops = {name.partition(".")[0] for name, x in sources.items() if _seeks_files(x.text)}
+        tops = {
+            name.partition(".")[0] for name, source in sources.items() if _seeks_files(source.text)
+        }
         # Skip namespace packages: a folder without `__init__.py` is usually just a folder of the
         # project that happens to hold a module.
         packages = (sources[top] for top in sorted(tops & sources.keys()) if sources[top].path)
-        found = (folder for package in packages for folder in package.folders or ())
-        listed = {folder: files for folder in found if (files := self._list(folder))}
-        return PackageData(tuple(listed), tuple(x for files in listed.values() for x in files))
+        folders = (folder for package in packages for folder in package.folders or ())
+        listed = {folder: files for folder in folders if (files := self._list(folder))}
+        return PackageData(
+            tuple(listed), tuple(file for files in listed.values() for file in files)
+        )
 
     def _list(self, folder: str) -> list[tuple[str, Entry]]:
         """List the files in a package's folder. Returns none if they exceed the limits, or if the
         folder is the whole project, that is, it contains the script or the working folder."""
         script = getattr(sys.modules["__main__"], "__file__", None) or ""
-        is_project = any(Path(os.path.abspath(x)).is_relative_to(folder) for x in ("", script))
+        is_project = any(
+            Path(os.path.abspath(path)).is_relative_to(folder) for path in ("", script)
+        )
         if is_project or folder in self._too_large:
             return []
         paths = list(islice(walk_offered(OfferRules(folder, (folder,))), ENTRIES_MAX + 1))
-        files = [(path, x) for path in sorted(paths) if (x := read_entry(path)) and x != FOLDER]
+        files = [
+            (path, entry)
+            for path in sorted(paths)
+            if (entry := read_entry(path)) and entry != FOLDER
+        ]
         if len(paths) > ENTRIES_MAX or sum(entry.size for _, entry in files) > BYTES_MAX:
             self._too_large.add(folder)
             return []
@@ -81,13 +91,20 @@ def pack_files(
     `carried` names the installed packages that are included whole.
     """
     members = {f"{OWN}{path}": Path(path).read_bytes() for path, _ in data.files}
-    members = {name: x for name, x in members.items() if not holds_key(x, secrets)}
-    described = (x.path for x in sources.values() if x.path and _SEEKS_METADATA.search(x.text))
+    members = {
+        name: content for name, content in members.items() if not holds_key(content, secrets)
+    }
+    metadata_readers = (
+        source.path
+        for source in sources.values()
+        if source.path and _SEEKS_METADATA.search(source.text)
+    )
     members |= {
-        f"{SITE}/{x}": path.read_bytes() for x, path in distributions.list_metadata(described)
+        f"{SITE}/{name}": path.read_bytes()
+        for name, path in distributions.list_metadata(metadata_readers)
     }
     for package in sorted(carried):
-        files = [pair for pair in distributions.list_files(package) if pair[1].is_file()]
+        files = [(name, path) for name, path in distributions.list_files(package) if path.is_file()]
         if sum(path.stat().st_size for _, path in files) > BYTES_MAX:
             detail = f"{package} has no wheel, and its files take more than {BYTES_MAX >> 20} MiB"
             raise Error("cannot-lock", detail, remedy="put a wheel of it into an index")

@@ -98,17 +98,17 @@ def _list_loaded(imports: tuple[str, ...], versions: tuple[tuple[str, str], ...]
     If the probe fails, the list is empty: sellers then report the packages that they miss.
     """
     key = hashlib.sha256(ascii((sys.version, imports, versions)).encode()).hexdigest()
-    kept = find_cache() / "imports" / key
+    cache_path = find_cache() / "imports" / key
     with suppress(OSError, ValueError):
-        return list(json.loads(kept.read_text()))
+        return list(json.loads(cache_path.read_text()))
     try:
         loaded = _probe(imports)
     except (OSError, ValueError, subprocess.SubprocessError):
         return []
-    if kept.is_absolute():
+    if cache_path.is_absolute():
         with suppress(OSError):
-            kept.parent.mkdir(parents=True, exist_ok=True)
-            kept.write_text(json.dumps(loaded))
+            cache_path.parent.mkdir(parents=True, exist_ok=True)
+            cache_path.write_text(json.dumps(loaded))
     return loaded
 
 

@@ -122,7 +122,7 @@ class _Bound(NamedTuple):
     data: dict[frozenset[str], PackageData]
     """The data files of the user's packages, keyed by the set of modules that a call reaches."""
     shapes: dict[frozenset[str], _Shape]
-    """The shapes of calls whose arguments need nothing but these installed modules."""
+    """The templates of calls whose arguments need nothing but these installed modules."""
 
 
 class Programs:
@@ -148,17 +148,17 @@ class Programs:
         self._initializer: Pickled | None = None
         self._package_files = PackageFiles()
 
-    def share(self, given: Any) -> Shared:
+    def share(self, value: Any) -> Shared:
         """Share the file at a path, or else a value. Raises OSError for a path that is no file."""
-        if not isinstance(given, str | os.PathLike):
+        if not isinstance(value, str | os.PathLike):
             self._read_context()
-            shared = self._packer.share(given)
+            shared = self._packer.share(value)
             assert shared._pickled is not None
             has_code = shared._pickled.has_main or shared._pickled.codes
             if self._own and has_code:
-                return replace(shared, _own=self._own.share(given))
+                return replace(shared, _own=self._own.share(value))
             return shared
-        path = Path(given).expanduser().absolute()
+        path = Path(value).expanduser().absolute()
         if path.is_dir():
             raise IsADirectoryError(errno.EISDIR, "offer a folder by `files`", str(path))
         copy = SharedCopy(path, self._store.scratch)
@@ -185,7 +185,8 @@ class Programs:
         inner = function.func if isinstance(function, partial) else function
         name = getattr(inner, "__name__", type(inner).__name__)
         context = self._read_context()
-        identity = getattr(inner, "__code__", None) or (type(inner), name), is_chunked
+        code_key = getattr(inner, "__code__", None) or (type(inner), name)
+        identity = (code_key, is_chunked)
         sent = partial(travelling.run_chunk, function) if is_chunked else function
         code = self._pack(self._packer.pack, sent, seen)
         initializer = self._pack_initializer()
@@ -201,9 +202,10 @@ class Programs:
         digest = _digest(parcel, settings._replace(log_levels={}), initializer.data)
         own = self._own.bind(sent, seen, context, settings) if self._own else None
         constants = _list_constants(function, reach) if self._options.seeks_files else []
-        files = (list_named(constants), find_mentioned(constants)) if constants else ([], {})
+        named = list_named(constants) if constants else []
+        mentioned = find_mentioned(constants) if constants else {}
         bound = _Bound(
-            identity, name, parcel, reach, settings, context, digest, own, *files, {}, {}
+            identity, name, parcel, reach, settings, context, digest, own, named, mentioned, {}, {}
         )
         self._store.pin(shared._path for _, shared in seen.values())
         self._store.pin(reach.needs.paths.values())
@@ -219,13 +221,15 @@ class Programs:
         find_secret = self._packer.secrets.find
         if secret := find_secret(os.fsencode(" ".join(settings.argv))):
             reach.needs.obstacle = explain_secret(secret)
-        sent = tuple(each for each in settings.libraries if each[1] and not find_secret(each[1]))
+        sent = tuple(
+            (name, data) for name, data in settings.libraries if data and not find_secret(data)
+        )
         for library, _ in set(settings.libraries).difference(sent):
-            told = f"the settings of {library} hold a secret, or what cannot be pickled"
+            problem = f"the settings of {library} hold a secret, or what cannot be pickled"
             if self._own is None:
-                self._warn(f"{told}; other machines use the defaults")
+                self._warn(f"{problem}; other machines use the defaults")
             else:
-                reach.needs.obstacle = told
+                reach.needs.obstacle = problem
         return settings._replace(libraries=sent)
 
     def _pack(self, pack: Callable[..., Pickled], *args: Any) -> Pickled:
@@ -272,68 +276,83 @@ class Programs:
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
     ) -> Call:
-        given = self._pack(arguments.pack, args, kwargs)
-        is_plain = given.needs_only_modules and not (bound.own and bound.own.code.is_single_use)
-        shape = bound.shapes.get(frozenset(given.modules)) if is_plain else None
-        if shape is None:
-            shape = self._make_shape(bound, seen, (args, kwargs), given)
-            if is_plain:
-                bound.shapes[frozenset(given.modules)] = shape
-        seed = self._seeds.randbytes(SEED_BYTES)
-        number = self._count(bound) if shape.has_generators else 0
-        parcel = given.data, shape.variables, shape.new_classes
-        data = shape.head + pickle.dumps((seed, number, shape.function, shape.settings, parcel))
-        call = Call(
-            shape.known.program,
-            data,
-            shape.paths,
-            shape.copies,
-            bound.context,
-            shape.classes,
-            reads=Reads(data, ()),
-            own_paths=shape.own_paths,
+        pickled_args = self._pack(arguments.pack, args, kwargs)
+        is_plain = pickled_args.needs_only_modules and not (
+            bound.own and bound.own.code.is_single_use
         )
-        if shape.own is not None:
-            own_arguments = given.data if is_plain else shape.own.arguments
-            call.own = shape.own._replace(arguments=own_arguments, seed=seed, number=number)
+        template = bound.shapes.get(frozenset(pickled_args.modules)) if is_plain else None
+        if template is None:
+            template = self._make_shape(bound, seen, (args, kwargs), pickled_args)
+            if is_plain:
+                bound.shapes[frozenset(pickled_args.modules)] = template
+        seed = self._seeds.randbytes(SEED_BYTES)
+        number = self._count(bound) if template.has_generators else 0
+        parcel = pickled_args.data, template.variables, template.new_classes
+        data = template.head + pickle.dumps(
+            (seed, number, template.function, template.settings, parcel)
+        )
+        call = Call(
+            template.known.program,
+            data,
+            template.paths,
+            template.copies,
+            bound.context,
+            template.classes,
+            reads=Reads(data, ()),
+            own_paths=template.own_paths,
+        )
+        if template.own is not None:
+            own_arguments = pickled_args.data if is_plain else template.own.arguments
+            call.own = template.own._replace(arguments=own_arguments, seed=seed, number=number)
         if self._options.seeks_files:
             call.reads.named = (*list_named([args, kwargs]), *bound.named)
         if self._options.has_cache:
             mentioned = find_mentioned([args, kwargs]) | bound.mentioned
             call.reads.mentioned = tuple(mentioned)
-            call.key = _digest(shape.known.digest, bound.digest, number, parcel, mentioned)
+            call.key = _digest(template.known.digest, bound.digest, number, parcel, mentioned)
         return call
 
-    def _make_shape(self, bound: _Bound, seen: Seen, arguments: Any, given: Pickled) -> _Shape:
-        reach = bound.reach if bound.reach.covers(given) else bound.reach.fork().add(given)
+    def _make_shape(
+        self, bound: _Bound, seen: Seen, arguments: Any, pickled_args: Pickled
+    ) -> _Shape:
+        reach = (
+            bound.reach
+            if bound.reach.covers(pickled_args)
+            else bound.reach.fork().add(pickled_args)
+        )
         classes = _name_classes(reach)
-        paths = reach.needs.paths | given.paths
-        variables = (x for key, x in reach.variables.items() if bound.reach.variables.get(key) != x)
-        new_classes = tuple(x for x in classes if x not in bound.parcel.classes)
+        paths = reach.needs.paths | pickled_args.paths
+        variables = (
+            variable
+            for key, variable in reach.variables.items()
+            if bound.reach.variables.get(key) != variable
+        )
+        new_classes = tuple(name for name in classes if name not in bound.parcel.classes)
         if len(paths) > FILES_MAX - 2:
             detail = f"expected at most {FILES_MAX - 2} shared files in a call, got {len(paths)}"
             raise Error("too-many-files", detail, remedy="share an archive of them")
         own = None
         needs = Pickled()
         if self._own and bound.own:
-            own, needs = self._own.make_call(bound.own, arguments, given, seen)
-            classes |= {name_class(x): x for x in needs.classes if reach.needs.obstacle}
+            own, needs = self._own.make_call(bound.own, arguments, pickled_args, seen)
+            if reach.needs.obstacle:
+                classes |= {name_class(kind): kind for kind in needs.classes}
             paths |= needs.paths.items() & self._copies.keys()
         with self._lock:
-            known = self._find_job(bound, reach)
+            sent_job = self._find_job(bound, reach)
         if own is not None:
             own = own._replace(
                 classes=(*classes,),
-                carried=known.job.carried.folders,
-                uses_numpy="numpy.random" in known.job.imports,
+                carried=sent_job.job.carried.folders,
+                uses_numpy="numpy.random" in sent_job.job.imports,
                 seeks_writes=self._options.has_cache,
             )
-        paths = known.paths | paths
+        paths = sent_job.paths | paths
         return _Shape(
-            known=known,
+            known=sent_job,
             head=encode_with_files(list(paths), b""),
-            function=None if bound.parcel == known.job.function else bound.parcel,
-            settings=None if bound.settings == known.job.settings else bound.settings,
+            function=None if bound.parcel == sent_job.job.function else bound.parcel,
+            settings=None if bound.settings == sent_job.job.settings else bound.settings,
             variables=tuple(variables),
             new_classes=new_classes,
             classes=classes,
@@ -359,7 +378,8 @@ class Programs:
         packages = modules.name_packages(reach.needs.modules)
         own = {*reach.sources, *filter(self._packer.is_own, reach.needs.codes.values())}
         reach.needs.obstacle = reach.needs.obstacle or self._find_secret(reach, bound.context)
-        if (data := bound.data.get(names := frozenset(reach.sources))) is None:
+        names = frozenset(reach.sources)
+        if (data := bound.data.get(names)) is None:
             data = bound.data[names] = self._package_files.find(reach.sources)
         identity = (
             bound.identity,
@@ -368,13 +388,14 @@ class Programs:
             data,
             bound.context.folder,
         )
-        known = self._known.get(identity)
-        if known is None or not packages <= known.packages:
-            packages |= known.packages if known else set()
-            known = self._known[identity] = self._make_job(
+        sent_job = self._known.get(identity)
+        if sent_job is None or not packages <= sent_job.packages:
+            if sent_job:
+                packages |= sent_job.packages
+            sent_job = self._known[identity] = self._make_job(
                 bound, reach, packages, sorted(own), data
             )
-        return known
+        return sent_job
 
     def _find_secret(self, reach: Reach, context: Context) -> str:
         """Look for a global variable that would send the value of an environment variable along by
@@ -395,31 +416,38 @@ class Programs:
         return ""
 
     def _make_job(
-        self, bound: _Bound, reach: Reach, packages: set[str], own: list[str], data: PackageData
+        self,
+        bound: _Bound,
+        reach: Reach,
+        packages: set[str],
+        own_modules: list[str],
+        data: PackageData,
     ) -> _Known:
         options = self._options
         sources = dict(sorted(reach.sources.items()))
-        found = self._locker.lock(bound.name, packages, reach.needs.obstacle)
-        lock, locked, is_installed, unlocked = found
-        carried = pack_files(data, sources, unlocked, self._packer.secrets) if locked else Carried()
-        installed = [x for x in sorted(reach.needs.modules) if modules.name_packages([x])]
+        resolved = self._locker.lock(bound.name, packages, reach.needs.obstacle)
+        lock, locked, is_installed, wheelless = resolved
+        carried = (
+            pack_files(data, sources, wheelless, self._packer.secrets) if locked else Carried()
+        )
+        installed = [name for name in sorted(reach.needs.modules) if modules.name_packages([name])]
         imports = [name for name in installed if name in sys.modules]
         if "numpy" in locked:
             imports.append("numpy.random")
-        parts = bound.parcel, bound.settings, sources, tuple(own), tuple(imports)
+        parts = bound.parcel, bound.settings, sources, tuple(own_modules), tuple(imports)
         process = self._pack_initializer().data, options.pool.calls_max, carried
         job = Job(self._nonce, *parts, options.may_pickle, options.is_checked, *process)
-        store = self._store.keep
         function = pickle.dumps(job)
         if options.names_folder:
             function = append_folder(function, bound.context.folder)
-        files = store(lock, "lock.json"), store(function, "function")
-        places = frozenset(reach.needs.sources)
+        lock_file, lock_path = self._store.keep(lock, "lock.json")
+        code_file, code_path = self._store.keep(function, "function")
+        source_locations = frozenset(reach.needs.sources)
         runs_here = is_installed and self._own is not None
         program = Program(
-            files[0][0],
-            files[1][0],
-            places,
+            lock_file,
+            code_file,
+            source_locations,
             name=bound.name,
             runs_here=runs_here,
             is_installed=is_installed,
@@ -430,26 +458,34 @@ class Programs:
                 f"cannot travel: {reach.needs.obstacle or 'partners lack its packages'}"
             )
         if locked and is_installed:
-            first = StoredLock(*files[0], locked | unlocked)
-            program.packages = Packages(first, installed, partial(self._extend, found, packages))
+            first = StoredLock(lock_file, lock_path, locked | wheelless)
+            program.packages = Packages(first, installed, partial(self._extend, resolved, packages))
         digest = _digest(lock, sources, hashlib.sha256(carried.archive).digest())
-        return _Known(job, digest, frozenset(packages), program, dict(files))
+        paths = {lock_file: lock_path, code_file: code_path}
+        return _Known(job, digest, frozenset(packages), program, paths)
 
     def _extend(self, first: Locked, packages: set[str], more: set[str]) -> StoredLock | None:
-        if (found := self._locker.extend(first, packages | more)) is None:
+        if (resolved := self._locker.extend(first, packages | more)) is None:
             return None
-        stored = self._store.keep(found.lock, "lock.json")
-        return StoredLock(*stored, found.packages | found.carried)
+        stored = self._store.keep(resolved.lock, "lock.json")
+        return StoredLock(*stored, resolved.packages | resolved.carried)
 
 
 def _list_constants(function: Any, reach: Reach) -> list[Any]:
     """The constants and globals of a function's code, and the arguments bound to it."""
-    found = [getattr(function, name, ()) for name in ("args", "keywords", "__defaults__")]
+    constants = [getattr(function, name, ()) for name in ("args", "keywords", "__defaults__")]
     for code, module in reach.needs.codes.items():
-        held = getattr(sys.modules.get(module), "__dict__", {})
-        texts = (held[x] for x in code.co_names if isinstance(held.get(x), str | os.PathLike))
-        found += [*texts, *(x for x in code.co_consts if isinstance(x, str))]
-    return found
+        module_globals = getattr(sys.modules.get(module), "__dict__", {})
+        texts = (
+            module_globals[name]
+            for name in code.co_names
+            if isinstance(module_globals.get(name), str | os.PathLike)
+        )
+        constants += [
+            *texts,
+            *(constant for constant in code.co_consts if isinstance(constant, str)),
+        ]
+    return constants
 
 
 def _name_classes(reach: Reach) -> dict[str, type]:

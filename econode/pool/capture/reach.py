@@ -67,8 +67,12 @@ class Reach:
 
     def fork(self) -> Self:
         other = copy.copy(self)
-        held = {key: x.copy() for key, x in vars(self).items() if isinstance(x, dict | set | list)}
-        vars(other).update(held, needs=Pickled())
+        containers = {
+            key: value.copy()
+            for key, value in vars(self).items()
+            if isinstance(value, dict | set | list)
+        }
+        vars(other).update(containers, needs=Pickled())
         other.needs.add(self.needs)
         return other
 
@@ -96,11 +100,12 @@ class Reach:
                 self._name_all(module, self._choose_names(code, module))
         for module in sorted(self._objects):
             self._name_all(module, None if self.names & _ANY_NAME else self.names)
-        for kind in sorted(self.needs.classes, key=repr) if SUBCLASSES in self.names else ():
-            children: list[type] = type.__subclasses__(kind)
-            if children and self._is_new(kind):
-                self._lists.append(children)
-                self._due.append((("__main__", f"{SUBCLASSES}{len(self._lists)}"), children))
+        if SUBCLASSES in self.names:
+            for kind in sorted(self.needs.classes, key=repr):
+                children: list[type] = type.__subclasses__(kind)
+                if children and self._is_new(kind):
+                    self._lists.append(children)
+                    self._due.append((("__main__", f"{SUBCLASSES}{len(self._lists)}"), children))
         return bool(self._due)
 
     def _choose_names(self, code: CodeType, module: str) -> Collection[str] | None:
@@ -110,20 +115,21 @@ class Reach:
         return None if names & {"globals", "eval", "exec"} else names
 
     def _is_new(self, key: object) -> bool:
+        """Record `key` as seen, and return whether it was new."""
         size = len(self._seen)
         self._seen.add(key)
         return len(self._seen) > size
 
     def _name_all(self, module: str, names: Any) -> None:
-        held = list(getattr(sys.modules.get(module), "__dict__", ()))
-        for name in sorted(held if names is None else filter(names.__contains__, held)):
+        defined = list(getattr(sys.modules.get(module), "__dict__", ()))
+        for name in sorted(defined if names is None else filter(names.__contains__, defined)):
             if not name.startswith(("__", "@")):
                 self._name(module, name)
 
     def _name(self, module: str, name: str) -> None:
-        held = getattr(sys.modules.get(module), "__dict__", {})
-        if module in self.sources and name in held and self._is_new((module, name)):
-            self._due.append(((module, name), held[name]))
+        module_globals = getattr(sys.modules.get(module), "__dict__", {})
+        if module in self.sources and name in module_globals and self._is_new((module, name)):
+            self._due.append(((module, name), module_globals[name]))
 
     def _read_code(self, code: CodeType, module: str) -> None:
         self.needs.codes[code] = module
@@ -149,7 +155,8 @@ class Reach:
             except sources.NoSource as error:
                 self.needs.obstacle = str(error)
                 continue
-            self.sources[name], package = source, parent if source.folders is None else name
+            self.sources[name] = source
+            package = parent if source.folders is None else name
             waiting += [parent, *sources.list_imports(code, package, False)]
             if name not in sys.modules:  # an imported module's functions are followed one by one
                 self._read_code(code, name)
@@ -192,24 +199,20 @@ class Reach:
                 for name, part in vars(value).items()
                 if is_code(part)
                 or isinstance(part, type)
-                or (
-                    has_data
-                    and not name.startswith(("__", "_abc_"))
-                    and not hasattr(type(part), "__get__")
-                )
+                or (has_data and _is_data_attribute(name, part))
             ]
         if type(value) in _WRAPPED:
             return [name for name in _WRAPPED[type(value)] if getattr(value, name)]
-        home = getattr(value, "__globals__", {}).get("__name__")
-        if home not in self.sources or self._is_generated(value.__code__):
+        module = getattr(value, "__globals__", {}).get("__name__")
+        if module not in self.sources or self._is_generated(value.__code__):
             return [name for name in ("__wrapped__", REGISTRY) if name in vars(value)]
         is_plain_import = type(value.__globals__.get("__loader__")) is SourceFileLoader
-        if is_plain_import and value.__code__ not in self._codes[home]:
+        if is_plain_import and value.__code__ not in self._codes[module]:
             self._warn(
-                f"{self.sources[home].path} has changed since its import; other machines run the"
+                f"{self.sources[module].path} has changed since its import; other machines run the"
                 " new code with the old variables until you reload it"
             )
-        self._read_code(value.__code__, home)
+        self._read_code(value.__code__, module)
         return [
             *_DEFAULTS,
             *vars(value),
@@ -248,6 +251,11 @@ class Reach:
 
     def _is_renewed(self, pickled: Pickled) -> bool:
         return pickled.has_generators or pickled.has_main
+
+
+def _is_data_attribute(name: str, value: Any) -> bool:
+    """Whether a class attribute is neither special nor a descriptor."""
+    return not name.startswith(("__", "_abc_")) and not hasattr(type(value), "__get__")
 
 
 def is_code(value: Any) -> bool:

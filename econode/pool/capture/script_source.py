@@ -14,11 +14,11 @@ def list_unguarded() -> set[str] | None:
     path = getattr(sys.modules["__main__"], "__file__", None)
     if not path or (tree := _parse("".join(linecache.getlines(path)))) is None:
         return None
-    rest = [each for each in tree.body if not _is_guard(each)]
-    if len(rest) == len(tree.body) or path.endswith("/__main__.py"):
+    unguarded = [statement for statement in tree.body if not _is_guard(statement)]
+    if len(unguarded) == len(tree.body) or path.endswith("/__main__.py"):
         return None
-    guards = [each for each in tree.body if _is_guard(each)]
-    return _list_bound(rest) - _list_bound(guards)
+    guards = [statement for statement in tree.body if _is_guard(statement)]
+    return _list_bound(unguarded) - _list_bound(guards)
 
 
 def _is_guard(statement: ast.stmt) -> bool:
@@ -28,13 +28,18 @@ def _is_guard(statement: ast.stmt) -> bool:
 def _list_bound(statements: list[ast.stmt]) -> set[str]:
     """Return the names of the functions, classes and plain variables that these statements define.
     Nested blocks are ignored, except directly under a `__name__` guard."""
-    inner = (x for each in statements if _is_guard(each) for x in ast.iter_child_nodes(each))
+    inner = (
+        child
+        for statement in statements
+        if _is_guard(statement)
+        for child in ast.iter_child_nodes(statement)
+    )
     names = set()
-    for each in (*statements, *inner):
-        if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
-            names.add(each.name)
-        elif isinstance(each, ast.Assign):
-            names.update(target.id for target in each.targets if isinstance(target, ast.Name))
+    for statement in (*statements, *inner):
+        if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+            names.add(statement.name)
+        elif isinstance(statement, ast.Assign):
+            names.update(target.id for target in statement.targets if isinstance(target, ast.Name))
     return names
 
 

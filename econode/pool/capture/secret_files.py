@@ -154,9 +154,12 @@ def holds_secret(text: bytes) -> bool:
     return (
         any(mark in text for mark in _KEY_MARKS)
         or _has_provider_token(text)
-        or any(not _PLACEHOLDER.search(x[1]) for x in _find(_PASSWORD_PLACES, lower))
-        or any(_looks_random(text[x.start(1) : x.end(1)]) for x in _find(_TOKEN_PLACES, lower))
-        or any(_sets_password(text, x) for x in _find(_PASSWORD_SETTINGS, lower))
+        or any(not _PLACEHOLDER.search(match[1]) for match in _find(_PASSWORD_PLACES, lower))
+        or any(
+            _looks_random(text[match.start(1) : match.end(1)])
+            for match in _find(_TOKEN_PLACES, lower)
+        )
+        or any(_sets_password(text, match) for match in _find(_PASSWORD_SETTINGS, lower))
         or _sets_token(text, lower)
         or _has_secret_column(lower)
     )
@@ -195,9 +198,11 @@ def _has_provider_token(text: bytes) -> bool:
 
 def _find_id_lengths(text: bytes, mask: bytes) -> set[int]:
     """The lengths that many ids in URL-safe base64 have. Such ids may have a prefix by chance."""
-    words = {text[x.start() : x.end()] for x in _LONG_WORD.finditer(mask)}
-    ids = (x for x in words if not (x.isalnum() or x.islower() or _PREFIXED.match(x)))
-    counts = Counter(len(x) for x in ids if b"." not in x)
+    words = {text[match.start() : match.end()] for match in _LONG_WORD.finditer(mask)}
+    ids = (
+        word for word in words if not (word.isalnum() or word.islower() or _PREFIXED.match(word))
+    )
+    counts = Counter(len(word) for word in ids if b"." not in word)
     return {length for length, count in counts.items() if count >= _ID_REPEATS}
 
 
@@ -252,8 +257,8 @@ def _has_secret_column(lower: bytes) -> bool:
     if not lines or not re.fullmatch(rb"[\w \"'()/.,;\t-]+", lines[0]):
         return False
     delimiter = chr(max(b",;\t", key=lines[0].count))
-    headings, *rows = csv.reader((x.decode("latin-1") for x in lines), delimiter=delimiter)
-    columns = [i for i, x in enumerate(headings) if _SECRET_NAME.search(x.strip().encode())]
+    headings, *rows = csv.reader((line.decode("latin-1") for line in lines), delimiter=delimiter)
+    columns = [i for i, name in enumerate(headings) if _SECRET_NAME.search(name.strip().encode())]
     cells = (row[i].strip() for row in rows if len(row) == len(headings) > 1 for i in columns)
-    words = (x for x in cells if re.fullmatch(r"(?!-?\d+\.\d)\S{6,200}", x))
-    return any(not _PLACEHOLDER.search(x.encode()) for x in words)
+    words = (cell for cell in cells if re.fullmatch(r"(?!-?\d+\.\d)\S{6,200}", cell))
+    return any(not _PLACEHOLDER.search(cell.encode()) for cell in words)

@@ -39,10 +39,10 @@ _BUFFERS = {_ARRAY, _C_DATA, "builtins.memoryview", "mmap.mmap"}
 _CANDIDATES = {*_NAMED_HANDLES, *_OTHER_HANDLES, *_BUFFERS, _TENSOR, "_io.TextIOWrapper"}
 
 
-def explain(what: str) -> str:
+def explain(description: str) -> str:
     """Say why a function stays on this machine, and how its program can still use a partner."""
     remedy = "`econode exec -- python SCRIPT` runs the whole program on a partner"
-    return f"shares state with other processes ({what}); {remedy}"
+    return f"shares state with other processes ({description}); {remedy}"
 
 
 def _name_base(value: object) -> str:
@@ -103,8 +103,8 @@ def _list_bases(value: Any) -> Iterator[Any]:
 def _find_c_base(value: Any) -> Any:
     if value._b_base_ is not None:
         return value._b_base_
-    kept = value._objects.values() if isinstance(value._objects, dict) else [value._objects]
-    return next((each for each in kept if isinstance(each, memoryview)), None)
+    referents = value._objects.values() if isinstance(value._objects, dict) else [value._objects]
+    return next((referent for referent in referents if isinstance(referent, memoryview)), None)
 
 
 def list_shared(values: Iterable[Any], *, with_object_arrays: bool = True) -> Iterator[Any]:
@@ -131,7 +131,7 @@ def find_memmap(value: Any) -> Any:
     """Return the `numpy.memmap` of a named file that an array views, or None."""
     if _name_base(value) != _ARRAY:
         return None
-    memmaps = [each for each in _list_bases(value) if getattr(each, "filename", None)]
+    memmaps = [base for base in _list_bases(value) if getattr(base, "filename", None)]
     if memmaps and os.path.exists(memmaps[-1].filename):
         return memmaps[-1]
     return None

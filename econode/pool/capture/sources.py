@@ -65,9 +65,9 @@ def _find_spec(name: str) -> ModuleSpec | None:
         return vars(module).get("__spec__")
     folders = None
     if parent := name.rpartition(".")[0]:
-        if not (above := _find_spec(parent)) or not above.submodule_search_locations:
+        if not (parent_spec := _find_spec(parent)) or not parent_spec.submodule_search_locations:
             return None
-        folders = [*above.submodule_search_locations]
+        folders = [*parent_spec.submodule_search_locations]
     for finder in sys.meta_path:
         with suppress(ImportError, AttributeError, KeyError, ValueError):
             if spec := finder.find_spec(name, folders):
@@ -79,13 +79,13 @@ def read_module(name: str) -> OwnModule:
     """Read a module that `is_own`. Raises NoSource."""
     spec = _find_spec(name)
     assert spec is not None
-    places = spec.submodule_search_locations
+    folders = spec.submodule_search_locations
     path = spec.origin if spec.has_location else None
     if path is not None and not path.endswith(".py"):
         raise NoSource(f"your module {name} is compiled, and no index has it")
     try:
         stamp = path and read_stamp(Path(path))
-        return _compile(path, None if places is None else tuple(places), stamp)
+        return _compile(path, None if folders is None else tuple(folders), stamp)
     except (OSError, SyntaxError, ValueError) as error:
         raise NoSource(f"the source of your module {name} cannot be read: {error}") from None
 
@@ -99,9 +99,11 @@ def _compile(path: str | None, folders: tuple[str, ...] | None, _stamp: object) 
 
 def _walk(code: CodeType, *, into_functions: bool = True) -> Iterator[CodeType]:
     yield code
-    for each in code.co_consts:
-        if isinstance(each, CodeType) and (into_functions or not each.co_flags & CO_OPTIMIZED):
-            yield from _walk(each, into_functions=into_functions)
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType) and (
+            into_functions or not constant.co_flags & CO_OPTIMIZED
+        ):
+            yield from _walk(constant, into_functions=into_functions)
 
 
 @lru_cache(_KEPT)
@@ -110,9 +112,14 @@ def list_names(code: CodeType) -> frozenset[str]:
     look them up, as `getattr(config, "RATE")`, `eval("RATE * 2")` and pandas' `query("x > @LIMIT")`
     do.
     """
-    names = {name for each in _walk(code) for name in each.co_names}
+    names = {name for block in _walk(code) for name in block.co_names}
     if names & {"getattr", "hasattr", "globals", "vars", "eval", "exec", "query"}:
-        texts = (x for each in _walk(code) for x in each.co_consts if isinstance(x, str))
+        texts = (
+            constant
+            for block in _walk(code)
+            for constant in block.co_consts
+            if isinstance(constant, str)
+        )
         names.update(word for text in texts for word in _WORD.findall(text))
     return frozenset(names)
 
@@ -121,17 +128,21 @@ def list_names(code: CodeType) -> frozenset[str]:
 def list_imports(code: CodeType, package: str, into_functions: bool = True) -> tuple[str, ...]:
     """List the modules that `code` may import; `package` resolves relative imports. For `from a
     import b` the list has `a.b` too, although `b` may be just an attribute."""
-    found: list[str] = []
-    for each in _walk(code, into_functions=into_functions):
-        if _IMPORTERS.intersection(each.co_names):
-            texts = (x for x in each.co_consts if isinstance(x, str))
-            found += (x for x in texts if all(map(str.isidentifier, x.split("."))))
-        if dis.opmap["IMPORT_NAME"] not in each.co_code[::2]:
+    imports: list[str] = []
+    for block in _walk(code, into_functions=into_functions):
+        if _IMPORTERS.intersection(block.co_names):
+            texts = (constant for constant in block.co_consts if isinstance(constant, str))
+            imports += (
+                constant for constant in texts if all(map(str.isidentifier, constant.split(".")))
+            )
+        if dis.opmap["IMPORT_NAME"] not in block.co_code[::2]:
             continue
-        steps = [x for x in dis.get_instructions(each) if x.opname != "EXTENDED_ARG"]
-        for at, step in islice(enumerate(steps), 2, None):
-            if step.opname == "IMPORT_NAME":
+        instructions = [op for op in dis.get_instructions(block) if op.opname != "EXTENDED_ARG"]
+        for index, instruction in islice(enumerate(instructions), 2, None):
+            if instruction.opname == "IMPORT_NAME":
                 with suppress(ImportError):  # a relative import outside a package
-                    name = resolve_name("." * steps[at - 2].argval + step.argval, package)
-                    found += [name, *(f"{name}.{x}" for x in steps[at - 1].argval or ())]
-    return tuple(dict.fromkeys(found))
+                    level = instructions[index - 2].argval
+                    from_list = instructions[index - 1].argval or ()
+                    name = resolve_name("." * level + instruction.argval, package)
+                    imports += [name, *(f"{name}.{member}" for member in from_list)]
+    return tuple(dict.fromkeys(imports))

@@ -88,7 +88,8 @@ class Store:
         if key not in self._uploaded:
             with self._uploading:
                 if key not in self._uploaded:
-                    copy = self._translate_file(path := self._paths[key])
+                    path = self._paths[key]
+                    copy = self._translate_file(path)
                     self._uploaded[key] = self.put(copy or path), copy
         return self._uploaded[key]
 
@@ -106,8 +107,8 @@ def _make_key(file: NamedFile) -> bytes:
     return file.root[:16].hex().encode()
 
 
-def _remove(path: str, owner: int) -> None:
-    if os.getpid() == owner:  # a forked worker has copies of the program's objects
+def _remove(path: str, owner_pid: int) -> None:
+    if os.getpid() == owner_pid:  # a forked worker has copies of the program's objects
         with suppress(OSError):
             os.unlink(path)
             os.rmdir(os.path.dirname(path))

@@ -80,12 +80,12 @@ class _Checker:
             body, files = _load(check.code).call(check.arguments)
         finally:
             self._redirection.end()
-        return "done", body, [check.folder / each for each in files]
+        return "done", body, [check.folder / file for file in files]
 
     def _lay_out(self, check: Check) -> None:
         listing = self._listed.entries
         paths = {name: Path(check.context.folder, name) for name in check.sent if name in listing}
-        contents = {name: Content(x, 0, listing[name].size) for name, x in paths.items()}
+        contents = {name: Content(path, 0, listing[name].size) for name, path in paths.items()}
         wanted = Wanted(listing, contents, self._listed.executables)
         if self._layout is not None:
             with suppress(OSError, Overflow):  # then the folder is made anew
@@ -93,18 +93,18 @@ class _Checker:
                 return
         with suppress(OSError):  # without inotify, each check gets a new folder
             if len(listing) >= _KEPT_ENTRIES_MIN:
-                self._make_folder(check.folder, wanted, is_kept=True)
+                self._make_folder(check.folder, wanted, is_reused=True)
                 return
-        self._make_folder(check.folder, wanted, is_kept=False)
+        self._make_folder(check.folder, wanted, is_reused=False)
 
-    def _make_folder(self, folder: Path, wanted: Wanted, *, is_kept: bool) -> None:
+    def _make_folder(self, folder: Path, wanted: Wanted, *, is_reused: bool) -> None:
         if self._layout is not None:
             self._layout.close()
         shutil.rmtree(folder, ignore_errors=True)  # the last call's files have been moved by now
         folder.mkdir(parents=True)
-        layout = Layout(folder, watched=is_kept)
-        self._layout = layout if is_kept else None
-        SANDBOX.list_touched = partial(_list_touched, layout) if is_kept else None
+        layout = Layout(folder, watched=is_reused)
+        self._layout = layout if is_reused else None
+        SANDBOX.list_touched = partial(_list_touched, layout) if is_reused else None
         layout.apply(wanted)
 
     def _link_shared(self, check: Check) -> None:

@@ -44,12 +44,12 @@ class Globals:
 
     def accept(self, variables: Sequence[Variable]) -> None:
         """Record that this process already holds these variables' values, without writing them."""
-        for each in variables:
-            self._known.update(dict.fromkeys(each.places, each.data))
+        for variable in variables:
+            self._known.update(dict.fromkeys(variable.places, variable.data))
 
     def refresh(self, variables: Sequence[Variable], groups: Sequence[Group]) -> None:
         """Write the variables that the program has changed."""
-        MODULES.places = {place for each in variables for place in each.places}
+        MODULES.places = {place for variable in variables for place in variable.places}
         for name in dict.fromkeys(place[0] for place in MODULES.places - self._known.keys()):
             # Import before writing: an import may copy another module's value.
             importlib.import_module(name)
@@ -60,7 +60,7 @@ class Globals:
                 check_type(variable.places[0], variable.data)
             elif isinstance(variable.data, bytes) and number not in written:
                 group = by_member.get(number) or Group((number,), b"")
-                members = [variables[each] for each in group.members]
+                members = [variables[member] for member in group.members]
                 if self._is_changed(variable) or self._is_torn(members):
                     self._write(members, load(group.data) if group.data else [load(variable.data)])
                     written.update(group.members)
@@ -69,20 +69,24 @@ class Globals:
         self.accept(variables)
 
     def _is_changed(self, variable: Variable) -> bool:
-        known = {self._known[x] for x in variable.places if x in self._known}
+        known = {self._known[place] for place in variable.places if place in self._known}
         if known - {variable.data}:
             return True
-        new = [find_value(x) for x in variable.places if x not in self._known]
-        if new:  # an alias of a known object counts as unchanged
-            same = (find_value(x) for x, data in self._known.items() if data == variable.data)
-            ids = set(map(id, same))
-            new = [each for each in new if id(each) not in ids]
+        unrecorded = [find_value(place) for place in variable.places if place not in self._known]
+        if unrecorded:  # an alias of a known object counts as unchanged
+            aliases = (
+                find_value(place) for place, data in self._known.items() if data == variable.data
+            )
+            ids = set(map(id, aliases))
+            unrecorded = [value for value in unrecorded if id(value) not in ids]
         assert isinstance(variable.data, bytes)
-        return bool(new) and not all(is_same(each, load(variable.data)) for each in new)
+        return bool(unrecorded) and not all(
+            is_same(value, load(variable.data)) for value in unrecorded
+        )
 
     def _is_torn(self, members: list[Variable]) -> bool:
         """Whether variables that share objects in the program no longer share them here."""
-        return len({self._origins.get(each.places[0]) for each in members}) > 1
+        return len({self._origins.get(variable.places[0]) for variable in members}) > 1
 
     def _write(self, members: list[Variable], values: list[Any]) -> None:
         origin = object()
@@ -101,15 +105,17 @@ class Globals:
                 del self._known[place]
 
 
+def _is_user_module(name: str) -> bool:
+    return name in ("__main__", "__mp_main__") or sources.is_own(name)
+
+
 def _renew_generators(variable: Variable) -> None:
     """Reset the random generators in a global variable, so that the call draws the same numbers as
     it would on a seller's machine."""
     assert isinstance(variable.data, bytes)
     fresh = load(variable.data)
-    present, wanted = (
-        seeds.list_generators(each, lambda x: x in ("__main__", "__mp_main__") or sources.is_own(x))
-        for each in (find_value(variable.places[0]), fresh)
-    )
+    present = seeds.list_generators(find_value(variable.places[0]), _is_user_module)
+    wanted = seeds.list_generators(fresh, _is_user_module)
     if present and [*map(type, present)] == [*map(type, wanted)]:
         for generator, other in zip(present, wanted, strict=True):
             seeds.copy_state(other, generator)

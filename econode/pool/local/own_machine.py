@@ -72,23 +72,24 @@ class _Process:
                     listen(reply)
         except (OSError, EOFError, pickle.UnpicklingError):
             code = self.close()
-            how = f"signal {-code}" if code < 0 else f"exit code {code}"
+            cause = f"signal {-code}" if code < 0 else f"exit code {code}"
             raise ProcessBroke(
-                f"the function ended its process on this machine, by {how}"
+                f"the function ended its process on this machine, by {cause}"
             ) from None
         except BaseException:  # else the next call would read this call's reply
             child.kill()
             self.close()
             raise
-        if reply[0] == "done":
+        kind = reply[0]
+        if kind == "done":
             return reply[1], reply[2]
         self.close()
-        if reply[0] == "abandoned":
+        if kind == "abandoned":
             for path in reply[1]:  # they may be half written
                 with suppress(OSError):
                     os.unlink(path)
             raise Interrupted("the call was abandoned on this machine")
-        if reply[0] == "short":
+        if kind == "short":
             raise FunctionFailed(f"the function ran out of {reply[1]} on this machine")
         raise ProcessBroke(f"the initializer failed on this machine:\n{reply[1].rstrip()}")
 
@@ -100,13 +101,17 @@ class _Process:
             return self._child
 
     def end_call(
-        self, number: int, may_end: Callable[[], bool] = lambda: True, *, for_good: bool = False
+        self,
+        signal_number: int,
+        may_end: Callable[[], bool] = lambda: True,
+        *,
+        permanently: bool = False,
     ) -> bool:
         """Send the process a signal, and kill the programs that it has started. Called from another
-        thread. With `for_good`, no new process is started. Returns False if there is no process, or
-        if `may_end` objects while all are frozen."""
+        thread. With `permanently`, no new process is started. Returns False if there is no process,
+        or if `may_end` objects while all are frozen."""
         with self._lock:
-            self.is_stopped |= for_good
+            self.is_stopped |= permanently
             if self._child is None:
                 return False
             if self._child.poll() is not None:
@@ -119,7 +124,7 @@ class _Process:
                 if not may_end():
                     return False
                 send_signal(programs, signal.SIGKILL)
-                send_signal(process, number)
+                send_signal(process, signal_number)
                 return True
             finally:
                 send_signal(process | programs, signal.SIGCONT)
@@ -162,7 +167,7 @@ class OwnWorker:
         self._profile = {} if list_missing_flags() else dict(NUMERIC_PROFILE)
         variables = {**os.environ, **self._profile}
         self._checking = _Process(partial(start_interpreter, check_worker.work, variables))
-        self._pooled = start and _Process(start)
+        self._pooled = _Process(start) if start else None
         self._calls_max = calls_max
         self._context: Context | None = None
         self._listed: Listed | None = None
@@ -207,16 +212,16 @@ class OwnWorker:
         for name in reads.sent:
             if read_entry(os.path.join(call.context.folder, name)) != reads.listing[name]:
                 raise FunctionFailed(f"{name} has changed since it was sent")
-        named, arguments = decode_with_files(reads.bare or call.data)
+        input_files, arguments = decode_with_files(reads.bare or call.data)
         paths = {**call.paths, **{file: copy.get() for file, copy in call.copies.items()}}
-        links = {str(locate(file)): str(paths[file]) for file in named[2:]}
-        code = named[1] if reads.is_uploaded else call.program.code
+        links = {str(locate(file)): str(paths[file]) for file in input_files[2:]}
+        code = input_files[1] if reads.is_uploaded else call.program.code
         is_known = self._checking.requests and reads.listed is self._listed
         self._listed = reads.listed
         # The seller's process may have read these files for an earlier call. Copying all of them
         # is worth it only before a seller is blamed.
         missed = tuple(call.program.missed) if is_study else call.program.first_missed
-        earlier = (x for x in missed if Path(call.context.folder, x).is_file())
+        earlier = (name for name in missed if Path(call.context.folder, name).is_file())
         check = check_worker.Check(
             str(paths[code]),
             arguments,
@@ -234,8 +239,8 @@ class OwnWorker:
             if self._checking.is_stopped:  # that says nothing about the function
                 raise Interrupted(failed.detail) from None
             raise
-        moved = {each: shutil.move(each, make_path(each.name)) for each in set(files)}
-        return restore_value(Outcome(body, [Path(moved[each]) for each in files]))
+        moved = {file: shutil.move(file, make_path(file.name)) for file in set(files)}
+        return restore_value(Outcome(body, [Path(moved[file]) for file in files]))
 
     def _ask(
         self, process: _Process, call: Call, request: tuple[Any, ...], listen: Listen
@@ -245,10 +250,10 @@ class OwnWorker:
             self._has_dropped = False
         try:
             reply = process.ask(request, listen)
-        except ProcessBroke as broke:
+        except ProcessBroke as error:
             with self._lock:
                 if self._has_dropped:
-                    raise Interrupted(broke.detail) from None
+                    raise Interrupted(error.detail) from None
             raise
         finally:
             with self._lock:
@@ -266,10 +271,13 @@ class OwnWorker:
         """Unwind or kill the run of `call`, which then raises Interrupted. Called from another
         thread. Returns False if no process is running that call, or `may_end` objects."""
         with self._lock:
-            if self._running is None or self._running[0] is not call:
+            if self._running is None:
                 return False
-            number = signal.SIGKILL if kills else INTERRUPT
-            self._has_dropped |= self._running[1].end_call(number, may_end)
+            running_call, process = self._running
+            if running_call is not call:
+                return False
+            signal_number = signal.SIGKILL if kills else INTERRUPT
+            self._has_dropped |= process.end_call(signal_number, may_end)
             return self._has_dropped
 
     def close_checks(self) -> None:
@@ -280,12 +288,12 @@ class OwnWorker:
         """Kill a running check. Called from another thread."""
         with self._lock:
             if self._running is not None and self._running[1] is self._checking:
-                self._checking.end_call(signal.SIGKILL, for_good=True)
+                self._checking.end_call(signal.SIGKILL, permanently=True)
 
     def stop(self) -> None:
         """Kill the running call, and start no further one. Called from another thread."""
         for process in filter(None, (self._pooled, self._checking)):
-            process.end_call(signal.SIGKILL, for_good=True)
+            process.end_call(signal.SIGKILL, permanently=True)
 
     def close(self) -> None:
         """Let both processes exit normally."""

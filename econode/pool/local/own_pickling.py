@@ -55,15 +55,27 @@ class Heritage:
 
     def take(self, names: Iterable[str]) -> None:
         """Record the current state. `names` are the script's globals that workers will have."""
-        held = vars(sys.modules[MAIN])
-        found = {name: held[name] for name in names if _is_of_script(held.get(name))}
-        self.definitions, self.names = found, {id(x): name for name, x in found.items()}
+        script_globals = vars(sys.modules[MAIN])
+        definitions = {
+            name: script_globals[name] for name in names if _is_of_script(script_globals.get(name))
+        }
+        self.definitions, self.names = (
+            definitions,
+            {id(value): name for name, value in definitions.items()},
+        )
         parts = (
-            x for kind in found.values() if isinstance(kind, type) for x in vars(kind).values()
+            value
+            for kind in definitions.values()
+            if isinstance(kind, type)
+            for value in vars(kind).values()
         )
         self.methods = {id(part): part for part in parts if is_code(part)}
-        modules = (each for each in list(sys.modules.items()) if type(each[1]) is ModuleType)
-        self.specs = {name: vars(module).get("__spec__") for name, module in modules}
+        modules = list(sys.modules.items())
+        self.specs = {
+            name: vars(module).get("__spec__")
+            for name, module in modules
+            if type(module) is ModuleType
+        }
 
     def find(self, value: Any) -> list[str]:
         """Return the names by which a worker finds `value`: that of an inherited definition,
@@ -71,8 +83,10 @@ class Heritage:
         if id(value) in self.names:
             return [self.names[id(value)]]
         first, *rest = value.__qualname__.split(".") if isinstance(value, type) else [""]
-        found = reduce(lambda x, name: getattr(x, name, None), rest, self.definitions.get(first))
-        return [first, *rest] if rest and found is value else []
+        resolved = reduce(
+            lambda owner, name: getattr(owner, name, None), rest, self.definitions.get(first)
+        )
+        return [first, *rest] if rest and resolved is value else []
 
 
 def _is_of_script(value: Any) -> bool:
@@ -112,8 +126,10 @@ class _OwnPickler(Pickler):
         self._notes.named.add((MAIN, names[0]))
         if isinstance(value, type):
             self._notes.classes.add(value)
-        found = Later(loading.get_inherited, names[0])
-        return loading.keep, (reduce(lambda x, name: Later(getattr, x, name), names[1:], found),)
+        reference = Later(loading.get_inherited, names[0])
+        for name in names[1:]:
+            reference = Later(getattr, reference, name)
+        return loading.keep, (reference,)
 
     def _reduce_shared(self, value: Any) -> Any:
         """Raises PicklingError for a global that workers must keep as they have inherited it."""
@@ -131,21 +147,21 @@ class _OwnPickler(Pickler):
             return reduce_handle(value)
         raise pickle.PicklingError(f"{detail}; make it a global, or pass it in `initargs`")
 
-    def _reduce_function(self, function: FunctionType, home: Any) -> tuple[Any, ...]:
+    def _reduce_function(self, function: FunctionType, module: Any) -> tuple[Any, ...]:
         """Pickle a function by value, so that it gets its module's real globals in the worker."""
-        is_real = getattr(sys.modules.get(home), "__dict__", None) is function.__globals__
-        if not (is_real and (home == MAIN or self._packer.is_own(home))):
-            return super()._reduce_function(function, home)
+        is_real = getattr(sys.modules.get(module), "__dict__", None) is function.__globals__
+        if not (is_real and (module == MAIN or self._packer.is_own(module))):
+            return super()._reduce_function(function, module)
         reduced = self._dynamic_function_reduce(function)
         make, (code, basics, *others), (state, slots), *rest = reduced
-        self._notes.codes[code] = home
+        self._notes.codes[code] = module
         self._stand_in_defaults(slots)
-        if home == MAIN:
-            held = Later(loading.get_main_globals, basics)
+        if module == MAIN:
+            module_globals = Later(loading.get_main_globals, basics)
         else:
-            self._notes.named.add((home, "__name__"))
-            held = Later(vars, Later(own_modules.read, home))
-        return make, (code, held, *others), (state, slots | {"__globals__": {}}), *rest
+            self._notes.named.add((module, "__name__"))
+            module_globals = Later(vars, Later(own_modules.read, module))
+        return make, (code, module_globals, *others), (state, slots | {"__globals__": {}}), *rest
 
 
 class _OwnOrderingPickler(_OwnPickler, OrderingPickler):
@@ -176,11 +192,12 @@ class OwnReach(Reach):
         for key, (_, pickled) in self._mutable.items():
             memo = pickled.pickler.memo.copy()
             keys = [key]
-            ids = {x for x, (_, held) in memo.items() if _has_identity(held)}
-            for other in [each for each in groups if not ids.isdisjoint(each[1])]:
-                groups.remove(other)
-                keys = [*other[0], *keys]
-                ids = ids | other[1]
+            ids = {object_id for object_id, (_, value) in memo.items() if _has_identity(value)}
+            overlapping = [group for group in groups if not ids.isdisjoint(group[1])]
+            for other_keys, other_ids in overlapping:
+                groups.remove((other_keys, other_ids))
+                keys = [*other_keys, *keys]
+                ids = ids | other_ids
             groups.append((keys, ids))
         return tuple(self._join(keys, numbers) for keys, _ in groups if len(keys) > 1)
 
@@ -197,8 +214,12 @@ class OwnReach(Reach):
         if module != MAIN:
             return super()._choose_names(code, module)
         names = sources.list_names(code)
-        held = vars(sys.modules[MAIN]).items() if "globals" in names else ()
-        return names | {name for name, x in held if type(x) is FunctionType and _is_of_script(x)}
+        script_globals = vars(sys.modules[MAIN]).items() if "globals" in names else ()
+        return names | {
+            name
+            for name, value in script_globals
+            if type(value) is FunctionType and _is_of_script(value)
+        }
 
     def _visit(self, place: Place, value: Any) -> None:
         if place[0] == MAIN and len(place) == 2 and self._heritage.find(value):

@@ -96,32 +96,33 @@ class OwnPool:
         """
         with self._lock:
             self._take_heritage()
-            bound = self._bind(self._packer.pack(function, seen := dict(seen)), seen, settings)
+            seen = dict(seen)
+            bound = self._bind(self._packer.pack(function, seen), seen, settings)
             if self._start is None:
                 self._start = self._prepare(bound, seen, context)
         if bound.code.is_single_use:
-            further = (self._packer.pack(each, seen).data for each in repeat(function))
+            further = (self._packer.pack(value, seen).data for value in repeat(function))
             return bound._replace(pickles=chain([bound.code.data], further))
         return bound
 
     def make_call(
-        self, bound: OwnBound, arguments: Any, given: Pickled, seen: Seen
+        self, bound: OwnBound, arguments: Any, pickled_args: Pickled, seen: Seen
     ) -> tuple[OwnCall, Pickled]:
         """Return a call for a local worker, and the files and classes that it needs.
 
-        `given` is the pickle of the `arguments` that was made for other machines.
+        `pickled_args` is the pickle of the `arguments` that was made for other machines.
         """
-        if given.has_main or given.codes:
-            given = self._packer.pack(arguments, dict(seen))
+        if pickled_args.has_main or pickled_args.codes:
+            pickled_args = self._packer.pack(arguments, dict(seen))
         call = bound.call
         reach = bound.reach
-        if not reach.covers(given):
-            reach = reach.fork().add(given)
+        if not reach.covers(pickled_args):
+            reach = reach.fork().add(pickled_args)
             call = self._describe(bound.code, reach, call.settings)
-        needs = replace(reach.needs, paths=reach.needs.paths | given.paths)
+        needs = replace(reach.needs, paths=reach.needs.paths | pickled_args.paths)
         function = next(bound.pickles)
         shared = _locate_all(needs)
-        return call._replace(function=function, arguments=given.data, shared=shared), needs
+        return call._replace(function=function, arguments=pickled_args.data, shared=shared), needs
 
     def _bind(self, code: Pickled, seen: Seen, settings: Settings) -> OwnBound:
         reach = OwnReach(self._packer, seen).add(code)
@@ -141,9 +142,9 @@ class OwnPool:
         )
 
     def _number(self, spec: object) -> int:
-        if not any(spec is each for each in self._versions):
+        if not any(spec is known for known in self._versions):
             self._versions.append(spec)
-        return next(at for at, each in enumerate(self._versions) if each is spec)
+        return next(index for index, known in enumerate(self._versions) if known is spec)
 
     def _take_heritage(self) -> None:
         if self._start is not None:
@@ -152,11 +153,12 @@ class OwnPool:
         if self._method == "fork":
             self.heritage.take(list(vars(sys.modules[MAIN])))
         else:
-            usual = multiprocessing.get_all_start_methods()[0]
-            usual = multiprocessing.get_start_method(allow_none=True) or usual
-            self.heritage.avoids_fork = self.options.context is None and usual == "fork"
+            default_method = multiprocessing.get_all_start_methods()[0]
+            default_method = multiprocessing.get_start_method(allow_none=True) or default_method
+            self.heritage.avoids_fork = self.options.context is None and default_method == "fork"
             unguarded = script_source.list_unguarded()
-            self._method = "" if unguarded is None else self._method
+            if unguarded is None:
+                self._method = ""
             self.heritage.take(unguarded or ())
 
     def _prepare(
@@ -178,8 +180,9 @@ class OwnPool:
         inherited = (*first.call.variables, *call.variables) if self._method == "fork" else None
         call = call._replace(function=b"") if initializer else call
         names = tuple(self.heritage.definitions)
-        rest = (self._rules, self._is_checked)
-        start = own_worker.Start(call, context, initializer, inherited, names, *rest)
+        start = own_worker.Start(
+            call, context, initializer, inherited, names, self._rules, self._is_checked
+        )
         if self._method == "fork":
             self._template = starters.Template(partial(_work_forked, start, self.heritage))
             return self._template.start
@@ -191,7 +194,7 @@ class OwnPool:
     def _keep_mapped(self, argument: Any) -> Any:
         """Keep the arrays in an initializer's argument shared, if a fork would have shared them."""
         shared = shared_state.list_shared([argument]) if self.heritage.avoids_fork else ()
-        if not any(hasattr(each, "__array_interface__") for each in shared):
+        if not any(hasattr(value, "__array_interface__") for value in shared):
             return argument
         return Later(loading.load, self._packer.dump(argument, is_inherited=True))
 
@@ -219,7 +222,9 @@ def _choose_method(context: Any) -> str:
         return str(context.get_start_method())
     chosen = multiprocessing.get_start_method(allow_none=True)
     cuda = getattr(sys.modules.get("torch"), "cuda", None)
-    has_threads = any(x in sys.modules for x in _HANG_IN_A_FORK) or (cuda and cuda.is_initialized())
+    has_threads = any(library in sys.modules for library in _HANG_IN_A_FORK) or (
+        cuda and cuda.is_initialized()
+    )
     if chosen in (None, "fork"):
         if sys.platform == "linux" and not has_threads:
             return "fork"

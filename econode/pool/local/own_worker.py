@@ -117,13 +117,15 @@ class _Worker:
         has_drawn = SEEDS.is_seeded_by_initializer or SEEDS.has_drawn()
         notes |= {"read": [*SURROUNDINGS.notes], "drew": has_drawn}
         body = replies.write_reply(head, notes, attach, self._start.is_checked)
-        return "done", body, [attach.folder / each for each in attach.files]
+        return "done", body, [attach.folder / file for file in attach.files]
 
     def _set_up(self, uses_numpy: bool) -> None:
         start = self._start
-        held = _find_script_globals()
+        script_globals = _find_script_globals()
         if start.inherited is None:
-            loading.INHERITED.update({x: held[x] for x in start.definitions if x in held})
+            loading.INHERITED.update(
+                {name: script_globals[name] for name in start.definitions if name in script_globals}
+            )
             limit_threads()
         else:
             self._globals.accept(start.inherited)
@@ -218,20 +220,26 @@ def _find_script_globals() -> dict[str, Any]:
     In a spawned process, multiprocessing runs the script again in one dict, and then builds
     `__main__` from a copy of it. The script's functions would not see changes to that copy.
     """
-    held = vars(sys.modules["__main__"])
-    for each in gc.get_objects() if held["__name__"] == "__mp_main__" else ():
-        is_module = type(each) is dict and each is not held and "__builtins__" in each
-        if is_module and each.get("__name__") == "__mp_main__":
+    script_globals = vars(sys.modules["__main__"])
+    if script_globals["__name__"] != "__mp_main__":
+        return dict(script_globals)
+    for candidate in gc.get_objects():
+        is_module = (
+            type(candidate) is dict
+            and candidate is not script_globals
+            and "__builtins__" in candidate
+        )
+        if is_module and candidate.get("__name__") == "__mp_main__":
             main: Any = _Script()
-            main.__dict__ = each
+            main.__dict__ = candidate
             sys.modules["__main__"] = sys.modules["__mp_main__"] = main
-            return dict(each)
-    return dict(held)
+            return dict(candidate)
+    return dict(script_globals)
 
 
 def limit_threads() -> None:
     """Give the thread pools of numeric libraries one thread each, as in a sandbox."""
-    os.environ.update({name: x for name, x in ONE_THREAD.items() if name not in os.environ})
+    os.environ.update({name: value for name, value in ONE_THREAD.items() if name not in os.environ})
     threadpool_limits(1)
     if set_threads := getattr(sys.modules.get("torch"), "set_num_threads", None):
         set_threads(1)

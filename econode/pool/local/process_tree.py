@@ -14,16 +14,19 @@ from pathlib import Path
 def freeze_descendants(pid: int) -> set[int]:
     """Stop all descendants of a process, so that they start no further ones, and return them."""
     frozen: set[int] = set()
-    while found := {x for x, parent in _list_parents() if parent in (pid, *frozen)} - frozen:
-        send_signal(found, signal.SIGSTOP)
-        frozen |= found
+    while (
+        children := {child for child, parent in _list_parents() if parent in (pid, *frozen)}
+        - frozen
+    ):
+        send_signal(children, signal.SIGSTOP)
+        frozen |= children
     return frozen
 
 
-def send_signal(pids: set[int], number: int) -> None:
+def send_signal(pids: set[int], signal_number: int) -> None:
     for pid in pids:
         with suppress(ProcessLookupError, PermissionError):
-            os.kill(pid, number)
+            os.kill(pid, signal_number)
 
 
 def _list_parents() -> Iterator[tuple[int, int]]:

@@ -23,7 +23,8 @@ _stat = os.stat
 
 
 class Redirection:
-    """Patches this process for good."""
+    """Patches this process's file functions permanently. Between `begin` and `end`, they write to
+    a copy of the program's folder."""
 
     def __init__(self) -> None:
         self._folder = self._copy = ""
@@ -41,26 +42,26 @@ class Redirection:
         self._copy = copy
         self._redirected = set()
         # A seller keeps packages and their caches outside the folder.
-        of_packages = {f"{sys.prefix}/", os.path.expanduser("~/.")} - {self._folder}
-        inside = (each for each in of_packages if each.startswith(self._folder))
+        package_prefixes = {f"{sys.prefix}/", os.path.expanduser("~/.")} - {self._folder}
+        inside = (prefix for prefix in package_prefixes if prefix.startswith(self._folder))
         self._exempt = (os.path.dirname(copy), "/dev/", *inside)
 
     def end(self) -> None:
         self._folder = ""
 
-    def _locate(self, given: Any, writes: bool = False) -> Any:
-        if not (self._folder and isinstance(given, str | bytes | os.PathLike)):
-            return given
-        path = os.path.normpath(os.fsdecode(given))
+    def _locate(self, original: Any, writes: bool = False) -> Any:
+        if not (self._folder and isinstance(original, str | bytes | os.PathLike)):
+            return original
+        path = os.path.normpath(os.fsdecode(original))
         if path.startswith(self._exempt) or not f"{path}/".startswith(self._folder):
-            return given
+            return original
         name = path[len(self._folder) :]
         if writes:
             self._redirected.add(name)
-        twin = os.path.join(self._copy, name)
-        if not (self._is_redirected(name) or _is_folder(twin)):
-            return given
-        return os.fsencode(twin) if isinstance(given, bytes) else twin
+        copy_path = os.path.join(self._copy, name)
+        if not (self._is_redirected(name) or _is_folder(copy_path)):
+            return original
+        return os.fsencode(copy_path) if isinstance(original, bytes) else copy_path
 
     def _is_redirected(self, name: str) -> bool:
         while name and name not in self._redirected:
@@ -74,14 +75,14 @@ class Redirection:
     def _wrap(self, function: Any, writes: Callable[..., bool], paths: int = 1) -> Any:
         def redirected(*args: Any, **options: Any) -> Any:
             is_writing = writes(*args, **options)
-            located = [self._locate(each, is_writing) for each in args[:paths]]
+            located = [self._locate(path, is_writing) for path in args[:paths]]
             return function(*located, *args[paths:], **options)
 
         # Like a built-in function, it must not become a method when a class holds it.
         wrapped = staticmethod(update_wrapper(redirected, function))
-        for able in (os.supports_fd, os.supports_dir_fd, os.supports_follow_symlinks):
-            if function in able:
-                able.add(wrapped)
+        for supporting in (os.supports_fd, os.supports_dir_fd, os.supports_follow_symlinks):
+            if function in supporting:
+                supporting.add(wrapped)
         return wrapped
 
 

@@ -40,7 +40,10 @@ def _gives_result(run: Run) -> bool:
 
 
 class OwnRuns:
-    """`supply` gives a call the files with which it is sent, which its check must see too."""
+    """Starts and stops runs on the local `workers`.
+
+    `supply` gives a call the files with which it is sent, which its check must see too.
+    """
 
     def __init__(
         self,
@@ -77,8 +80,8 @@ class OwnRuns:
         `may_stop` is asked while the run's processes are frozen.
         """
         running = self._running.get(run)
-        young_s = run.began_s + _YOUNG_SECONDS - time.monotonic()
-        if running is None or _gives_result(run) or running.has_returned.wait(young_s):
+        grace_s = run.began_s + _YOUNG_SECONDS - time.monotonic()
+        if running is None or _gives_result(run) or running.has_returned.wait(grace_s):
             return False
         call = cast(Call, run.item)
         while not running.worker.interrupt(call, may_stop):  # its process may still be starting
@@ -95,9 +98,8 @@ class OwnRuns:
         for worker in self._workers:
             worker.stop()
         for call in self._dispatcher.list_calls():
-            if (
-                call.run not in self._running
-            ):  # a signal handler's exception may have lost its start
+            # A signal handler's exception may have lost the run's start.
+            if call.run not in self._running:
                 self._endings.end(call, CancelledError())
 
     def close(self) -> None:
@@ -119,12 +121,14 @@ class OwnRuns:
     def _carry_out(self, run: Run) -> None:
         call = cast(Call, run.item)
         running = self._running[run]
-        held: list[Event] = []
-        outcome = self._run(run, running.worker, None if _gives_result(run) else held.append)
+        buffered_output: list[Event] = []
+        outcome = self._run(
+            run, running.worker, None if _gives_result(run) else buffered_output.append
+        )
         running.is_stopped = outcome is None
         running.has_returned.set()
         if outcome is not None and not run.is_imitation:
-            self._endings.end(call, outcome, output=held)
+            self._endings.end(call, outcome, output=buffered_output)
         elif call.future.cancelled():
             self._dispatcher.tell(Ended(call))
         self._idle.append(self._running.pop(run).worker)

@@ -14,8 +14,8 @@ from econode.errors import FunctionFailed
 
 def read_stamp(path: Path) -> tuple[int, ...]:
     """Return numbers that change when a file is written or replaced. Raises OSError."""
-    found = path.stat()
-    return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
+    file_stat = path.stat()
+    return file_stat.st_ino, file_stat.st_size, file_stat.st_mtime_ns, file_stat.st_ctime_ns
 
 
 class SharedCopy:
@@ -39,7 +39,8 @@ class SharedCopy:
                     detail = f"{self.original} has changed since it was shared; share it again"
                     raise FunctionFailed(detail)
                 self._path.chmod(0o400)
-                os.utime(self._path, ns=(self.stamp[2],) * 2)
+                _, _, mtime_ns, _ = self.stamp
+                os.utime(self._path, ns=(mtime_ns, mtime_ns))
                 self._copied = read_stamp(self._path)
             return self._path
 

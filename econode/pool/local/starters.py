@@ -63,17 +63,17 @@ def start_interpreter(work: Work, variables: Mapping[str, str]) -> Child:
         f"import sys; sys.path.append({root!r}); from multiprocessing.connection import Connection;"
         " (lambda channel: channel.recv()(channel))(Connection(int(sys.argv.pop())))"
     )
-    ours, theirs = multiprocessing.Pipe()
-    with theirs:
+    parent_end, child_end = multiprocessing.Pipe()
+    with child_end:
         process = subprocess.Popen(
-            [sys.executable, "-P", "-c", program, str(theirs.fileno())],
+            [sys.executable, "-P", "-c", program, str(child_end.fileno())],
             stdin=subprocess.DEVNULL,
-            pass_fds=[theirs.fileno()],
+            pass_fds=[child_end.fileno()],
             env=variables,
         )
     with suppress(ConnectionError):  # the process has ended, which its first call will report
-        ours.send(work)
-    return Child(ours, process.poll, process.kill, process.pid)
+        parent_end.send(work)
+    return Child(parent_end, process.poll, process.kill, process.pid)
 
 
 def _start_unlisted(process: Any) -> None:
@@ -88,21 +88,24 @@ def _start_unlisted(process: Any) -> None:
 
 def start_spawned(context: Any, work: Work) -> Child:
     """Start a process that runs `work`, with a `multiprocessing` context."""
-    ours, theirs = multiprocessing.Pipe()
-    with theirs:
-        _start_unlisted(process := context.Process(target=work, args=(theirs,)))
-    return Child(ours, lambda: process.exitcode, process.kill, process.pid)
+    parent_end, child_end = multiprocessing.Pipe()
+    with child_end:
+        process = context.Process(target=work, args=(child_end,))
+        _start_unlisted(process)
+    return Child(parent_end, lambda: process.exitcode, process.kill, process.pid)
 
 
 class Template:
     """A fork of the program in its current state. On request it forks workers that run `work`."""
 
     def __init__(self, work: Work) -> None:
-        self._channel, theirs = multiprocessing.Pipe()
+        self._channel, child_end = multiprocessing.Pipe()
         self._lock = threading.RLock()
         context = multiprocessing.get_context("fork")
-        self._process = context.Process(target=_fork_on_request, args=(theirs, self._channel, work))
-        with theirs, termination.masking(is_blocked=True):
+        self._process = context.Process(
+            target=_fork_on_request, args=(child_end, self._channel, work)
+        )
+        with child_end, termination.masking(is_blocked=True):
             _start_unlisted(self._process)
 
     def start(self) -> Child:
@@ -139,25 +142,29 @@ class Template:
         self._tell("kill", pid)
 
 
-def _fork_on_request(channel: Connection, programs_end: Connection, work: Work) -> None:
+def _fork_on_request(channel: Connection, parent_end: Connection, work: Work) -> None:
     """The template's loop: start, poll or kill workers as the program requests.
 
     Only the template reaps its workers, so only it can kill one without the risk that the pid has
     been reused.
     """
-    programs_end.close()
+    parent_end.close()
     _leave_program()
     running: dict[int, Any] = {}
     with suppress(EOFError, ConnectionError):
         while request := channel.recv():
             if request[0] == "start":
                 running |= _fork(channel, work)
-            elif request[0] == "kill":
-                channel.send(running[request[1]].kill() if request[1] in running else None)
+                continue
+            verb, pid = request
+            if verb == "kill":
+                if pid in running:
+                    running[pid].kill()
+                channel.send(None)
             else:
-                code = running[request[1]].exitcode if request[1] in running else _LOST
+                code = running[pid].exitcode if pid in running else _LOST
                 if code is not None:
-                    running.pop(request[1], None)
+                    running.pop(pid, None)
                 channel.send(code)
     for process in running.values():  # the program has been killed
         process.kill()
@@ -171,16 +178,17 @@ def _fork(channel: Connection, work: Work) -> dict[int, Any]:
 
     def begin() -> None:
         channel.close()
-        ours.close()
+        parent_end.close()
         atexit._clear()
-        work(theirs)
+        work(child_end)
 
     try:
-        ours, theirs = multiprocessing.Pipe()
-        with ours, theirs:
-            (process := multiprocessing.get_context("fork").Process(target=begin)).start()
+        parent_end, child_end = multiprocessing.Pipe()
+        with parent_end, child_end:
+            process = multiprocessing.get_context("fork").Process(target=begin)
+            process.start()
             channel.send(process.pid)
-            reduction.send_handle(channel, ours.fileno(), os.getppid())
+            reduction.send_handle(channel, parent_end.fileno(), os.getppid())
     except OSError as error:
         channel.send(error)
         return {}

@@ -31,8 +31,8 @@ class UnseenWrites:
 
     def _count_written(self) -> int | None:
         with suppress(OSError):
-            if found := re.search(r"wchar: (\d+)", Path("/proc/self/io").read_text()):
-                return int(found[1]) - self._count_sent()
+            if match := re.search(r"wchar: (\d+)", Path("/proc/self/io").read_text()):
+                return int(match[1]) - self._count_sent()
         return None
 
     def may_exist(self, folder: Path, seen: Collection[Path]) -> bool:
@@ -40,10 +40,10 @@ class UnseenWrites:
 
         The search takes about as long as the call at most. If that is too short, the answer is yes.
         """
-        after = self._count_written()
+        written_after = self._count_written()
         with suppress(OSError):
             seen_bytes = sum(path.stat().st_size for path in seen)
-            if after is not None and after - (self._before or 0) <= seen_bytes:
+            if written_after is not None and written_after - (self._before or 0) <= seen_bytes:
                 return False
         now_ns = time.time_ns()
         until_ns = now_ns + max(now_ns - self._began_ns, _SEARCH_NS_MIN)
@@ -54,6 +54,9 @@ class UnseenWrites:
 
     def _has_changed(self, path: str) -> bool:
         with suppress(OSError):
-            found = os.stat(path)
-            return stat.S_ISREG(found.st_mode) and found.st_ctime_ns >= self._began_ns - _TICK_NS
+            file_stat = os.stat(path)
+            return (
+                stat.S_ISREG(file_stat.st_mode)
+                and file_stat.st_ctime_ns >= self._began_ns - _TICK_NS
+            )
         return False

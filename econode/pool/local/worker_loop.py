@@ -61,8 +61,9 @@ class _Relay:
                 self._channel.send_bytes(data)
                 _Relay.sent_bytes += _HEADER_BYTES + len(data)
         else:
-            text = reply[1] if isinstance(reply[1], bytes) else f"{reply[1]}\n".encode()
-            os.write(1 if reply[0] == "stdout" else 2, text)
+            kind, content = reply[:2]
+            text = content if isinstance(content, bytes) else f"{content}\n".encode()
+            os.write(1 if kind == "stdout" else 2, text)
 
     def send_output(self, event: Reply) -> None:
         self._has_output_under_way = True
@@ -101,7 +102,8 @@ def serve(channel: Connection, answer: Callable[..., Reply]) -> None:
         while request := channel.recv():
             if request is True:  # the response to a `HAS_SHOWN` whose wait a signal interrupted
                 continue
-            relay.send(reply := _answer(relay, answer, request))
+            reply = _answer(relay, answer, request)
+            relay.send(reply)
             if reply[0] != "done":
                 break
     _finish()
