@@ -55,33 +55,35 @@ def check_proof(
     from node.home.folder import read_genesis
     from protocols.light import make_anchor
 
-    named = {trust} if isinstance(trust, str) else set(trust)
+    committees = {trust} if isinstance(trust, str) else set(trust)
     try:
-        founded = read_genesis(Path(genesis))
-        trusted = make_anchor(founded) if anchor is None else read_anchor(Path(anchor))
+        parsed_genesis = read_genesis(Path(genesis))
+        trusted_anchor = (
+            make_anchor(parsed_genesis) if anchor is None else read_anchor(Path(anchor))
+        )
         now_ms = time.time_ns() // 1_000_000
-        proven = check_document(document, Trust(founded, trusted), now_ms, named)
+        proven = check_document(document, Trust(parsed_genesis, trusted_anchor), now_ms, committees)
     except EconodeError as error:
         raise ValueError(str(error)) from error
-    found: dict[str, Any] = msgspec.to_builtins(proven)
-    return found
+    statement: dict[str, Any] = msgspec.to_builtins(proven)
+    return statement
 
 
 def _check_code() -> None:
     """Raise Error if a package needed to check proofs is missing, or shadowed by a user's
     module."""
     for name in ("msgspec", "identity", "crdt", "protocols", "node"):
-        found = find_spec(name)
-        if found is None:
+        spec = find_spec(name)
+        if spec is None:
             raise Error(
                 "not-installed",
                 f"checking a proof needs all of Econode, but {name} is not installed",
                 remedy="use the command instead: econode proof verify FILE --genesis FILE",
             )
-        if name != "msgspec" and Path(found.origin or "").parent.parent != _PACKAGES:
+        if name != "msgspec" and Path(spec.origin or "").parent.parent != _PACKAGES:
             raise Error(
                 "name-taken",
                 f"a module called {name} hides Econode's own {name}, which checks proofs",
-                where=str(found.origin),
+                where=str(spec.origin),
                 remedy="rename that module, or run: econode proof verify FILE --genesis FILE",
             )

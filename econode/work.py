@@ -171,8 +171,8 @@ async def _await_seller(caller: Caller, capability: str, terms: Terms) -> None:
 def name_limits(budget: int | None, seconds: float | None) -> dict[str, int]:
     """Convert `budget` and `seconds` to the request fields `budget` and `duration_ms`, omitting
     None."""
-    named = {"budget": budget, "duration_ms": None if seconds is None else round(seconds * 1000)}
-    return {name: value for name, value in named.items() if value is not None}
+    fields = {"budget": budget, "duration_ms": None if seconds is None else round(seconds * 1000)}
+    return {name: value for name, value in fields.items() if value is not None}
 
 
 async def submit(
@@ -218,46 +218,51 @@ async def work_off(
     await _await_seller(caller, capability, terms)
     record = Record(caller, name=name or capability, key=key, total=total, budget=budget)
     await record.open()
-    is_free = not terms.get("pool") and not terms.get("hurry")
-    feeder = make_feeder(caller, capability, inputs, terms, None, is_free and caller.is_anywhere)
-    may_pack, first = (
-        (is_free, AHEAD) if total is None else (is_free and total > AHEAD, FIRST_TASKS)
+    is_unconstrained = not terms.get("pool") and not terms.get("hurry")
+    feeder = make_feeder(
+        caller, capability, inputs, terms, None, is_unconstrained and caller.is_anywhere
     )
-    scheduler = Scheduler(Pace(may_pack, first, ahead=ahead, is_lazy=True))
+    may_pack = is_unconstrained and (total is None or total > AHEAD)
+    first_tasks = AHEAD if total is None else FIRST_TASKS
+    scheduler = Scheduler(Pace(may_pack, first_tasks, ahead=ahead, is_lazy=True))
     feeder.join(record, scheduler, _make_marker(capability, terms) if key else None)
-    count: dict[str, Any] = {"done": 0, "failed": 0}
+    progress: dict[str, Any] = {"done": 0, "failed": 0}
     try:
         async with aclosing(drive(feeder, Follower(caller))) as events:
-            async for each in events:
-                for outcome in await _take_outcomes(feeder, each, accept):
+            async for event in events:
+                for outcome in await _take_outcomes(feeder, event, accept):
                     if isinstance(outcome.outcome, TaskFailed):
-                        count |= {"failed": count["failed"] + 1, "reason": outcome.outcome.detail}
+                        progress |= {
+                            "failed": progress["failed"] + 1,
+                            "reason": outcome.outcome.detail,
+                        }
                     else:
-                        count["done"] += 1
+                        progress["done"] += 1
                     yield outcome
-                await record.report(**count)
+                await record.report(**progress)
     except Error as error:
         if not is_away(error):
-            await record.report(total=total or feeder.count, closed=True, **count)
+            await record.report(total=total or feeder.count, closed=True, **progress)
         raise
     with suppress(Error):  # all results were delivered, so a failed report does not matter
-        await record.report(total=feeder.count, closed=True, **count)
+        await record.report(total=feeder.count, closed=True, **progress)
 
 
 async def _take_outcomes(
-    feeder: Feeder[Input], news: Parcel[Input] | OpenTask, accept: Accept | None
+    feeder: Feeder[Input], event: Parcel[Input] | OpenTask, accept: Accept | None
 ) -> list[Done]:
-    if isinstance(news, Parcel):
-        if not news.fault:
+    if isinstance(event, Parcel):
+        if not event.fault:
             return []
-        failed = TaskFailed("", str(news.fault), failure_codes.NOT_SUBMITTED)
-        return [Done(*news.inputs[0][:2], failed)]
-    if news.state not in FINAL_STATES:
-        await news.answer(feeder.caller, accept)
+        failed = TaskFailed("", str(event.fault), failure_codes.NOT_SUBMITTED)
+        item = event.inputs[0]
+        return [Done(item.number, item.given, failed)]
+    if event.state not in FINAL_STATES:
+        await event.answer(feeder.caller, accept)
         return []
-    outcomes, unfinished = await news.end_all(feeder.caller, accept)
+    outcomes, unfinished = await event.end_all(feeder.caller, accept)
     feeder.put_back(unfinished)
-    return [each for each in outcomes if each.number >= 0]
+    return [outcome for outcome in outcomes if outcome.number >= 0]
 
 
 def _make_marker(capability: str, terms: Terms) -> Callable[[Input], bytes]:
@@ -266,16 +271,16 @@ def _make_marker(capability: str, terms: Terms) -> Callable[[Input], bytes]:
     A mark is a digest of the capability, the terms, the input, and the number of equal inputs
     before it. So repeated inputs get different marks, and each has its own task.
     """
-    work = capability, {**(terms.get("params") or {})}, [terms.get(*x) for x in _MEANING.items()]
+    params = {**(terms.get("params") or {})}
+    work = capability, params, [terms.get(name, default) for name, default in _MEANING.items()]
     salt = json.dumps(work, sort_keys=True, default=str).encode()
     seen = Counter[bytes]()
 
     def mark(given: Input) -> bytes:
         if isinstance(given, PathLike) and Path(given).is_file():
             with Path(given).open("rb") as file:
-                digest = hashlib.file_digest(file, "sha256").digest() + os.fsencode(
-                    Path(given).name
-                )
+                digest = hashlib.file_digest(file, "sha256").digest()
+            digest += os.fsencode(Path(given).name)
         elif isinstance(given, PathLike):
             raise OSError(f"expected a regular file, got {os.fspath(given)}")
         else:

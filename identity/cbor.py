@@ -179,10 +179,11 @@ def _measure(head: int) -> int:
     Returns 0 for a string whose length is in the following bytes.
     """
     major = head >> 5
-    low = head & 31
+    additional_info = head & 31
     if major in (2, 3):
-        return 1 + low if low < 24 else 0
-    return 1 + (1 << low - 24 if 24 <= low < 28 else 0)
+        return 1 + additional_info if additional_info < 24 else 0
+    argument_bytes = 1 << (additional_info - 24) if 24 <= additional_info < 28 else 0
+    return 1 + argument_bytes
 
 
 _SIZES = tuple(map(_measure, range(256)))
@@ -196,23 +197,23 @@ def has_more_items(data: bytes, items_max: int) -> bool:
     """
     if len(data) <= items_max:
         return False
-    at = 0
+    offset = 0
     end = len(data)
     sizes = _SIZES
     try:
-        for enough in range(end - items_max, end + 1):
-            if at >= enough:  # too few bytes are left to exceed the limit
+        for safe_offset in range(end - items_max, end + 1):
+            if offset >= safe_offset:  # too few bytes are left to exceed the limit
                 return False
-            head = data[at]
+            head = data[offset]
             if head == 0x59:  # long messages are mostly byte strings of these two kinds
-                at += 3 + (data[at + 1] << 8 | data[at + 2])
+                offset += 3 + (data[offset + 1] << 8 | data[offset + 2])
             elif head == 0x58:
-                at += 2 + data[at + 1]
+                offset += 2 + data[offset + 1]
             elif sizes[head]:
-                at += sizes[head]
+                offset += sizes[head]
             else:
-                start = at + 1 + (1 << (head & 3))
-                at = start + int.from_bytes(data[at + 1 : start])
+                start = offset + 1 + (1 << (head & 3))
+                offset = start + int.from_bytes(data[offset + 1 : start])
     except IndexError:
         return False  # the decoder will find that it ends too early
     return True

@@ -79,8 +79,10 @@ class Statement:
 
     def check(self, network: bytes) -> None:
         """Raise InvalidSignature unless `signer` signed it for this context in `network`."""
-        place = _encode_place(DOMAIN, MAJOR, network, self.committee, self.epoch, self.kind)
-        keys.verify(self.signer, _to_be_signed(place, self.signer, self.payload), self.signature)
+        external_aad = _encode_place(DOMAIN, MAJOR, network, self.committee, self.epoch, self.kind)
+        keys.verify(
+            self.signer, _to_be_signed(external_aad, self.signer, self.payload), self.signature
+        )
 
 
 def sign(key: keys.PrivateKey, context: Context, payload: bytes) -> Statement:
@@ -105,16 +107,16 @@ def _parse_usual(data: bytes) -> Statement | None:
     Every CBOR head must be the shortest and the lengths must end exactly where `data` ends, so only
     the deterministic encoding is accepted.
     """
-    found = _USUAL_START.match(data)
-    if found is None:
+    match = _USUAL_START.match(data)
+    if match is None:
         return None
-    kind_head, kind, committee, epoch, cose_head, signer, payload_head = found.groups()
+    kind_head, kind, committee, epoch, cose_head, signer, payload_head = match.groups()
     end = len(data) - _SIGNATURE_ITEM_BYTES
-    payload = data[found.end() : end]
+    payload = data[match.end() : end]
     if (
         _read_size(kind_head) != len(kind)
-        or _read_size(cose_head) != len(data) - found.end(5)
-        or _read_size(payload_head) != end - found.end()
+        or _read_size(cose_head) != len(data) - match.end(5)
+        or _read_size(payload_head) != end - match.end()
         or data[end : end + 2] != _SIGNATURE_HEAD
     ):
         return None
@@ -156,8 +158,14 @@ def _parse_any(data: bytes, size_max: int) -> Statement:
     return Statement(kind, committee, epoch, signer, payload, signature, data)
 
 
-def _to_be_signed(place: bytes, signer: bytes, payload: bytes) -> bytes:
-    parts = (_SIGNATURE1, _PROTECTED_PREFIX, signer, _encode_bytes(place), _encode_bytes(payload))
+def _to_be_signed(external_aad: bytes, signer: bytes, payload: bytes) -> bytes:
+    parts = (
+        _SIGNATURE1,
+        _PROTECTED_PREFIX,
+        signer,
+        _encode_bytes(external_aad),
+        _encode_bytes(payload),
+    )
     return b"".join(parts)
 
 
@@ -195,4 +203,6 @@ def _encode_bytes(data: bytes) -> bytes:
         return bytes((_BYTES << 5 | size,)) + data
     if size < 1 << 8:
         return bytes((0x58, size)) + data
-    return (b"\x59" + size.to_bytes(2) if size < 1 << 16 else b"\x5a" + size.to_bytes(4)) + data
+    if size < 1 << 16:
+        return b"\x59" + size.to_bytes(2) + data
+    return b"\x5a" + size.to_bytes(4) + data

@@ -49,7 +49,8 @@ def make_result_head(key: bytes, blob: bytes, digest: bytes) -> tuple[bytes, byt
     encrypted input, `key` decrypts it, and `digest` is the SHA-256 of the file's content.
     """
     salt = hmac.digest(key, b"salt" + digest, "sha256")
-    return LABEL + blob[len(sealing.LABEL) :][:_KEY_BYTES] + salt, _derive(key, salt)
+    seed = blob[len(sealing.LABEL) :][:_KEY_BYTES]
+    return LABEL + seed + salt, _derive(key, salt)
 
 
 def derive_file_key(secret: bytes, head: bytes) -> bytes:
@@ -59,12 +60,14 @@ def derive_file_key(secret: bytes, head: bytes) -> bytes:
 
 
 def compute_sealed_size(size: int) -> int:
-    return HEAD_BYTES + size + _TAG_BYTES * max(1, -(-size // SEGMENT_BYTES))
+    segments = max(1, -(-size // SEGMENT_BYTES))
+    return HEAD_BYTES + size + _TAG_BYTES * segments
 
 
 def compute_plain_size(sealed_size: int) -> int:
     body = sealed_size - HEAD_BYTES
-    return max(0, body - _TAG_BYTES * -(-body // SEALED_SEGMENT_BYTES))
+    segments = -(-body // SEALED_SEGMENT_BYTES)
+    return max(0, body - _TAG_BYTES * segments)
 
 
 def seal_segments(key: bytes, size: int, segments: Iterable[bytes]) -> Iterator[bytes]:
@@ -102,7 +105,7 @@ def split_keys(data: bytes) -> tuple[dict[bytes, bytes], bytes]:
     end = start + step * int.from_bytes(data[start - 1 : start])
     if not data.startswith(KEYS_LABEL) or not start < end <= len(data):
         return {}, data
-    pairs = (data[at : at + step] for at in range(start, end, step))
+    pairs = (data[offset : offset + step] for offset in range(start, end, step))
     return {pair[:_KEY_BYTES]: pair[_KEY_BYTES:] for pair in pairs}, data[end:]
 
 

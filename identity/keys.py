@@ -141,10 +141,11 @@ def parse_peer_id(text: str) -> bytes:
         if value < 0 or len(text) > 64:
             raise InvalidKey(f"{text[:64]!r} is not a PeerId: not base58btc")
         number = number * 58 + value
-    is_long = number >> (8 * PEER_ID_BYTES)
-    if is_long or compute_peer_id((data := number.to_bytes(PEER_ID_BYTES))[6:]) != text:
-        raise InvalidKey(f"{text[:64]!r} is not the PeerId of an Ed25519 key")
-    return data[6:]
+    if number.bit_length() <= 8 * PEER_ID_BYTES:
+        public = number.to_bytes(PEER_ID_BYTES)[len(_PEER_ID_PREFIX) :]
+        if compute_peer_id(public) == text:
+            return public
+    raise InvalidKey(f"{text[:64]!r} is not the PeerId of an Ed25519 key")
 
 
 def dump_private_key(key: PrivateKey, passphrase: str | None = None) -> str:

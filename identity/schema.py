@@ -102,13 +102,13 @@ def _find_shape(kind: type[msgspec.Struct]) -> _Shape | None:
     structs, tuples and scalars.
     """
     config = kind.__struct_config__
-    found = inspect.type_info(kind)
-    assert isinstance(found, inspect.StructType)
-    always = list_always(found)
-    optional = tuple(field.encode_name for field in found.fields if field not in always)
+    info = inspect.type_info(kind)
+    assert isinstance(info, inspect.StructType)
+    always = list_always(info)
+    optional = tuple(field.encode_name for field in info.fields if field not in always)
     if config.omit_defaults or (optional and config.array_like):
         return None
-    if not all(_holds_only(field.type, True) for field in found.fields):
+    if not all(_holds_only(field.type, True) for field in info.fields):
         return None
     content: dict[str, Any] = {}
     if config.tag_field is not None:
@@ -116,17 +116,17 @@ def _find_shape(kind: type[msgspec.Struct]) -> _Shape | None:
     content |= dict.fromkeys(kind.__struct_encode_fields__)
     if not config.array_like:
         content = {key: content[key] for key in cbor.order_keys(content)}
-    nested = (f.encode_name for f in found.fields if not _holds_only(f.type, False))
+    nested = (field.encode_name for field in info.fields if not _holds_only(field.type, False))
     return _Shape(content, tuple(nested), config.array_like, optional)
 
 
 def _holds_only(kind: inspect.Type, with_structs: bool) -> bool:
     """Whether a type holds only scalars and tuples of them, and structs if `with_structs`."""
     match kind:
-        case inspect.Metadata(type=held) | inspect.VarTupleType(item_type=held):
-            return _holds_only(held, with_structs)
-        case inspect.UnionType(types=held) | inspect.TupleType(item_types=held):
-            return all(_holds_only(each, with_structs) for each in held)
+        case inspect.Metadata(type=inner) | inspect.VarTupleType(item_type=inner):
+            return _holds_only(inner, with_structs)
+        case inspect.UnionType(types=inner) | inspect.TupleType(item_types=inner):
+            return all(_holds_only(member, with_structs) for member in inner)
         case inspect.StructType():
             return with_structs
     return isinstance(kind, _SCALAR_TYPES)
@@ -137,7 +137,11 @@ def list_always(info: inspect.StructType) -> list[inspect.Field]:
     unless they are set.
     """
     unset = (msgspec.NODEFAULT, msgspec.NODEFAULT)
-    return [f for f in info.fields if f.required or (f.default, f.default_factory) != unset]
+    return [
+        field
+        for field in info.fields
+        if field.required or (field.default, field.default_factory) != unset
+    ]
 
 
 def decode(data: bytes, kind: type[T], *, size_max: int) -> T:
@@ -150,13 +154,13 @@ def decode(data: bytes, kind: type[T], *, size_max: int) -> T:
     """
     value = cbor.load(data, size_max)
     try:
-        found = convert(value, kind)
+        decoded = convert(value, kind)
     except InvalidSchema:
         if not cbor.has_more_items(data, EXPLAINED_ITEMS_MAX):
             cbor.check_spelling(value, data)
         raise
     cbor.check_spelling(value, data)
-    return found
+    return decoded
 
 
 def convert(value: Any, kind: type[T]) -> T:
@@ -167,9 +171,9 @@ def convert(value: Any, kind: type[T]) -> T:
         raise InvalidSchema(str(error)) from None
 
 
-def convert_tagged(value: object, kinds: Mapping[Any, type[T]], what: str) -> T:
+def convert_tagged(value: object, kinds: Mapping[Any, type[T]], description: str) -> T:
     """Convert decoded CBOR to the class in `kinds` that its `type` names. Raises InvalidSchema."""
     tag = value.get("type") if isinstance(value, dict) else None
     if not isinstance(tag, str) or tag not in kinds:
-        raise InvalidSchema(f"{what} of no known type")
+        raise InvalidSchema(f"{description} of no known type")
     return convert(value, kinds[tag])

@@ -20,8 +20,8 @@ _drawn: set["Progress"] = set()
 
 def erase_bars() -> None:
     """Erase the progress bars so that other text can be printed. They are redrawn below it."""
-    for each in _drawn.copy():
-        each.erase()
+    for bar in _drawn.copy():
+        bar.erase()
 
 
 def _show(text: str) -> None:
@@ -50,7 +50,8 @@ class Warner:
 
     def __call__(self, text: str, topic: str = "") -> None:
         """Warn with `text`, unless a warning with the same `topic` (or text) was already given."""
-        if self._given.setdefault(topic or text, mark := object()) is mark:
+        token = object()  # `setdefault` is atomic, so only one thread gets its own token back
+        if self._given.setdefault(topic or text, token) is token:
             warn(text)
 
 
@@ -106,8 +107,10 @@ class Progress:
     def _count(self, *, is_cancelled: bool = False, has_failed: bool = False) -> None:
         with self._changed:
             self._cancelled += is_cancelled
-            self._counts["failed" if has_failed else "done"] += not is_cancelled
-            self._ended, self._failed = self._ended + 1, self._failed + has_failed
+            if not is_cancelled:
+                self._counts["failed" if has_failed else "done"] += 1
+            self._ended += 1
+            self._failed += has_failed
             if self._ended == self._submitted:
                 if self._width:
                     self._write("\n")
@@ -132,9 +135,10 @@ class Progress:
 
     def _write(self, end: str) -> None:
         assert self._describe is not None
-        done = self._ended - self._ended_before
+        ended = self._ended - self._ended_before
         total = self._submitted - self._ended_before
-        done, left = done - self._cancelled, total - done
+        done = ended - self._cancelled
+        left = total - ended
         seconds = time.monotonic() - self._began_s
         filled = _BAR_CHARS * done // total
         parts = [f"[{'#' * filled:<{_BAR_CHARS}}] {done}/{total}", f"{seconds:.0f} s"]
@@ -147,6 +151,9 @@ class Progress:
         parts.append(self._describe())
         columns = shutil.get_terminal_size((120, 1)).columns
         line = ", ".join(parts)[: columns - 1]
-        (_drawn.discard if end else _drawn.add)(self)
+        if end:
+            _drawn.discard(self)
+        else:
+            _drawn.add(self)
         _show(f"\r{line:<{self._width}}{end}")
         self._width = 0 if end else len(line)

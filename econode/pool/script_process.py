@@ -50,10 +50,16 @@ def run_main(source: str, path: Path, streams: tuple[Path, Path, Path]) -> int:
         atexit._run_exitfuncs()
         threading.excepthook = lambda _: None  # Python would stop daemon threads here
         _tell_all("flush", sys.stdout, sys.stderr)
-        held = _list_streams()  # else the collector might close a file before its buffer
+        kept_alive = _list_streams()  # else the collector might close a file before its buffer
         _release_globals(path.parent)
         _tell_all("flush", sys.stdout, sys.stderr)
-        _close({key: x for key, x in (held | _list_streams()).items() if key not in earlier})
+        _close(
+            {
+                key: stream
+                for key, stream in (kept_alive | _list_streams()).items()
+                if key not in earlier
+            }
+        )
     return code
 
 
@@ -83,21 +89,21 @@ def _execute(source: str, name: str, main: ModuleType) -> int:
     linecache.cache[name] = (len(source), None, source.splitlines(keepends=True), name)
     try:
         exec(compile(source.removeprefix("\ufeff"), name, "exec"), vars(main))
-    except SystemExit as ended:
-        if ended.code is None or isinstance(ended.code, int):
-            return (ended.code or 0) & 0xFF
+    except SystemExit as exit_request:
+        if exit_request.code is None or isinstance(exit_request.code, int):
+            return (exit_request.code or 0) & 0xFF
         with suppress(ValueError, AttributeError):  # the script has closed or removed the stream
-            sys.stderr.write(f"{ended.code}\n")
+            sys.stderr.write(f"{exit_request.code}\n")
         return 1
     except BaseException as error:  # handle it as Python does at the top level
         raise_shortage(error)
         frames = error.__traceback__ = error.__traceback__ and error.__traceback__.tb_next
         try:
             sys.excepthook(type(error), error, frames)
-        except SystemExit as ended:
-            if isinstance(ended.code, int):
-                return ended.code & 0xFF
-            return int(ended.code is not None)
+        except SystemExit as exit_request:
+            if isinstance(exit_request.code, int):
+                return exit_request.code & 0xFF
+            return int(exit_request.code is not None)
         except Exception:  # the hook is the script's code, too
             traceback.print_exc()
         return 130 if isinstance(error, KeyboardInterrupt) else 1
@@ -111,21 +117,40 @@ def _release_globals(folder: Path) -> None:
     classes, functions, streams and simple values are kept, since finalizers are likely to need
     them.
     """
-    spaces = [vars(each) for each in list(sys.modules.values()) if type(each) is ModuleType]
-    spaces = [each for each in spaces if str(each.get("__file__")).startswith(f"{folder}/")]
-    staying = (ModuleType, type, type(_close), type(len), str, bytes, int, float, Path, _STREAM)
-    for takes_all in (False, True):
-        for space in spaces:
-            for name in list(space):
-                kind = type(space.get(name))
-                is_due = not issubclass(kind, staying) and (takes_all or hasattr(kind, "__del__"))
-                if is_due and name != "__builtins__":
-                    space[name] = None
+    namespaces = [
+        vars(module) for module in list(sys.modules.values()) if type(module) is ModuleType
+    ]
+    namespaces = [
+        namespace
+        for namespace in namespaces
+        if str(namespace.get("__file__")).startswith(f"{folder}/")
+    ]
+    preserved_types = (
+        ModuleType,
+        type,
+        type(_close),
+        type(len),
+        str,
+        bytes,
+        int,
+        float,
+        Path,
+        _STREAM,
+    )
+    for is_final_pass in (False, True):
+        for variables in namespaces:
+            for name in list(variables):
+                kind = type(variables.get(name))
+                should_release = not issubclass(kind, preserved_types) and (
+                    is_final_pass or hasattr(kind, "__del__")
+                )
+                if should_release and name != "__builtins__":
+                    variables[name] = None
         gc.collect()
 
 
 def _list_streams() -> dict[int, Any]:
-    return {id(each): each for each in gc.get_objects() if issubclass(type(each), _STREAM)}
+    return {id(obj): obj for obj in gc.get_objects() if issubclass(type(obj), _STREAM)}
 
 
 def _close(streams: dict[int, Any]) -> None:
@@ -133,9 +158,10 @@ def _close(streams: dict[int, Any]) -> None:
     flushed, since several may share a descriptor."""
     while streams:
         parts = gc.get_referents(*streams.values())
-        parts += gc.get_referents(*(each for each in parts if type(each) is dict))
-        inner = set(map(id, parts))
-        outer = [streams.pop(x) for x in [x for x in streams if x not in inner] or list(streams)]
+        parts += gc.get_referents(*(part for part in parts if type(part) is dict))
+        wrapped_ids = set(map(id, parts))
+        outer_ids = [key for key in streams if key not in wrapped_ids] or list(streams)
+        outer = [streams.pop(key) for key in outer_ids]
         for stream in outer:
             is_plain = type(getattr(stream, "buffer", stream)) in (io.BufferedWriter, io.FileIO)
             _tell_all("flush" if is_plain else "close", stream)

@@ -65,9 +65,9 @@ def read_pool(
 
 def check_names(**lists: Sequence[str]) -> None:
     """Raise TypeError unless each argument is a list of strings."""
-    for name, given in lists.items():
-        if isinstance(given, str | Mapping) or not all(isinstance(each, str) for each in given):
-            raise TypeError(f"expected a list of names as `{name}`, got a {type(given).__name__}")
+    for name, items in lists.items():
+        if isinstance(items, str | Mapping) or not all(isinstance(item, str) for item in items):
+            raise TypeError(f"expected a list of names as `{name}`, got a {type(items).__name__}")
 
 
 def make_terms(checks: Literal["spot", "all", "none"], sealed: bool) -> Terms:
@@ -76,8 +76,8 @@ def make_terms(checks: Literal["spot", "all", "none"], sealed: bool) -> Terms:
     A second seller always checks a sample of the calls, or every call if they are `sealed`
     (encrypted).
     """
-    bought = "spot" if checks == "none" else checks
-    return Terms(checks="all" if sealed and bought == "spot" else bought, sealed=sealed)
+    task_checks = "spot" if checks == "none" else checks
+    return Terms(checks="all" if sealed and task_checks == "spot" else task_checks, sealed=sealed)
 
 
 async def count_workers(
@@ -94,14 +94,14 @@ async def count_workers(
         await market.open()
     except Error as error:
         is_refused = getattr(error, "status", 0) in (404, 409)
-        is_of_market = is_refused or error.type in ("cannot-run", NO_SELLER, COMMITTEE_AWAY)
-        if not is_of_market or (needs or {}).get("gpus"):
+        is_market_error = is_refused or error.type in ("cannot-run", NO_SELLER, COMMITTEE_AWAY)
+        if not is_market_error or (needs or {}).get("gpus"):
             raise
         absence = error
-    own = count_own_workers(needs) if local is None else local
-    if absence is not None and not own and absence.type not in (NO_SELLER, COMMITTEE_AWAY):
+    workers = count_own_workers(needs) if local is None else local
+    if absence is not None and not workers and absence.type not in (NO_SELLER, COMMITTEE_AWAY):
         raise absence
-    return own, absence if own else None
+    return workers, absence if workers else None
 
 
 def read_packages(packages: Packages) -> list[str]:
@@ -132,4 +132,5 @@ def _estimate_bytes(size: int | str) -> int:
     """Parse a size such as "4GB". GB count as GiB here, which errs towards fewer workers."""
     number = str(size).lower().rstrip("kmgtibyes ")
     unit = str(size).lower()[len(number) :].strip()[:1]
-    return int(float(number.replace(",", "").replace(" ", "")) * (1 << 10 * _UNITS.get(unit, 0)))
+    amount = float(number.replace(",", "").replace(" ", ""))
+    return int(amount * 1_024 ** _UNITS.get(unit, 0))

@@ -106,7 +106,8 @@ def _handle(number: int, _: object) -> None:
     if signal.getsignal(number) is not _handle:  # the program's own handler has chained to this one
         return
     with suppress(RuntimeError):  # no thread can start once Python is exiting
-        _stopping.append(thread := threading.Thread(target=_stop_all, daemon=True))
+        thread = threading.Thread(target=_stop_all, daemon=True)
+        _stopping.append(thread)
         thread.start()
         thread.join(_STOP_SECONDS)
         # The interrupted code holds a lock that stopping needs: let it go on, and send the signal

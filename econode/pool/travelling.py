@@ -37,10 +37,10 @@ def run_chunk(function: Callable[..., Any], chunk: list[tuple[Any, ...]]) -> lis
 def run_batch(batch: Callable[[], list[Any]]) -> list[Any]:
     """Run joblib's calls, and keep scikit-learn's timings out of the checks."""
     return [
-        {key: Unchecked(part) if key in _TIMINGS else part for key, part in each.items()}
-        if type(each) is dict
-        else each
-        for each in batch()
+        {key: Unchecked(part) if key in _TIMINGS else part for key, part in result.items()}
+        if type(result) is dict
+        else result
+        for result in batch()
     ]
 
 
@@ -58,20 +58,20 @@ def run_script(
     (spool / "script").write_bytes(source.encode())
     files = {name: spool / "script", **files}
     sys.argv = argv
-    for each, path in files.items():
-        shutil.copyfile(path, each)  # the sandbox allows no links
+    for target, path in files.items():
+        shutil.copyfile(path, target)  # the sandbox allows no links
     SURROUNDINGS.notes.clear()
     code = run_main(source, folder / name, (given, spool / "output", spool / "errors"))
-    read = dict(SURROUNDINGS.notes)
+    notes = dict(SURROUNDINGS.notes)
     FAILURES.clear()  # a script is meant to have only the packages and files that it names
     os.chdir(folder)
-    output, errors = (_read_stream(spool / each, folder) for each in ("output", "errors"))
+    output, errors = (_read_stream(spool / stream, folder) for stream in ("output", "errors"))
     written = _take_written(folder, files)
     # The buyer gets notes on the paths that the script looked for, to see whether its own machine
     # has them. Drop the notes on folders that exist in the sandbox.
     SURROUNDINGS.notes = {
         (kind, path): None
-        for kind, path in read
+        for kind, path in notes
         if kind not in (READ, LISTED) or path.startswith(("/", "..")) or not os.path.isdir(path)
     }
     return code, output, Unchecked(errors.decode(errors="replace")), written
@@ -91,7 +91,7 @@ def _read_stream(path: Path, folder: Path) -> bytes:
         return data
 
 
-def _take_written(folder: Path, given: Mapping[str, Path]) -> dict[str, Path | bytes]:
+def _take_written(folder: Path, inputs: Mapping[str, Path]) -> dict[str, Path | bytes]:
     """Collect the files that the script created or changed. The first `FILES_MAX` are returned as
     paths, and any further ones as their content.
 
@@ -99,12 +99,14 @@ def _take_written(folder: Path, given: Mapping[str, Path]) -> dict[str, Path | b
     """
     written: dict[str, Path | bytes] = {}
     for path in list_files(folder):
-        is_given = str(path) in given and filecmp.cmp(path, given[str(path)], shallow=False)
-        if not is_given:
+        is_unchanged_input = str(path) in inputs and filecmp.cmp(
+            path, inputs[str(path)], shallow=False
+        )
+        if not is_unchanged_input:
             written[str(path)] = path if len(written) < FILES_MAX else path.read_bytes()
         if written.get(str(path)) is not path:
             path.unlink()
-    for above, _, _ in list(os.walk(folder, topdown=False))[:-1]:
+    for subfolder, _, _ in list(os.walk(folder, topdown=False))[:-1]:
         with suppress(OSError):  # the folder still holds a file that is returned by path
-            os.rmdir(above)
+            os.rmdir(subfolder)
     return written

@@ -33,18 +33,22 @@ class Named(NamedTuple):
 
 def read_command(arguments: Iterable[Any]) -> Named:
     """Find the names in a command line, given as a program followed by its arguments."""
-    words = [os.fsdecode(x) for x in arguments if isinstance(x, str | bytes | os.PathLike)]
-    named = Named([], [], [], [])
+    words = [
+        os.fsdecode(argument)
+        for argument in arguments
+        if isinstance(argument, str | bytes | os.PathLike)
+    ]
+    names = Named([], [], [], [])
     if words[1:2] == ["-c"] and os.path.basename(words[0]) in _SHELLS:
         line = " ".join(words[2:])
         words = ["".join(parts) for parts in _SHELL_WORD.findall(line)]
-        named.variables.extend(_VARIABLE.findall(line))
-        named.programs.extend(filter(_PROGRAM.fullmatch, words[:_WORDS_MAX]))
-        starts = (_PATTERN.split(word)[0] for word in words if _PATTERN.search(word))
-        named.listed.extend(os.path.dirname(start) or "." for start in starts)
+        names.variables.extend(_VARIABLE.findall(line))
+        names.programs.extend(filter(_PROGRAM.fullmatch, words[:_WORDS_MAX]))
+        prefixes = (_PATTERN.split(word)[0] for word in words if _PATTERN.search(word))
+        names.listed.extend(os.path.dirname(prefix) or "." for prefix in prefixes)
     for word in words[:_WORDS_MAX]:
         path = word.rpartition("=")[2] if word.startswith("-") else word
         is_path = 0 < len(path) <= _WORD_CHARS_MAX and not path.startswith("-")
         if is_path and os.path.dirname(path) not in _PROGRAM_FOLDERS:
-            named.paths.append(os.path.expanduser(path))
-    return named
+            names.paths.append(os.path.expanduser(path))
+    return names

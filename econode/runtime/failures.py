@@ -110,14 +110,14 @@ class Failures:
     def list_all(self, folder: str) -> list[Failure]:
         """List the failures of the call that has just ended in the working `folder`."""
         self.receive()
-        found = [
+        failures = [
             (WRITE if kind == TEMPORARY else kind, name)
             for kind, name in list(self._found)
             if self._matters(folder, kind, name)
         ]
         # A library may have added a finder after this one, as `six` does.
-        imports = [each for each in list(self._imports) if each[1] not in sys.modules]
-        return imports + found
+        imports = [(kind, name) for kind, name in list(self._imports) if name not in sys.modules]
+        return imports + failures
 
     def _matters(self, folder: str, kind: str, name: str) -> bool:
         if kind not in (READ, UPDATE, WRITE, TEMPORARY):
@@ -130,11 +130,11 @@ class Failures:
         return path not in self._excused
 
 
-def _add(found: dict[Failure, None], kind: str, name: str) -> None:
-    if len(found) < FAILURES_MAX:
-        found[kind, name] = None
-    elif (kind, name) not in found:
-        found[OVERFLOW, ""] = None
+def _add(failures: dict[Failure, None], kind: str, name: str) -> None:
+    if len(failures) < FAILURES_MAX:
+        failures[kind, name] = None
+    elif (kind, name) not in failures:
+        failures[OVERFLOW, ""] = None
 
 
 def _is_in_library_import(frame: FrameType | None) -> bool:

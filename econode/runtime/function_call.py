@@ -103,15 +103,15 @@ class Attachments:
         """For each file, whether the result named it by its absolute path."""
 
     def __call__(self, path: PurePath) -> int | None:
-        found = Path(SANDBOX.redirect(os.path.abspath(path)))
-        is_new = os.path.isfile(found) and self._is_written(str(found))
-        is_inside = found.is_relative_to(self.folder) and SHARED_FOLDER not in found.parts
-        is_plain = path.is_absolute() or Path.cwd() == self.folder
-        if not (is_new and is_inside and is_plain) or len(self.files) == FILES_MAX:
+        resolved = Path(SANDBOX.redirect(os.path.abspath(path)))
+        is_new = os.path.isfile(resolved) and self._is_written(str(resolved))
+        is_inside = resolved.is_relative_to(self.folder) and SHARED_FOLDER not in resolved.parts
+        is_unambiguous = path.is_absolute() or Path.cwd() == self.folder
+        if not (is_new and is_inside and is_unambiguous) or len(self.files) == FILES_MAX:
             self.check_mere(path)
             return None
-        check_name(found.name)
-        self.files.append(found.relative_to(self.folder))
+        check_name(resolved.name)
+        self.files.append(resolved.relative_to(self.folder))
         self.absolute.append(path.is_absolute())
         return len(self.files) - 1
 
@@ -120,11 +120,11 @@ class Attachments:
         this machine, and so would lead elsewhere on the buyer's machine."""
         is_buyers = SANDBOX.buyers_folder and path.is_relative_to(SANDBOX.buyers_folder)
         is_in_place = str(self.folder) == SANDBOX.buyers_folder
-        is_clear = is_in_place or not path.is_relative_to(self.folder)
-        if is_buyers and is_clear and SHARED_FOLDER not in path.parts:
+        is_unambiguous = is_in_place or not path.is_relative_to(self.folder)
+        if is_buyers and is_unambiguous and SHARED_FOLDER not in path.parts:
             return
-        is_ours = path.is_absolute() or SHARED_FOLDER in path.parts
-        if (is_ours and os.path.lexists(path)) or path.is_relative_to(self.folder):
+        is_machine_specific = path.is_absolute() or SHARED_FOLDER in path.parts
+        if (is_machine_specific and os.path.lexists(path)) or path.is_relative_to(self.folder):
             raise values.Unsendable(
                 f"the path {str(path)!r} cannot be returned: it is one of the worker's machine;"
                 " write files in the working folder, and return their relative paths"
@@ -184,5 +184,5 @@ def describe_failure(error: BaseException) -> tuple[Any, ...]:
     frames = error.__traceback__
     lines = traceback.format_exception(kind, error, frames and frames.tb_next)
     texts = _tell(error)[:TEXT_CHARS_MAX], "".join(lines)[-TEXT_CHARS_MAX:]
-    base = next(each.__name__ for each in kind.__mro__ if each.__module__ == "builtins")
+    base = next(ancestor.__name__ for ancestor in kind.__mro__ if ancestor.__module__ == "builtins")
     return RAISED, kind.__name__, base, *map(values.Unchecked, texts)

@@ -93,28 +93,28 @@ class Job(Runner):
     """Whether a large value may return as a file. Earlier releases leave it unset."""
 
     def run(self, arguments: bytes) -> tuple[bytes, list[Path]]:
-        seed, SEEDS.number, function, settings, given = pickle.loads(arguments)
+        seed, SEEDS.number, function, settings, call_args = pickle.loads(arguments)
         function = function or self.function
-        given = Parcel(*given)
-        variables = (*function.variables, *given.variables)
+        call_args = Parcel(*call_args)
+        variables = (*function.variables, *call_args.variables)
         settings = settings or self.settings
-        classes = {*function.classes, *given.classes}
+        classes = {*function.classes, *call_args.classes}
         folder = WorkingFolder()
         notes = dict[str, Any]()
         attach = Attachments(folder.is_written)
         with OUTPUT.collect():
-            lasting = self._begin(settings, variables)
+            background_counts = self._begin(settings, variables)
             try:
                 with _watch(self.own, folder, notes):
                     MODULES.apply(variables)
-                    called, (args, kwargs) = self._load(settings, function, given)
-                    lasting = _count_lasting()
+                    target, (args, kwargs) = self._load(settings, function, call_args)
+                    background_counts = _count_lasting()
                     OUTPUT.take_logs(settings.log_levels)
                     with OUTPUT.unmute():
                         settings.apply_to_libraries()
                         SEEDS.begin(seed)
                         notes["began"] = True
-                        value = called(*args, **kwargs)
+                        value = target(*args, **kwargs)
                 head = replies.describe_value(
                     value,
                     attach,
@@ -127,7 +127,7 @@ class Job(Runner):
                 head = values.describe(describe_failure(error))
                 notes["error"] = replies.describe_error(error, classes)
                 attach.clear()
-            if lasting == _count_lasting() and not (self.initializer or _PROCESS.script):
+            if background_counts == _count_lasting() and not (self.initializer or _PROCESS.script):
                 for namespace in MODULES.namespaces.values():  # closes files, and frees memory
                     namespace.clear()
                 folder.look_again()
@@ -154,23 +154,23 @@ class Job(Runner):
         _PROCESS.calls += 1
         has_modules = MODULES.begin(self.sources, variables)
         # Each call needs its own copies of global generators, and of modules' links to the script.
-        needs_copies = SEEDS.number or any(each.is_renewed for each in variables)
-        may_last = bool(SANDBOX.buyers_folder) and not needs_copies
-        if not (has_modules and may_last and _PROCESS.script):
-            _renew_script(may_last)
+        needs_copies = SEEDS.number or any(variable.is_renewed for variable in variables)
+        may_persist = bool(SANDBOX.buyers_folder) and not needs_copies
+        if not (has_modules and may_persist and _PROCESS.script):
+            _renew_script(may_persist)
         return _count_lasting()
 
-    def _load(self, settings: Settings, function: Parcel, given: Parcel) -> tuple[Any, Any]:
+    def _load(self, settings: Settings, function: Parcel, call_args: Parcel) -> tuple[Any, Any]:
         """Unpickle the function and its arguments, after the initializer has run."""
         try:
             self._prepare(settings)
-            for may_last in (True, False):
+            for may_persist in (True, False):
                 if (script := _PROCESS.script) is None:
                     break
                 with suppress(ScriptChanged):
-                    return script.load_function(function.data), script.load(given.data)
-                _renew_script(may_last)
-            return load(function.data), load(given.data)
+                    return script.load_function(function.data), script.load(call_args.data)
+                _renew_script(may_persist)
+            return load(function.data), load(call_args.data)
         except BaseException:  # a function may have been left half built
             _PROCESS.script = None
             raise
@@ -191,16 +191,16 @@ class Job(Runner):
             os.chdir(_PROCESS.folder)
 
 
-def _renew_script(may_last: bool) -> None:
+def _renew_script(may_persist: bool) -> None:
     MODULES.renew_script()
-    _PROCESS.script = ScriptState() if may_last else None
+    _PROCESS.script = ScriptState() if may_persist else None
 
 
 def _load_initializer(data: bytes) -> Any:
     if _PROCESS.script is not None:
         with suppress(ScriptChanged):
             return _PROCESS.script.load(data)
-        _renew_script(may_last=False)
+        _renew_script(may_persist=False)
     return load(data)
 
 
@@ -231,18 +231,19 @@ def _take_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -> d
         read.append((OTHER, "a folder that its initializer chooses"))
     read += SURROUNDINGS.notes
     SURROUNDINGS.forget({name.rstrip("/") for name in written})  # the buyer gets these files anyway
-    left = folder.read_left(written, attach)
-    places = [os.fsencode(tempfile.gettempdir() + "/")]
+    unreturned = folder.read_left(written, attach)
+    local_paths = [os.fsencode(tempfile.gettempdir() + "/")]
     if str(folder.path) != SANDBOX.buyers_folder:
-        places.append(os.fsencode(folder.path))
-    parts = map(bytes, filter(None, [*(split_tree(returned) if returned else ()), *left.values()]))
-    if any(place in part for part in parts for place in places):
+        local_paths.append(os.fsencode(folder.path))
+    value_parts = split_tree(returned) if returned else ()
+    parts = (bytes(part) for part in [*value_parts, *unreturned.values()] if part)
+    if any(path in part for part in parts for path in local_paths):
         read.insert(0, HOLDS_OWN_PATHS)
     return {
         "output": OUTPUT.events,
         "read": read,
         "drew": has_drawn,
-        "left": left,
+        "left": unreturned,
         "touched": folder.list_read(),
         "removed": removed,
     }

@@ -40,23 +40,23 @@ def _by_functions(getter: str, setter: str) -> _Library:
     def read(module: Any) -> Values:
         return dict(getattr(module, getter)())
 
-    def write(module: Any, chosen: Values) -> None:
-        getattr(module, setter)(**_list_changes(read(module), chosen))
+    def write(module: Any, settings: Values) -> None:
+        getattr(module, setter)(**_list_changes(read(module), settings))
 
     return _Library(read, write)
 
 
-def _list_changes(present: Values, chosen: Values) -> Values:
-    """Return the entries of `chosen` that differ from the library's `present` settings. Settings
+def _list_changes(current: Values, settings: Values) -> Values:
+    """Return the entries of `settings` that differ from the library's `current` settings. Settings
     that this version of the library does not have are skipped."""
-    known = (name for name in chosen if name in present)
-    return {name: chosen[name] for name in known if not _is_equal(present[name], chosen[name])}
+    known = (name for name in settings if name in current)
+    return {name: settings[name] for name in known if not _is_equal(current[name], settings[name])}
 
 
 def _by_attributes(*names: str) -> _Library:
     return _Library(
         lambda module: {name: getattr(module, name) for name in names},
-        lambda module, chosen: vars(module).update(chosen),
+        lambda module, settings: vars(module).update(settings),
     )
 
 
@@ -78,9 +78,9 @@ def _read_numpy(numpy: Any) -> Values:
     return {"errors": numpy.geterr(), "printing": numpy.get_printoptions()}
 
 
-def _write_numpy(numpy: Any, chosen: Values) -> None:
-    numpy.seterr(**chosen["errors"])
-    numpy.set_printoptions(**chosen["printing"])
+def _write_numpy(numpy: Any, settings: Values) -> None:
+    numpy.seterr(**settings["errors"])
+    numpy.set_printoptions(**settings["printing"])
 
 
 def _flatten(options: Values, prefix: str = "") -> Iterator[tuple[str, Any]]:
@@ -96,44 +96,44 @@ def _read_pandas(pandas: Any) -> Values:
     return dict(_flatten(pandas.options.d))
 
 
-def _write_pandas(pandas: Any, chosen: Values) -> None:
-    for name, value in _list_changes(_read_pandas(pandas), chosen).items():
+def _write_pandas(pandas: Any, settings: Values) -> None:
+    for name, value in _list_changes(_read_pandas(pandas), settings).items():
         pandas.set_option(name, value)
 
 
 def _read_matplotlib(matplotlib: Any) -> Values:
     """Read matplotlib's settings, except the backend, which may need a screen or a notebook."""
-    return {name: x for name, x in dict.items(matplotlib.rcParams) if "backend" not in name}
+    return {name: value for name, value in dict.items(matplotlib.rcParams) if "backend" not in name}
 
 
-def _write_matplotlib(matplotlib: Any, chosen: Values) -> None:
-    matplotlib.rcParams.update(_list_changes(_read_matplotlib(matplotlib), chosen))
+def _write_matplotlib(matplotlib: Any, settings: Values) -> None:
+    matplotlib.rcParams.update(_list_changes(_read_matplotlib(matplotlib), settings))
 
 
 def _read_locale(_: Any) -> Values:
     return {part: locale.setlocale(getattr(locale, part)) for part in _LOCALE_PARTS}
 
 
-def _write_locale(_: Any, chosen: Values) -> None:
+def _write_locale(_: Any, settings: Values) -> None:
     """Set the locale. Raises locale.Error on a machine that lacks it."""
-    for part, name in chosen.items():
+    for part, name in settings.items():
         locale.setlocale(getattr(locale, part), name)
 
 
-def _write_polars(polars: Any, chosen: Values) -> None:
-    polars.Config.load(chosen["saved"])
+def _write_polars(polars: Any, settings: Values) -> None:
+    polars.Config.load(settings["saved"])
 
 
 _LIBRARIES = {
     "csv": _Library(
         lambda csv: {"limit": csv.field_size_limit()},
-        lambda csv, chosen: csv.field_size_limit(chosen["limit"]),
+        lambda csv, settings: csv.field_size_limit(settings["limit"]),
     ),
     "locale": _Library(_read_locale, _write_locale),
     "matplotlib": _Library(_read_matplotlib, _write_matplotlib),
     "mpmath": _Library(
         lambda mpmath: {"bits": mpmath.mp.prec},
-        lambda mpmath, chosen: setattr(mpmath.mp, "prec", chosen["bits"]),
+        lambda mpmath, settings: setattr(mpmath.mp, "prec", settings["bits"]),
     ),
     "numpy": _Library(_read_numpy, _write_numpy),
     "pandas": _Library(_read_pandas, _write_pandas),
@@ -149,20 +149,21 @@ _latest: dict[str, tuple[Values, bytes]] = {}
 
 def read_chosen() -> Chosen:
     """Read the settings of the libraries that this process has imported."""
-    chosen = []
+    settings = []
     for name, library in _LIBRARIES.items():
         # The library is not (fully) imported, or a user's module has its name.
         with suppress(AttributeError):
             values = library.read(sys.modules.get(name))
             if name not in _latest or not _is_equal(_latest[name][0], values):
                 _latest[name] = values, _dump(values)
-            chosen.append((name, _latest[name][1]))
-    return tuple(chosen)
+            _, pickled = _latest[name]
+            settings.append((name, pickled))
+    return tuple(settings)
 
 
-def apply_chosen(chosen: Iterable[tuple[str, bytes]]) -> None:
+def apply_chosen(settings: Iterable[tuple[str, bytes]]) -> None:
     """Put settings in force for the libraries that this process has imported."""
-    for name, pickled in chosen:
+    for name, pickled in settings:
         if pickled and (name.partition(".")[0] in sys.modules or name in sys.stdlib_module_names):
             module = importlib.import_module(name)
             with suppress(TypeError):  # the worker's version of the library may have other settings

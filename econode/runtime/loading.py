@@ -40,9 +40,9 @@ class _Unpickler(pickle.Unpickler):
         self._hooks = hooks or {}
 
     def find_class(self, module: str, name: str) -> Any:
-        found = super().find_class(module, name)
+        original = super().find_class(module, name)
         hook = self._hooks.get((module, name))
-        return found if hook is None else functools.partial(hook, found)
+        return original if hook is None else functools.partial(hook, original)
 
     def persistent_load(self, pid: Any) -> Any:
         """Return a set, which arrives as the persistent id itself.
@@ -69,28 +69,30 @@ def load_file(path: str, spans: Sequence[tuple[int, int]], hooks: Hooks | None =
             return _Unpickler(file, hooks).load()
         if len(_maps) > _MAPS_MAX:
             gc.collect()
-        _maps.add(mapped := mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY))
+        mapped = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY)
+        _maps.add(mapped)
         view = memoryview(mapped)
         return _Unpickler(file, hooks, [view[start:end] for start, end in spans]).load()
 
 
-def find_shared(place: str) -> Path:
-    return Path(SHARED.get(place, place))
+def find_shared(path: str) -> Path:
+    return Path(SHARED.get(path, path))
 
 
 def get_inherited(name: str) -> Any:
     return INHERITED[name]
 
 
-def get_main_globals(basics: dict[str, Any]) -> dict[str, Any]:
-    """Return the globals of `__main__`, after adding those entries of `basics` (such as `__file__`)
-    that they lack."""
-    held = vars(sys.modules["__main__"])
-    held.update(basics | held)
-    return held
+def get_main_globals(defaults: dict[str, Any]) -> dict[str, Any]:
+    """Return the globals of `__main__`, after adding those entries of `defaults` (such as
+    `__file__`) that they lack."""
+    namespace = vars(sys.modules["__main__"])
+    namespace.update(defaults | namespace)
+    return namespace
 
 
 def keep(value: Any) -> Any:
+    """The identity function, by which a pickle replaces a wrapper with its value."""
     return value
 
 

@@ -20,7 +20,11 @@ Event = tuple[Any, ...]
 """One piece of output: ("stdout" or "stderr", bytes), ("warning", text, module, class, file, line),
 or ("log", text, logger, level, further fields)."""
 OWN_FIELDS = frozenset({*dir(logging.makeLogRecord({})), "message", "asctime"}) - {
-    *("pathname", "filename", "module", "lineno", "funcName")
+    "pathname",
+    "filename",
+    "module",
+    "lineno",
+    "funcName",
 }
 """The fields of a log record that are not sent, because the buyer's program fills them in
 itself."""
@@ -73,22 +77,23 @@ class Output(logging.Handler):
         self.originals: dict[str, int] = {}
         """By stream: a duplicate of the original file descriptor, kept while it is captured."""
 
-    def add(self, kind: str, text: Any, *more: Any) -> None:
+    def add(self, kind: str, text: Any, *details: Any) -> None:
         if self.is_muted:
             return
         if self.listen is not None:
-            self.listen((kind, text, *more))
+            self.listen((kind, text, *details))
         elif self._left > 0:
-            self.events.append((kind, text[: self._left], *more))
+            self.events.append((kind, text[: self._left], *details))
             self._left -= len(text) + _EVENT_BYTES
             if self._left <= 0:
                 self.events.append(("stderr", b"\n[further output of this call is left out]\n"))
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
-            kept = ((key, x) for key, x in vars(record).items() if key not in OWN_FIELDS)
+            sent = ((key, value) for key, value in vars(record).items() if key not in OWN_FIELDS)
             fields = {
-                key: x if type(x) in (int, float) else str(x)[:FIELD_CHARS] for key, x in kept
+                key: value if type(value) in (int, float) else str(value)[:FIELD_CHARS]
+                for key, value in sent
             }
             self.add("log", self.format(record), record.name, record.levelno, fields)
         except Exception:  # as in every handler, a bad format does not end the program
@@ -124,7 +129,8 @@ class Output(logging.Handler):
         for descriptor, name in enumerate(_STREAMS, 1):
             if name not in self._captures and not self.is_muted:
                 file = tempfile.TemporaryFile("a+b")  # noqa: SIM115 (closed by `_end_captures`)
-                self._captures[name], self.originals[name] = (file, 0), os.dup(descriptor)
+                self.originals[name] = os.dup(descriptor)
+                self._captures[name] = file, 0
                 os.dup2(file.fileno(), descriptor)
 
     def collect_captured(self) -> None:
@@ -138,7 +144,8 @@ class Output(logging.Handler):
             if name in self._captures:
                 os.dup2(self.originals[name], descriptor)
                 os.close(self.originals.pop(name))
-                self._captures.pop(name)[0].close()
+                file, _ = self._captures.pop(name)
+                file.close()
 
     def take_logs(self, log_levels: dict[str, int], *, keeps_handlers: bool = False) -> None:
         """Give the loggers named in `log_levels` their levels, and collect their records here
@@ -173,8 +180,8 @@ class Output(logging.Handler):
             with suppress(ValueError, AttributeError):  # the function has closed or replaced it
                 stream.flush()
 
-    def show_warning(self, *shown: Any, **_: Any) -> None:
-        text, kind, file, line = shown[:4]
+    def show_warning(self, *args: Any, **_: Any) -> None:
+        text, kind, file, line = args[:4]
         self.add("warning", str(text), kind.__module__, kind.__qualname__, file, line)
 
 

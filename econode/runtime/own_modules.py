@@ -68,6 +68,7 @@ def step(holder: Any, name: str | int) -> Any:
 
 
 def read(*place: Any) -> Any:
+    """Return the value at a place, importing its module if necessary."""
     return reduce(step, place[1:], importlib.import_module(place[0]))
 
 
@@ -78,7 +79,8 @@ class OwnModules:
 
     def __init__(self) -> None:
         self.sources: Mapping[str, Source] = {}
-        self.mirror, self.mirrored = "", tuple[str, ...]()
+        self.mirror = ""
+        self.mirrored: tuple[str, ...] = ()
         """Packages that were sent as files are unpacked below the local folder `mirror`, which
         stands for the buyer's root folder. `mirrored` lists their paths on the buyer's machine."""
         self.namespaces: dict[object, dict[str, Any]] = {}
@@ -101,8 +103,8 @@ class OwnModules:
         return spec
 
     def _locate(self, path: str) -> str:
-        is_here = any(f"{path}/".startswith(f"{each}/") for each in self.mirrored)
-        return self.mirror + path if is_here else path
+        is_mirrored = any(f"{path}/".startswith(f"{folder}/") for folder in self.mirrored)
+        return self.mirror + path if is_mirrored else path
 
     def create_module(self, spec: ModuleSpec) -> None:
         return None
@@ -134,7 +136,7 @@ class OwnModules:
         """Prepare for a call in a sandbox. Returns whether the modules have stayed imported."""
         if self not in sys.meta_path:
             sys.meta_path.insert(0, self)
-        self.places = {place for each in variables for place in each.places}
+        self.places = {place for variable in variables for place in variable.places}
         if sources != self.sources or not all(map(self._fits, variables)):
             self.forget()
             self.sources = sources
@@ -194,13 +196,18 @@ class OwnModules:
 
         A value that equals the imported one is left alone, and so keeps its identity.
         """
-        due = [x for x in variables if x.is_renewed or x.places[0] not in self._applied]
-        for name in dict.fromkeys(place[0] for each in due for place in each.places):
+        pending = [
+            variable
+            for variable in variables
+            if variable.is_renewed or variable.places[0] not in self._applied
+        ]
+        for name in dict.fromkeys(place[0] for variable in pending for place in variable.places):
             # Import before writing: an import may copy another module's value.
             importlib.import_module(name)
-        if any(each.places[0][1].startswith(SUBCLASSES) for each in due):
+        first_places = (variable.places[0] for variable in pending)
+        if any(attribute.startswith(SUBCLASSES) for _, attribute, *_ in first_places):
             gc.collect()  # else the last call's classes would be listed, too
-        for variable in due:
+        for variable in pending:
             places, data, is_renewed = variable
             if isinstance(data, str):
                 check_type(places[0], data)
@@ -215,13 +222,13 @@ class OwnModules:
 MODULES = OwnModules()
 
 
-def get_globals(name: str, basics: dict[str, Any]) -> dict[str, Any]:
+def get_globals(name: str, module_attributes: dict[str, Any]) -> dict[str, Any]:
     """Return the globals for a function that was pickled by value. They are those of the module
-    `name` if its source was sent, and otherwise a namespace that is updated with `basics`."""
+    `name` if its source was sent, or else a namespace updated with `module_attributes`."""
     if name in MODULES.sources:
         return vars(importlib.import_module(name))
     namespace = MODULES.namespaces.setdefault(name, {})
-    namespace.update(basics)
+    namespace.update(module_attributes)
     return namespace
 
 
@@ -231,16 +238,20 @@ def choose_globals(name: str, copies: dict[str, Any]) -> dict[str, Any]:
     A module whose source was sent has its own globals, and gets none. Globals that an initializer
     has set are not overwritten.
     """
-    lasting = MODULES.lasting if name == "__main__" else None
-    copies = {key: x for key, x in copies.items() if key not in lasting} if lasting else copies
+    initialized = MODULES.lasting if name == "__main__" else None
+    copies = (
+        {key: value for key, value in copies.items() if key not in initialized}
+        if initialized
+        else copies
+    )
     return {} if name in MODULES.sources else copies
 
 
 def choose_value(places: Sequence[Place], copy: Any) -> Any:
     """Return the object that this call's variables have put at one of `places`, so that it keeps
     its identity. Returns the unpickled `copy` if there is no such object of its type."""
-    found = (find_value(place) for place in places if place in MODULES.places)
-    return next((each for each in found if type(each) is type(copy)), copy)
+    candidates = (find_value(place) for place in places if place in MODULES.places)
+    return next((value for value in candidates if type(value) is type(copy)), copy)
 
 
 def find_value(place: Place) -> Any:
@@ -276,8 +287,8 @@ def _list_data(kind: type) -> dict[str, Any]:
     """Return the data attributes (no methods) of a class that the script defines."""
     is_plain = kind.__module__ == "__main__" and type(kind) in (type, ABCMeta)
     parts = vars(kind).items() if is_plain else ()
-    named = ((name, x) for name, x in parts if not name.startswith(("__", "_abc_")))
-    return {name: x for name, x in named if not hasattr(type(x), "__get__")}
+    named = ((name, value) for name, value in parts if not name.startswith(("__", "_abc_")))
+    return {name: value for name, value in named if not hasattr(type(value), "__get__")}
 
 
 def _digest_data(value: Any) -> bytes | None:

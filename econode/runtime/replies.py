@@ -37,16 +37,16 @@ def describe_value(
     try:
         return values.describe((RETURNED, value), attach, classes)
     except values.Unsendable as error:
-        why = str(error)
+        reason = str(error)
     attach.clear()
-    return values.describe((PICKLED, values.Unchecked(why), values.Unchecked(dump())))
+    return values.describe((PICKLED, values.Unchecked(reason), values.Unchecked(dump())))
 
 
 def write_reply(head: Tree, notes: dict[str, Any], attach: Attachments, is_checked: bool) -> bytes:
     """Join `head` and the notes into a result's body, in the format of `function_call.py`."""
     notes["attached"] = list(zip(map(str, attach.files), attach.absolute, strict=True))
-    told = values.Unchecked({key: note for key, note in notes.items() if note})
-    tree = [*head, values.describe(told)]
+    unchecked_notes = values.Unchecked({key: note for key, note in notes.items() if note})
+    tree = [*head, values.describe(unchecked_notes)]
     return write_tree(tree if is_checked else ["unchecked", tree])
 
 
@@ -58,7 +58,8 @@ def store_if_large(body: bytes, attach: Attachments) -> bytes:
     if len(body) <= INLINE_BYTES_MAX or len(attach.files) == FILES_MAX:
         return body
     tree = read_tree(body)
-    notes = (tree[1] if tree[0] == "unchecked" else tree).pop()
+    reply = tree[1] if tree[0] == "unchecked" else tree
+    notes = reply.pop()
     with (attach.folder / _STORED_PATH).open("xb") as file:
         file.writelines(split_tree(tree))
     attach.files.append(_STORED_PATH)
@@ -102,10 +103,12 @@ def dump_result(
 def describe_error(error: BaseException, classes: Collection[str]) -> tuple[str, bytes]:
     """Return the name of an exception's class, and its encoded arguments and attributes. Parts that
     are too large or have no safe encoding are left out."""
-    base: Any = next(each for each in type(error).__mro__ if each.__module__ == "builtins")
+    base: Any = next(
+        ancestor for ancestor in type(error).__mro__ if ancestor.__module__ == "builtins"
+    )
     _, arguments, *attributes = base.__reduce__(error)
     if isinstance(error, OSError):
-        arguments = tuple(os.fspath(x) if isinstance(x, PurePath) else x for x in arguments)
+        arguments = tuple(os.fspath(arg) if isinstance(arg, PurePath) else arg for arg in arguments)
     for parts in ((arguments, dict(*attributes)), (arguments, {})):
         with suppress(values.Unsendable):
             if len(content := values.encode(parts, None, classes)) <= TEXT_CHARS_MAX:

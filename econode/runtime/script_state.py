@@ -37,21 +37,24 @@ class ScriptState:
 
     def load_function(self, data: bytes) -> Any:
         """Like `load`, and faster if the last call had the same function."""
-        is_repeated = data == self._last_function[0]
-        if is_repeated and self._last_function[1] is not None:
-            return self._last_function[1]
+        last_data, last_function = self._last_function
+        is_repeated = data == last_data
+        if is_repeated and last_function is not None:
+            return last_function
         function = self.load(data, is_compared=not is_repeated)
         self._last_function = data, function if self._is_kept(function) else None
         return function
 
     def load(self, data: bytes, *, is_compared: bool = True) -> Any:
         """Unpickle a value. After any exception, such as ScriptChanged, drop this object."""
-        arrival = _Arrival(self._functions, set(self._digests), self._make_cached)
-        value = loading.load(data, arrival.list_hooks())
-        if arrival.is_torn():
+        unpickling = _Arrival(self._functions, set(self._digests), self._make_cached)
+        value = loading.load(data, unpickling.list_hooks())
+        if unpickling.is_torn():
             raise ScriptChanged
-        for (key, _), state in arrival.states.items() if is_compared else ():
-            digest = self._compute_digest(state, arrival.files)
+        if not is_compared:
+            return value
+        for (key, _), state in unpickling.states.items():
+            digest = self._compute_digest(state, unpickling.files)
             if self._digests.setdefault(key, digest) != digest:
                 raise ScriptChanged
         return value
@@ -69,9 +72,10 @@ class ScriptState:
     def _compute_digest(self, state: Any, files: dict[int, tuple[Any, str]]) -> bytes:
         import cloudpickle
 
-        def outline(part: Any) -> Any:
+        def find_substitute(part: Any) -> Any:
             if id(part) in files:
-                return files[id(part)][1]
+                _, path = files[id(part)]
+                return path
             if type(part) in _LOCKS:
                 return "lock"
             if type(part) is _CACHED:
@@ -85,10 +89,10 @@ class ScriptState:
 
         class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             def reducer_override(self, part: Any) -> Any:
-                found = outline(part)
-                if found is None:
+                substitute = find_substitute(part)
+                if substitute is None:
                     return super().reducer_override(part)
-                return (object, (), found)
+                return (object, (), substitute)
 
         digest = hashlib.sha256()
         try:
@@ -127,7 +131,7 @@ class _Arrival:
 
     def is_torn(self) -> bool:
         """Whether a new function holds the copy of a global that has kept its earlier object."""
-        with_state = (each for each in self._held if not isinstance(each, _WITHOUT_STATE))
+        with_state = (value for value in self._held if not isinstance(value, _WITHOUT_STATE))
         return not self._dropped.isdisjoint(map(id, with_state))
 
     def _is_new(self, key: Hashable, state: Any) -> bool:
@@ -137,10 +141,14 @@ class _Arrival:
         return key not in self._known
 
     def _make_function(
-        self, make: Callable[..., FunctionType], code: CodeType, held: dict[str, Any], *more: Any
+        self,
+        make: Callable[..., FunctionType],
+        code: CodeType,
+        namespace: dict[str, Any],
+        *args: Any,
     ) -> FunctionType:
-        function = make(code, held, *more)
-        is_named = "<" not in code.co_qualname and _is_of_script(held)
+        function = make(code, namespace, *args)
+        is_named = "<" not in code.co_qualname and _is_of_script(namespace)
         if is_named:
             return self._functions.setdefault(code, function)
         return function
@@ -150,9 +158,9 @@ class _Arrival:
         if _is_of_script(function.__globals__):
             copies = slots["__globals__"].items()
             slots["__globals__"] = {name: copy for name, copy in copies if self._is_new(name, copy)}
-        own = attributes, slots["__defaults__"], slots["__kwdefaults__"], slots["__closure__"]
+        own_state = attributes, slots["__defaults__"], slots["__kwdefaults__"], slots["__closure__"]
         is_named = self._functions.get(function.__code__) is function
-        if is_named and not self._is_new(function, own):
+        if is_named and not self._is_new(function, own_state):
             function.__globals__.update(slots["__globals__"])
             return
         fill(function, state)
@@ -171,5 +179,5 @@ class _Arrival:
         return value
 
 
-def _is_of_script(held: dict[str, Any]) -> bool:
-    return held is MODULES.namespaces.get("__main__")
+def _is_of_script(namespace: dict[str, Any]) -> bool:
+    return namespace is MODULES.namespaces.get("__main__")

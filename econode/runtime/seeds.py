@@ -96,7 +96,9 @@ def _seed_random(self: random.Random, a: Any = None, version: int = 2) -> None:
 
 
 def _draw_from_globals() -> list[float]:
-    return [sys.modules[x].random() for x in ("random", "numpy.random") if x in sys.modules]
+    return [
+        sys.modules[name].random() for name in ("random", "numpy.random") if name in sys.modules
+    ]
 
 
 def _read_states() -> dict[str, object]:
@@ -123,11 +125,11 @@ def list_generators(
     if is_generator(value):
         return [value]
     is_holder = type(value) is SimpleNamespace or is_own(type(value).__module__)
-    held = getattr(value, "__dict__", None) if is_holder else value
-    if not depth or type(held) is not dict or len(held) > _NAMES_MAX:
+    entries = getattr(value, "__dict__", None) if is_holder else value
+    if not depth or type(entries) is not dict or len(entries) > _NAMES_MAX:
         return []
-    parts = (part for name, part in held.items() if type(name) is str)
-    return [found for part in parts for found in list_generators(part, is_own, depth - 1)]
+    parts = (part for name, part in entries.items() if type(name) is str)
+    return [generator for part in parts for generator in list_generators(part, is_own, depth - 1)]
 
 
 def vary(value: Any, generators: list[Any]) -> Any:
@@ -136,8 +138,9 @@ def vary(value: Any, generators: list[Any]) -> Any:
     Otherwise all calls would draw the same numbers. The first call keeps the original state.
     Returns `value`.
     """
-    for generator in generators if SEEDS.number else ():
-        _reseed(generator, SEEDS.number)
+    if SEEDS.number:
+        for generator in generators:
+            _reseed(generator, SEEDS.number)
     return value
 
 
@@ -156,8 +159,8 @@ def _reseed(generator: Any, number: int) -> None:
         spawned = (generator.n_children_spawned + number * _CHILDREN) % (2**31 - 1)
         generator.__init__(**generator.state | {"n_children_spawned": spawned})
         return
-    words = [number, *(int(generator.random() * 2**32) for _ in range(4))]
+    entropy = [number, *(int(generator.random() * 2**32) for _ in range(4))]
     if type(generator) is random.Random:
-        generator.seed(str(words))
+        generator.seed(str(entropy))
     else:
-        generator.__init__(type(generator._bit_generator)(words))
+        generator.__init__(type(generator._bit_generator)(entropy))

@@ -61,15 +61,19 @@ class Settings(NamedTuple):
             sys.argv = self.argv[:]
         if before is None or (self.limits, self.decimals) != (before.limits, before.decimals):
             self._apply_to_python()
-        apply_chosen(each for each in self.libraries if not before or each not in before.libraries)
+        apply_chosen(
+            library for library in self.libraries if not before or library not in before.libraries
+        )
         if before is None or self.filters != before.filters:
             if before is not None:
-                warnings.filters[:] = [x for x in warnings.filters if x[0] != "error"]  # type: ignore[index]
+                others = [entry for entry in warnings.filters if entry[0] != "error"]
+                warnings.filters[:] = others  # type: ignore[index]
             self._apply_filters()
 
     def _apply_to_python(self) -> None:
-        sys.setrecursionlimit(self.limits[0])
-        sys.set_int_max_str_digits(self.limits[1])
+        recursion_limit, digits_limit = self.limits
+        sys.setrecursionlimit(recursion_limit)
+        sys.set_int_max_str_digits(digits_limit)
         decimal.setcontext(decimal.Context(*self.decimals))
 
     def apply_to_libraries(self) -> None:
@@ -90,7 +94,8 @@ def read_settings(variables: Iterable[str], with_argv: bool) -> Settings:
     context = decimal.getcontext()
     traps = [signal for signal, is_set in context.traps.items() if is_set]
     is_strict = any(
-        each[0] == "error" and each[2].__module__ == "builtins" for each in warnings.filters
+        action == "error" and kind.__module__ == "builtins"
+        for action, _, kind, _, _ in warnings.filters
     )
     filters = [
         (action, _spell(text), (kind.__module__, kind.__name__), _spell(origin), line)
@@ -111,8 +116,8 @@ def read_settings(variables: Iterable[str], with_argv: bool) -> Settings:
 
 def _read_levels() -> dict[str, int]:
     loggers: list[Any] = [logging.root, *logging.root.manager.loggerDict.values()]
-    handlers = (each for logger in loggers for each in getattr(logger, "handlers", ()))
-    if all(isinstance(each, logging.NullHandler) for each in handlers):
+    handlers = (handler for logger in loggers for handler in getattr(logger, "handlers", ()))
+    if all(isinstance(handler, logging.NullHandler) for handler in handlers):
         return {}
     levels = {logger.name: logger.level for logger in loggers if getattr(logger, "level", 0)}
     return {"root": 0} | dict(sorted(levels.items()))

@@ -121,8 +121,10 @@ class Surroundings:
         """
         if not self._temporary:
             self._install()
-            self._packages = () if home else tuple(f"{each}/" for each in sys.path if each)
-        self._own, self._home, self._began_ns = own, home, time.time_ns()
+            self._packages = () if home else tuple(f"{entry}/" for entry in sys.path if entry)
+        self._own = own
+        self._home = home
+        self._began_ns = time.time_ns()
         self.notes = dict.fromkeys(list(self.notes)[: NOTES_MAX // 2])
         self.touched = set()
         self.wrote = set()
@@ -160,11 +162,11 @@ class Surroundings:
 
     def forget(self, names: Collection[str]) -> None:
         """Drop the notes on these paths."""
-        self.notes = {note: None for note in self.notes if note[1] not in names}
+        self.notes = {(kind, name): None for kind, name in self.notes if name not in names}
 
     def list_failures(self, folder: str) -> list[Failure]:
         """List the failures of the last call in a sandbox, with the paths that the buyer knows."""
-        found = []
+        failures = []
         for kind, name in FAILURES.list_all(folder):
             if self.mirror and name.startswith(f"{self.mirror}/"):
                 name = name.removeprefix(self.mirror)
@@ -172,10 +174,10 @@ class Surroundings:
                 continue
             if "__pycache__" in name:
                 continue
-            found.append((kind, name))
+            failures.append((kind, name))
             if kind in (READ, WRITE):
                 self._note(kind, name)
-        return found
+        return failures
 
     def has_written(self, path: str) -> bool:
         """Whether the last call has made or changed the file at this absolute path."""
@@ -184,11 +186,13 @@ class Surroundings:
         return False
 
     def _install(self) -> None:
-        self._temporary, environ = tempfile.gettempdir() + "/", type(os.environ)
+        self._temporary = tempfile.gettempdir() + "/"
+        environ = type(os.environ)
         sys.addaudithook(self._audit)
-        os.stat, os.access = (self._wrap(x, self._on_lookup) for x in (_stat, _access))
-        for able in (os.supports_fd, os.supports_dir_fd, os.supports_follow_symlinks):
-            able.add(os.stat)
+        os.stat = self._wrap(_stat, self._on_lookup)
+        os.access = self._wrap(_access, self._on_lookup)
+        for supported in (os.supports_fd, os.supports_dir_fd, os.supports_follow_symlinks):
+            supported.add(os.stat)
         for name in ("__getitem__", "__iter__"):
             setattr(environ, name, self._wrap(getattr(environ, name), self._on_variable))
         shutil.which = self._wrap(_which, self._on_program)
@@ -200,40 +204,41 @@ class Surroundings:
         popen: Any = subprocess.Popen
         execute = popen._execute_child
 
-        def execute_and_look(process: Any, *more: Any, **options: Any) -> None:
+        def watched_execute(process: Any, *args: Any, **options: Any) -> None:
             process._is_starting = True
             try:
-                execute(process, *more, **options)
+                execute(process, *args, **options)
             except OSError as error:
                 self._look(self._on_failed_start, process.args, error)
                 raise
             process._is_starting = False
 
-        popen._execute_child = execute_and_look
+        popen._execute_child = watched_execute
 
     def _watch_exit_codes(self) -> None:
         popen: Any = subprocess.Popen
         handle_status = popen._handle_exitstatus
 
-        def handle_and_look(process: Any, *more: Any, **options: Any) -> None:
-            handle_status(process, *more, **options)
+        def watched_handle_status(process: Any, *args: Any, **options: Any) -> None:
+            handle_status(process, *args, **options)
             if not getattr(process, "_is_starting", False):
                 self._look(self._on_exit, process.args, process.returncode)
 
         @wraps(_system)
         def system(command: Any) -> int:
             status = _system(command)
-            self._look(self._on_exit, command, status >> 8 if status % 256 == 0 else -1)
+            exit_code, signal_bits = divmod(status, 256)
+            self._look(self._on_exit, command, -1 if signal_bits else exit_code)
             return status
 
-        popen._handle_exitstatus = handle_and_look
+        popen._handle_exitstatus = watched_handle_status
         os.system = system
 
-    def _wrap(self, function: Callable[..., Any], look: Callable[..., None]) -> Any:
+    def _wrap(self, function: Callable[..., Any], handler: Callable[..., None]) -> Any:
         @wraps(function)
         def watched(*args: Any, **options: Any) -> Any:
             if args and options.get("dir_fd") is None:
-                self._look(look, *args)
+                self._look(handler, *args)
             return function(*args, **options)
 
         return watched
@@ -242,12 +247,12 @@ class Surroundings:
         if event in _EVENTS:
             self._look(self._on_event, event, args)
 
-    def _look(self, look: Callable[..., None], *args: Any) -> None:
+    def _look(self, handler: Callable[..., None], *args: Any) -> None:
         if self._folder and not getattr(self._busy, "is_set", False):
             self._busy.is_set = True
             try:
                 if not (self._is_loading and _is_for_an_import("")):
-                    look(*args)
+                    handler(*args)
             finally:
                 self._busy.is_set = False
 
@@ -273,9 +278,10 @@ class Surroundings:
             self._note(OTHER, "your home folder")
 
     def _on_failed_start(self, command: Any, error: OSError) -> None:
-        first = command if isinstance(command, str | bytes | os.PathLike) else command[0]
-        name = os.fsdecode(first)
-        if error.filename is None and first is command:  # the fork failed; it may be a shell's line
+        program = command if isinstance(command, str | bytes | os.PathLike) else command[0]
+        name = os.fsdecode(program)
+        if error.filename is None and program is command:
+            # The fork failed; the command may be a shell's line.
             name = name.partition(" ")[0]
         if not _is_for_an_import():
             FAILURES.add(START, "python3" if name == sys.executable else name)
@@ -289,8 +295,8 @@ class Surroundings:
 
     def _on_exit(self, command: Any, code: int) -> None:
         if self._home is None and code not in _USUAL_EXIT_CODES and not _is_for_an_import():
-            first = command if isinstance(command, str | bytes | os.PathLike) else command[0]
-            self._note(FAILED, os.fsdecode(first)[:80])
+            program = command if isinstance(command, str | bytes | os.PathLike) else command[0]
+            self._note(FAILED, os.fsdecode(program)[:80])
 
     def _on_command(self, arguments: list[Any], folder: Any = None) -> None:
         if _is_for_an_import():
@@ -299,15 +305,15 @@ class Surroundings:
             OUTPUT.capture_programs()
         else:
             OUTPUT.wait_until_shown()
-        named = read_command(arguments)
+        names = read_command(arguments)
         folder = os.fsdecode(folder or "")
-        for name in named.programs:
+        for name in names.programs:
             self._on_program(name)
-        for name in named.variables:
+        for name in names.variables:
             self._note(VARIABLE, name)
-        for path in named.listed:
+        for path in names.listed:
             self._on_path(os.path.join(folder, path), LISTED)
-        for path in (os.path.join(folder, each) for each in named.paths if each != sys.executable):
+        for path in (os.path.join(folder, word) for word in names.paths if word != sys.executable):
             self._on_path(path, LISTED if os.path.isdir(path) else READ)
 
     def _on_attributes(self, event: str, args: tuple[Any, ...]) -> None:
@@ -316,11 +322,8 @@ class Surroundings:
         Copies by `shutil` make such changes too, but seldom rely on them, and are not noted.
         """
         is_direct = self._is_own(_find_caller(_PASSING))
-        if (
-            self._home is None
-            and is_direct
-            and not (event == "os.utime" and args[1:3] == (None,) * 2)
-        ):
+        is_touch = event == "os.utime" and args[1:3] == (None, None)
+        if self._home is None and is_direct and not is_touch:
             self._note(OTHER, "the modes or times of files")
 
     def _on_event(self, event: str, args: tuple[Any, ...]) -> None:
@@ -332,7 +335,7 @@ class Surroundings:
             if self._needs_network(event, args):
                 self._note(OTHER, "the network")
         elif event == "subprocess.Popen":
-            self._on_command(args[1], args[2])
+            self._on_command(arguments=args[1], folder=args[2])
         elif event == "os.system":
             self._on_command(["sh", "-c", args[0]])
         elif event == "os.mkdir":
@@ -345,7 +348,7 @@ class Surroundings:
                 self._on_path(path, READ)
                 self._on_path(path, WRITE)
         elif event == "open":
-            self._on_open(args[0], args[2])
+            self._on_open(args[0], flags=args[2])
         elif event not in _ATTRIBUTES:
             self._on_path("." if args[0] is None else args[0], LISTED if event in _LISTS else READ)
 
@@ -358,11 +361,11 @@ class Surroundings:
         is_internet = event == "socket.__new__" and args[1] != _UNIX_FAMILY
         return is_internet and self._is_own(_find_caller(sys.stdlib_module_names))
 
-    def _on_open(self, given: Any, flags: int) -> None:
-        if not isinstance(given, str | bytes | os.PathLike):
+    def _on_open(self, raw_path: Any, flags: int) -> None:
+        if not isinstance(raw_path, str | bytes | os.PathLike):
             return
         self._busy.has_noted = False
-        path = os.path.abspath(os.fsdecode(given))
+        path = os.path.abspath(os.fsdecode(raw_path))
         if flags & _WRITES and os.path.isdir(path):
             return  # `tempfile` names the folder first, and then opens a file in it
         is_in_project = self._home is not None and path.startswith(self._folder)
@@ -371,16 +374,18 @@ class Surroundings:
         if flags & os.O_TRUNC and self._home is not None and self._home.is_replaceable(path):
             self._written.add(path)  # a seller may replace this file, too
         if not flags & (os.O_TRUNC | os.O_EXCL):
-            self._on_path(given, READ)
+            self._on_path(raw_path, READ)
         if flags & _WRITES:
-            self._on_path(given, WRITE)
+            self._on_path(raw_path, WRITE)
         if self._busy.has_noted:
             FAILURES.receive()  # so that many missing files do not fill the pipe
         elif not path.startswith(self._folder):
             FAILURES.excuse(path)
 
-    def _on_path(self, given: Any, kind: str) -> None:
-        if not isinstance(given, str | bytes | os.PathLike) or "\0" in (text := os.fsdecode(given)):
+    def _on_path(self, raw_path: Any, kind: str) -> None:
+        if not isinstance(raw_path, str | bytes | os.PathLike) or "\0" in (
+            text := os.fsdecode(raw_path)
+        ):
             return
         path = os.path.abspath(text)
         home = self._home
@@ -419,7 +424,7 @@ class Surroundings:
         """
         is_mirrored = bool(self.mirror) and path.startswith(f"{self.mirror}/")
         original = path.removeprefix(self.mirror) if is_mirrored else path
-        is_carried = any(f"{original}/".startswith(f"{each}/") for each in self.carried)
+        is_carried = any(f"{original}/".startswith(f"{folder}/") for folder in self.carried)
         if is_mirrored and (kind == WRITE or not (is_carried and os.path.lexists(path))):
             self._note(kind, original)
         return is_mirrored or (is_carried and kind != WRITE and self._home is not None)
@@ -427,10 +432,10 @@ class Surroundings:
     def _is_left_module(self, path: str) -> bool:
         """Whether `path` is the file of a Python module that is not sent to sellers with the
         call."""
-        parts = [each for each in path.split("/") if not each.startswith("__")]
+        parts = [part for part in path.split("/") if not part.startswith("__")]
         name = parts[-1].partition(".")[0]
-        is_sent = any(name == each.rpartition(".")[2] for each in self._own)
-        is_sent |= any(path.startswith(f"{each}/") for each in self.carried)
+        is_sent = any(name == module.rpartition(".")[2] for module in self._own)
+        is_sent |= any(path.startswith(f"{folder}/") for folder in self.carried)
         return path.endswith((".py", ".pyc")) and not is_sent
 
     def _is_users(self, path: str, is_direct: bool) -> bool:
@@ -446,15 +451,15 @@ class Surroundings:
     def _on_sandbox_path(self, path: str, kind: str) -> None:
         """Note a path that the call misses in the sandbox, and that the buyer's folder may have."""
         name = os.path.relpath(path, self._folder)
-        above = os.path.dirname(path)
+        parent = os.path.dirname(path)
         if kind == LISTED or (kind == READ and not os.path.lexists(path)):
             self._note(kind, name)
         elif kind == WRITE and name.startswith("../"):
             self._note(WRITE, name)
-        elif kind == WRITE and not os.path.lexists(above):
+        elif kind == WRITE and not os.path.lexists(parent):
             self._note(FOLDER, os.path.dirname(name))
             with suppress(OSError):  # the function's own attempt then says why
-                os.makedirs(above)
+                os.makedirs(parent)
 
     def _on_home_path(self, home: Home, path: str, kind: str) -> None:
         """Note a path that the call uses in the buyer's folder, and that a seller would lack."""
@@ -480,8 +485,8 @@ def _is_unwatched(frame: FrameType) -> bool:
     """Whether a frame only imports, formats a traceback or resolves paths, and so reads no data."""
     code = frame.f_code
     is_import = code.co_filename.startswith("<frozen importlib") or "/metadata/" in code.co_filename
-    is_spelling = code.co_name in _PREPARING or "rmtree" in code.co_name
-    return is_import or is_spelling or _name_package(frame) in _UNWATCHED
+    is_preparing = code.co_name in _PREPARING or "rmtree" in code.co_name
+    return is_import or is_preparing or _name_package(frame) in _UNWATCHED
 
 
 def _is_host(frame: FrameType) -> bool:
@@ -511,15 +516,15 @@ def _is_for_an_import(folder: str = "packages/") -> bool:
 
 
 def _find_caller(
-    passing: Collection[str], is_void: Callable[[FrameType], bool] = lambda _: False
+    skipped: Collection[str], should_abort: Callable[[FrameType], bool] = lambda _: False
 ) -> FrameType | None:
-    """The nearest frame outside this module and the `passing` packages.
+    """The nearest frame outside this module and the `skipped` packages.
 
-    Returns None if `is_void` is true for a frame on the way.
+    Returns None if `should_abort` is true for a frame on the way.
     """
     frame: FrameType | None = sys._getframe(1)
-    while frame is not None and (frame.f_globals is globals() or _name_package(frame) in passing):
-        if is_void(frame):
+    while frame is not None and (frame.f_globals is globals() or _name_package(frame) in skipped):
+        if should_abort(frame):
             return None
         frame = frame.f_back
     return frame

@@ -21,6 +21,7 @@ LEFT_BYTES_MAX, LEFT_FILES_MAX = 8 << 20, 1_024
 """Limits on the files that a call wrote and did not return, which are sent inside its reply."""
 
 Stamp = tuple[int, ...]
+"""A file's inode, size and modification time; empty for a folder."""
 _FOLDER: Stamp = ()
 _IGNORED = frozenset({SHARED_FOLDER, "__pycache__"})
 _DESCRIPTORS_MAX = 256
@@ -48,10 +49,10 @@ class WorkingFolder:
             if stamp is not None:
                 before[name if stamp else f"{name}/"] = tuple(stamp)
             with suppress(FileNotFoundError, NotADirectoryError):
-                found = os.lstat(self.path / name)
-                if stat.S_ISREG(found.st_mode):
-                    now[name] = make_stamp(found)
-                elif stat.S_ISDIR(found.st_mode) and f"{name}/" not in now:
+                status = os.lstat(self.path / name)
+                if stat.S_ISREG(status.st_mode):
+                    now[name] = make_stamp(status)
+                elif stat.S_ISDIR(status.st_mode) and f"{name}/" not in now:
                     now[f"{name}/"] = _FOLDER
                     now.update(_scan(self.path, f"{name}/"))
         return before, now
@@ -76,8 +77,8 @@ class WorkingFolder:
     def list_read(self) -> list[str]:
         """The buyer's files that the call has opened, and left as they were."""
         before, now = self._stamps
-        same = (name for name, stamp in before.items() if stamp and now.get(name) == stamp)
-        return list(same) if SANDBOX.list_touched else []
+        unchanged = (name for name, stamp in before.items() if stamp and now.get(name) == stamp)
+        return list(unchanged) if SANDBOX.list_touched else []
 
     def is_still_writing(self) -> bool:
         """Whether a file stays open for writing. Later calls' writes to it would be lost."""
@@ -97,13 +98,13 @@ class WorkingFolder:
         device = self.path.stat().st_dev
         for descriptor in range(_DESCRIPTORS_MAX):
             try:
-                found = os.fstat(descriptor)
+                status = os.fstat(descriptor)
             except OSError:
                 continue
-            if found.st_dev == device and found.st_ino in changed_by_inode:
+            if status.st_dev == device and status.st_ino in changed_by_inode:
                 access = fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE
                 # SQLite opens a database for writing even if it only reads.
-                if access == os.O_WRONLY or (access and changed_by_inode[found.st_ino]):
+                if access == os.O_WRONLY or (access and changed_by_inode[status.st_ino]):
                     return True
         return False
 
@@ -114,21 +115,23 @@ class WorkingFolder:
         attached to the result instead. If an entry cannot be attached either, its content is None,
         and no further entries are read.
         """
-        found = dict[str, bytes | None]()
-        room = LEFT_BYTES_MAX
+        contents = dict[str, bytes | None]()
+        bytes_left = LEFT_BYTES_MAX
         returned = set(attach.files)
-        for name in (each for each in written if Path(each) not in returned):
+        for name in written:
+            if Path(name) in returned:
+                continue
             path = self.path / name
             is_folder = name.endswith("/")
             size = 0 if is_folder else path.stat().st_size
-            if size <= room and len(found) < LEFT_FILES_MAX:
-                room -= size
-                found[name] = b"" if is_folder else path.read_bytes()
+            if size <= bytes_left and len(contents) < LEFT_FILES_MAX:
+                bytes_left -= size
+                contents[name] = b"" if is_folder else path.read_bytes()
             elif is_folder or len(attach.files) == FILES_MAX:
-                return found | {name: None}
+                return contents | {name: None}
             else:
                 attach(path)
-        return found
+        return contents
 
 
 def list_files(folder: Path) -> list[Path]:
@@ -137,21 +140,22 @@ def list_files(folder: Path) -> list[Path]:
     return sorted(Path(name) for name, stamp in _scan(folder) if stamp != _FOLDER)
 
 
-def _scan(folder: Path, below: str = "") -> Iterator[tuple[str, Stamp]]:
-    waiting = [below]
+def _scan(folder: Path, subfolder: str = "") -> Iterator[tuple[str, Stamp]]:
+    waiting = [subfolder]
     while waiting:
-        with os.scandir(folder / (above := waiting.pop())) as entries:
+        parent = waiting.pop()
+        with os.scandir(folder / parent) as entries:
             for entry in entries:
                 if entry.name in _IGNORED:
                     continue
                 if entry.is_dir(follow_symlinks=False):
-                    waiting.append(f"{above}{entry.name}/")
+                    waiting.append(f"{parent}{entry.name}/")
                     yield waiting[-1], _FOLDER
                 elif entry.is_file(follow_symlinks=False):
-                    yield above + entry.name, make_stamp(entry.stat())
+                    yield parent + entry.name, make_stamp(entry.stat())
 
 
-def make_stamp(found: os.stat_result) -> Stamp:
-    if stat.S_ISDIR(found.st_mode):
+def make_stamp(status: os.stat_result) -> Stamp:
+    if stat.S_ISDIR(status.st_mode):
         return _FOLDER
-    return found.st_ino, found.st_size, found.st_mtime_ns
+    return status.st_ino, status.st_size, status.st_mtime_ns

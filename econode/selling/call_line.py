@@ -36,8 +36,11 @@ def make_reply(outcome: bytes | RunFailed) -> bytes:
     """Encode an outcome: `o` and the result, or `f` and the `RunFailed`'s arguments as JSON."""
     if isinstance(outcome, bytes):
         return b"o" + outcome
-    why = (outcome.is_passing, outcome.rejection, outcome.limit)
-    return b"f" + json.dumps([outcome.reason, outcome.detail[:DETAIL_CHARS_MAX], *why]).encode()
+    classification = (outcome.is_passing, outcome.rejection, outcome.limit)
+    return (
+        b"f"
+        + json.dumps([outcome.reason, outcome.detail[:DETAIL_CHARS_MAX], *classification]).encode()
+    )
 
 
 class Line:
@@ -58,9 +61,10 @@ class Line:
         threading.Thread(target=self._read, args=(source, input_bytes_max), daemon=True).start()
         try:
             while (call := self._calls.get()) is not None:
-                call[1].emit = self._send_piece
+                data, control = call
+                control.emit = self._send_piece
                 self._sent = 0
-                outcome = self._answer(*call)
+                outcome = self._answer(data, control)
                 rest = outcome[self._sent :] if isinstance(outcome, bytes) else outcome
                 self._send(make_reply(rest))
         finally:

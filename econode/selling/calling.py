@@ -105,17 +105,17 @@ class RunFailed(Exception):
         return self.detail
 
 
-def name_limit(what: str, limit: str, value: float) -> str:
-    """Append the name and the value of an exceeded limit to the failure message `what`."""
-    return f"{what} (limit {limit} = {int(value) if value == int(value) else value})"
+def name_limit(message: str, limit: str, value: float) -> str:
+    """Append the name and the value of an exceeded limit to the failure message `message`."""
+    return f"{message} (limit {limit} = {int(value) if value == int(value) else value})"
 
 
-def fail_at_limit(reason: str, what: str, limit: str, limits: object) -> RunFailed:
+def fail_at_limit(reason: str, message: str, limit: str, limits: object) -> RunFailed:
     """Make the exception for a run that exceeded the limit named `limit`. If `limits` has no number
     under that name, the machine's own limit was hit, and the message names none."""
     if not isinstance(value := getattr(limits, limit, None), int | float):
-        return RunFailed(reason, what)
-    return RunFailed(reason, name_limit(what, limit, value), limit=limit)
+        return RunFailed(reason, message)
+    return RunFailed(reason, name_limit(message, limit, value), limit=limit)
 
 
 def fail_in_time(seconds_max: float) -> RunFailed:
@@ -128,8 +128,8 @@ def fail_in_time(seconds_max: float) -> RunFailed:
 def fail_in_output(size: int | None, bytes_max: int) -> RunFailed:
     """Make the exception that reports that a task's result is too large. `size` is None if the
     result was not read in full."""
-    what = "the result is too large" + ("" if size is None else f": {size} bytes")
-    detail = name_limit(what, "output_bytes_max", bytes_max)
+    message = "the result is too large" + ("" if size is None else f": {size} bytes")
+    detail = name_limit(message, "output_bytes_max", bytes_max)
     return RunFailed("output", detail, limit="output_bytes_max")
 
 
@@ -140,7 +140,7 @@ def takes_text(function: Callable[..., Any]) -> bool:
         parameters = inspect.signature(function).parameters.values()
     except (ValueError, TypeError):  # a function written in C may have no signature
         return False
-    return next((each.annotation in (str, "str", "'str'") for each in parameters), False)
+    return next((parameter.annotation in (str, "str", "'str'") for parameter in parameters), False)
 
 
 def call(function: Callable[..., Any], data: bytes) -> bytes:
@@ -160,14 +160,14 @@ def prepare(function: Callable[..., Any]) -> Run:
 
 
 def _convert(function: Callable[..., Any], is_text: bool, data: bytes) -> bytes:
-    given: bytes | str = data
+    argument: bytes | str = data
     if is_text:
         try:
-            given = data.decode()
+            argument = data.decode()
         except UnicodeDecodeError:
             detail = "the input is not UTF-8 text"
             raise RunFailed("crashed", detail, rejection="UnicodeDecodeError") from None
-    output = function(given)
+    output = function(argument)
     if type(output) is bytes:
         return output
     if not isinstance(output, Generator):
@@ -249,14 +249,14 @@ def attempt(run: Run, data: bytes) -> bytes | RunFailed:
 
 def describe(error: BaseException) -> str:
     """Format an exception as its type, its message and the innermost line of the user's code."""
-    where = ""
+    location = ""
     trace = error.__traceback__
     while trace is not None:
         file = trace.tb_frame.f_code.co_filename
         if not file.startswith(os.path.dirname(os.path.dirname(__file__)) + os.sep):
-            where = f" ({os.path.basename(file)}:{trace.tb_lineno})"
+            location = f" ({os.path.basename(file)}:{trace.tb_lineno})"
         trace = trace.tb_next
-    return f"{type(error).__name__}: {_read_message(error)}{where}"
+    return f"{type(error).__name__}: {_read_message(error)}{location}"
 
 
 def make_code(text: str) -> str:
@@ -293,14 +293,14 @@ def classify_message(code: str, errors: str) -> tuple[str | None, str | None]:
         return None, "memory_bytes"
     if line.endswith(_NO_THREAD) or _NO_NATIVE_THREAD.search(errors):
         return None, "processes_max"
-    if _MACHINE_CLASS.fullmatch(name) or any(_tells_of(line, each) for each in _MACHINE_ERRNOS):
+    if _MACHINE_CLASS.fullmatch(name) or any(_tells_of(line, number) for number in _MACHINE_ERRNOS):
         return None, None
     return code, None
 
 
 def _tells_of(line: str, number: int) -> bool:
-    words = os.strerror(number)
-    return line.endswith(f": {words}") or f": [Errno {number}] {words}" in line
+    description = os.strerror(number)
+    return line.endswith(f": {description}") or f": [Errno {number}] {description}" in line
 
 
 def _read_message(error: BaseException) -> str:
@@ -317,11 +317,11 @@ def _list_causes(error: BaseException) -> Iterator[BaseException]:
     for _ in range(CAUSES_MAX):
         if not waiting:
             return
-        each = waiting.pop()
-        yield each
-        waiting += filter(None, [each.__cause__ or each.__context__])
-        if isinstance(each, BaseExceptionGroup):
-            waiting += each.exceptions[:CAUSES_MAX]
+        cause = waiting.pop()
+        yield cause
+        waiting += filter(None, [cause.__cause__ or cause.__context__])
+        if isinstance(cause, BaseExceptionGroup):
+            waiting += cause.exceptions[:CAUSES_MAX]
 
 
 def _find_limit(error: BaseException) -> str | None:

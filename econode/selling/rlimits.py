@@ -9,6 +9,8 @@ import sys
 
 KEYS = ("cpu_s", "memory_bytes", "processes_max", "files_max", "file_bytes_max")
 """The keys of the [limits] configuration that apply to a whole process."""
+_STATM_SIZE_FIELD = 0
+_STATM_DATA_FIELD = 5
 
 
 def lower(kind: int, value: int) -> None:
@@ -38,7 +40,8 @@ def limit_process(limits: dict[str, int], bounds_addresses: bool = False) -> Non
         # the run.
         lower(resource.RLIMIT_NPROC, _count_threads_of_user() + limits["processes_max"])
     if "memory_bytes" in limits:
-        kind, field = (resource.RLIMIT_AS, 0) if bounds_addresses else (resource.RLIMIT_DATA, 5)
+        kind = resource.RLIMIT_AS if bounds_addresses else resource.RLIMIT_DATA
+        field = _STATM_SIZE_FIELD if bounds_addresses else _STATM_DATA_FIELD
         lower(kind, _read_own_bytes(field) + limits["memory_bytes"])
 
 

@@ -111,4 +111,6 @@ def progress(percent: float) -> None:
     Args:
         percent: The progress, from 0 to 100. Values outside that range are clamped.
     """
-    get_control().report(int(min(max(percent, 0), 100) * 10_000) if percent == percent else 0)
+    is_number = percent == percent  # false for NaN
+    millionths = int(min(max(percent, 0), 100) * 10_000) if is_number else 0
+    get_control().report(millionths)

@@ -113,12 +113,14 @@ def load(target: str, folder: Path) -> Callable[..., Any]:
         ) from None
     except BaseException as error:  # importing runs the user's code, which may raise anything
         raise CannotServe(f"{module} cannot be imported: {describe(error)}") from None
-    found = getattr(loaded, name, None)
-    if callable(found):
-        return found  # type: ignore[no-any-return]
-    near = difflib.get_close_matches(name, [each for each in dir(loaded) if each[0] != "_"], n=1)
-    meant = f"; did you mean {near[0]}?" if near else ""
-    raise CannotServe(f"{getattr(loaded, '__file__', module)} has no function {name}{meant}")
+    function = getattr(loaded, name, None)
+    if callable(function):
+        return function  # type: ignore[no-any-return]
+    matches = difflib.get_close_matches(
+        name, [attribute for attribute in dir(loaded) if attribute[0] != "_"], n=1
+    )
+    suggestion = f"; did you mean {matches[0]}?" if matches else ""
+    raise CannotServe(f"{getattr(loaded, '__file__', module)} has no function {name}{suggestion}")
 
 
 def name_capability(function: Callable[..., Any]) -> str:
@@ -216,8 +218,8 @@ class Host:
 
         The outcome is also reported to the `tell` callback.
         """
-        outcome, ended = self._run(run, data, task, control or Control(task))
-        self._tell(ended)
+        outcome, report = self._run(run, data, task, control or Control(task))
+        self._tell(report)
         return outcome
 
     def call(self, data: bytes, control: Control) -> bytes | RunFailed:
@@ -233,44 +235,46 @@ class Host:
         The callback `tell` gets a report on each failure, and one report on all successful runs.
         """
         replies = []
-        good = []
-        until = time.monotonic() + ITEMS_SECONDS
+        successes = []
+        deadline = time.monotonic() + ITEMS_SECONDS
         size = 0
         for data in items:
-            outcome, ended = self._run(run, data, control.task, control)
+            outcome, report = self._run(run, data, control.task, control)
             if isinstance(outcome, bytes):
-                good.append((ended.input_bytes, ended.output_bytes, ended.seconds))
+                successes.append((report.input_bytes, report.output_bytes, report.seconds))
             else:
-                self._tell(ended)
+                self._tell(report)
             replies.append(call_line.make_reply(outcome))
             size += len(replies[-1])
-            if size > ITEMS_BYTES or time.monotonic() > until or control.is_cancelled:
+            if size > ITEMS_BYTES or time.monotonic() > deadline or control.is_cancelled:
                 break
-        if good:
-            read, written, seconds = map(sum, zip(*good, strict=True))
-            self._tell(Ended(control.task, read, written, seconds, "", items=len(good)))
+        if successes:
+            input_bytes, output_bytes, seconds = map(sum, zip(*successes, strict=True))
+            self._tell(
+                Ended(control.task, input_bytes, output_bytes, seconds, "", items=len(successes))
+            )
         return replies
 
     def _run(
         self, run: Run, data: bytes, task: str, control: Control
     ) -> tuple[bytes | RunFailed, Ended]:
-        asked = time.monotonic()
+        queued = time.monotonic()
         with self._places, control.as_current():
             began = time.monotonic()
             outcome = b"" if control.is_cancelled else attempt(run, data)
             ended = time.monotonic()
-        if control.is_cancelled and ended - asked > self._wall_s - LATE_SECONDS:
+        if control.is_cancelled and ended - queued > self._wall_s - LATE_SECONDS:
             outcome = fail_in_time(self._wall_s)
         elif control.is_cancelled:
             outcome = RunFailed("crashed", "the node cancelled the run: its result is not needed")
         elif isinstance(outcome, bytes) and len(outcome) > self._output_bytes_max:
             outcome = fail_in_output(len(outcome), self._output_bytes_max)
         size = len(outcome) if isinstance(outcome, bytes) else 0
-        read, written = control.file_sizes or (len(data), size)
+        input_bytes, output_bytes = control.file_sizes or (len(data), size)
         if isinstance(outcome, bytes):
-            return outcome, Ended(task, read, written, ended - began, "")
-        why = (str(outcome), outcome.rejection, outcome.limit)
-        return outcome, Ended(task, read, 0, ended - began, *why)
+            return outcome, Ended(task, input_bytes, output_bytes, ended - began, "")
+        failure = (str(outcome), outcome.rejection, outcome.limit)
+        return outcome, Ended(task, input_bytes, 0, ended - began, *failure)
 
 
 _REFUSED = {FAILURE_HEADER: "refused"}
@@ -324,8 +328,8 @@ class _Handler(BaseHTTPRequestHandler):
         else:
             control = control or Control()  # the run's request may still be on its way
             start, text = control.errors.read(int(offset[:18]))
-            told = {LOG_HEADER: start + len(text), PROGRESS_HEADER: control.read_progress()}
-            self._reply(200, text, {name: str(value) for name, value in told.items()})
+            headers = {LOG_HEADER: start + len(text), PROGRESS_HEADER: control.read_progress()}
+            self._reply(200, text, {name: str(value) for name, value in headers.items()})
 
     def _serve_line(self) -> None:
         self.protocol_version = "HTTP/1.1"
@@ -355,12 +359,13 @@ class _Handler(BaseHTTPRequestHandler):
                 outcome = encode_items(replies := host.answer_several(run, items, control))
         if not control.errors.end or control.is_cancelled:
             host.forget(control)
-        written = {LOG_HEADER: str(control.errors.end), ITEMS_HEADER: str(len(replies) or 1)}
+        run_headers = {LOG_HEADER: str(control.errors.end), ITEMS_HEADER: str(len(replies) or 1)}
         if isinstance(outcome, bytes):
-            self._reply(200, outcome, written)
+            self._reply(200, outcome, run_headers)
             return
-        status = 422 if outcome.rejection else 503 if outcome.is_passing else 500
-        headers = written | {
+        failure_status = 503 if outcome.is_passing else 500
+        status = 422 if outcome.rejection else failure_status
+        headers = run_headers | {
             FAILURE_HEADER: outcome.reason,
             REJECTION_HEADER: outcome.rejection or "",
             LIMIT_HEADER: outcome.limit or "",

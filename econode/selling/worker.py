@@ -70,6 +70,7 @@ SOUND = (STATUS_OUTPUT, STATUS_RAISED, STATUS_REJECTED, STATUS_UNREACHABLE)
 REQUEST_TARGET = struct.Struct(">H")
 REQUEST_INPUT = struct.Struct(">Q")
 REPLY = struct.Struct(">cI")
+_REPLY_BYTES_MAX = (1 << 32) - 1
 
 SEVERAL = "*"
 COUNT = struct.Struct(">I")
@@ -176,12 +177,12 @@ def _kill_all(child: int) -> None:
 
 def _children() -> list[int]:
     """The process ids of this process's children (Linux; empty where /proc is absent)."""
-    me = os.getpid()
-    found: list[int] = []
+    own_pid = os.getpid()
+    children: list[int] = []
     try:
         entries = os.listdir("/proc")
     except OSError:
-        return found
+        return children
     for entry in entries:
         if entry.isdigit():
             try:
@@ -190,9 +191,9 @@ def _children() -> list[int]:
                     fields = file.read().rpartition(b")")[2].split()
             except OSError:
                 continue  # it ended meanwhile
-            if int(fields[1]) == me:
-                found.append(int(entry))
-    return found
+            if int(fields[1]) == own_pid:
+                children.append(int(entry))
+    return children
 
 
 # --- the child ------------------------------------------------------------------------------
@@ -315,7 +316,7 @@ def _attend(limits: dict[str, Any], target: str, folder: str, main: str, output:
     functions = {"": calling.prepare(function)}
     with control.as_current():
         while (request := pipes.read(limits)) is not None:
-            pipes.reply(*_call(functions, "", (1 << 32) - 1, request[1]))
+            pipes.reply(*_call(functions, "", _REPLY_BYTES_MAX, request[1]))
 
 
 def serve(limits: dict[str, Any]) -> None:
@@ -332,8 +333,8 @@ def serve(limits: dict[str, Any]) -> None:
             _call, functions, target.lstrip(SEVERAL), limits["output_bytes_max"]
         )
         with control.as_current():
-            is_several = target.startswith(SEVERAL)
-            status, payload = _call_several(run, data, folder) if is_several else run(data)
+            is_batch = target.startswith(SEVERAL)
+            status, payload = _call_several(run, data, folder) if is_batch else run(data)
         del data, request
         if stray_count(STRAY_GRACE_S):
             status = STATUS_STRAYS
@@ -391,16 +392,18 @@ def _call(
     outcome = calling.attempt(functions[target], data)
     if isinstance(outcome, bytes):
         if len(outcome) > output_bytes_max:
-            flood = calling.fail_in_output(len(outcome), output_bytes_max)
-            return STATUS_FLOOD, _encode(flood.detail)
+            failure = calling.fail_in_output(len(outcome), output_bytes_max)
+            return STATUS_FLOOD, _encode(failure.detail)
         return STATUS_OUTPUT, outcome
     if outcome.reason == "memory" and outcome.limit == "memory_bytes":
         return STATUS_MEMORY, _encode(outcome.detail)
-    said = (outcome.reason, "1" * outcome.is_passing, outcome.rejection or "", outcome.limit or "")
-    if said == ("crashed", "", "", ""):
+    transient_flag = "1" if outcome.is_passing else ""
+    fields = (outcome.reason, transient_flag, outcome.rejection or "", outcome.limit or "")
+    if fields == ("crashed", "", "", ""):
         return STATUS_RAISED, _encode(outcome.detail)
     status = STATUS_LIMIT if outcome.limit else STATUS_REJECTED
-    return status, _encode("\n".join((*(x.replace("\n", "_") for x in said), outcome.detail)))
+    lines = [field.replace("\n", "_") for field in fields]
+    return status, _encode("\n".join([*lines, outcome.detail]))
 
 
 def _encode(text: str) -> bytes:

@@ -49,16 +49,17 @@ def read_reply(status: bytes, payload: bytes, limits: object) -> bytes | RunFail
         return payload
     text = payload.decode(errors="replace")
     if status in (worker.STATUS_REJECTED, worker.STATUS_LIMIT) and text.count("\n") >= 4:
-        reason, passing, code, limit, detail = text.split("\n", 4)
+        reason, transient_flag, code, limit, detail = text.split("\n", 4)
         failed = fail_at_limit(reason, detail, limit, limits)
-        failed.is_passing, failed.rejection = bool(passing), make_code(code) if code else None
+        failed.is_passing = bool(transient_flag)
+        failed.rejection = make_code(code) if code else None
         return failed
     if status == worker.STATUS_MEMORY:
         return fail_at_limit("memory", text, "memory_bytes", limits)
     if status == worker.STATUS_FLOOD:
         return RunFailed("output", text, limit="output_bytes_max")
     if status == worker.STATUS_UNREACHABLE:
-        return RunFailed("unreachable", text, True)
+        return RunFailed("unreachable", text, is_passing=True)
     return RunFailed("crashed", text)
 
 
@@ -75,5 +76,5 @@ def explain_end(ended: Ended, errors: str, limits: object) -> RunFailed:
         return fail_at_limit(
             "memory" if limit == "memory_bytes" else "crashed", detail, limit, limits
         )
-    is_passing = ended.code is None or -ended.code in _PASSING_SIGNALS
-    return RunFailed("crashed", detail, is_passing, rejection)
+    is_transient = ended.code is None or -ended.code in _PASSING_SIGNALS
+    return RunFailed("crashed", detail, is_transient, rejection)

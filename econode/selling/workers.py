@@ -89,19 +89,19 @@ class Workers:
     def run(self, data: bytes) -> bytes:
         """Run the function on one input as soon as a worker is free. Raises RunFailed."""
         worker = self._places.get()
-        kept = None
+        reusable = None
         try:
             worker = worker or self._start()
             control = get_control()
             with control.stopped_by(worker.kill):
                 outcome = worker.run(data, self._seconds_max, control)
-            kept = None if control.is_cancelled else worker
+            reusable = None if control.is_cancelled else worker
         except CannotServe as error:
             raise RunFailed("unreachable", str(error), is_passing=True) from None
         finally:
-            if kept is None and worker is not None:
+            if reusable is None and worker is not None:
                 worker.close()
-            self._places.put(kept)
+            self._places.put(reusable)
         if isinstance(outcome, bytes):
             return outcome
         raise outcome
@@ -122,22 +122,28 @@ class _Worker:
     def __init__(self, target: str, folder: Path, limits: dict[str, int]) -> None:
         self._limits = SimpleNamespace(**limits)
         self._unread = bytearray()
-        self._control, theirs = socket.socketpair()
-        with theirs, open(os.dup(2), "wb") as output:  # keep its prints out of our standard output
+        self._control, child_end = socket.socketpair()
+        # Keep the worker's prints out of our standard output.
+        with child_end, open(os.dup(2), "wb") as output:
             main = getattr(sys.modules["__main__"], "__file__", "")
-            own = {"target": target, "folder": folder, "main": main, "output": output.fileno()}
-            config = {"control": theirs.fileno(), "sys_path": sys.path, "limits": limits}
+            serve_options = {
+                "target": target,
+                "folder": folder,
+                "main": main,
+                "output": output.fileno(),
+            }
+            config = {"control": child_end.fileno(), "sys_path": sys.path, "limits": limits}
             self._process = process = subprocess.Popen(
                 [
                     sys.executable,
                     "-P",
                     child.__file__,
-                    json.dumps(config | {"attended": own}, default=str),
+                    json.dumps(config | {"attended": serve_options}, default=str),
                 ],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
-                pass_fds=(theirs.fileno(), output.fileno()),
+                pass_fds=(child_end.fileno(), output.fileno()),
                 start_new_session=True,  # Ctrl-C is for this process, which lets the run finish
             )
         pipes = (process.stdin, process.stdout, process.stderr)
@@ -147,13 +153,13 @@ class _Worker:
         for pipe in (self._replies, self._errors):
             self._poll.register(pipe, select.POLLIN)
         try:
-            found = self._receive(START_SECONDS_MAX, Control())
+            reply = self._receive(START_SECONDS_MAX, Control())
         except RunFailed as failed:
-            found = RunFailed(failed.reason, f"{target} cannot be loaded: {failed}")
-        if isinstance(found, RunFailed):
+            reply = RunFailed(failed.reason, f"{target} cannot be loaded: {failed}")
+        if isinstance(reply, RunFailed):
             self.close()
-            raise CannotServe(found.detail)
-        self.described = Described(*json.loads(found))
+            raise CannotServe(reply.detail)
+        self.described = Described(*json.loads(reply))
 
     def run(self, data: bytes, seconds_max: float, control: Control) -> bytes | RunFailed:
         """Run the function on one input and return the outcome.
@@ -179,17 +185,17 @@ class _Worker:
                 self._pass_errors(control)
                 return read_reply(status, payload, self._limits)
 
-    def _read(self, until: float, seconds_max: float, control: Control, size: int) -> bytes:
+    def _read(self, deadline: float, seconds_max: float, control: Control, size: int) -> bytes:
         while len(self._unread) < size:
-            if (left_s := until - time.monotonic()) <= 0:
+            if (left_s := deadline - time.monotonic()) <= 0:
                 raise fail_in_time(seconds_max)
             ready = dict(self._poll.poll(1_000 * min(left_s, _WAIT_SECONDS_MAX)))
             if self._errors.fileno() in ready and not self._pass_errors(control):
                 self._poll.unregister(self._errors)
             if self._replies.fileno() in ready:
-                if not (more := os.read(self._replies.fileno(), _PIPE_BYTES_MAX)):
+                if not (chunk := os.read(self._replies.fileno(), _PIPE_BYTES_MAX)):
                     raise explain_end(read_report(self._await_end(END_SECONDS)), "", self._limits)
-                self._unread += more
+                self._unread += chunk
         data = bytes(memoryview(self._unread)[:size])
         del self._unread[:size]
         return data
@@ -202,8 +208,8 @@ class _Worker:
         except BlockingIOError:
             return True
         control.errors.write(data)
-        with suppress(OSError), open(2, "wb", closefd=False) as ours:
-            ours.write(data)
+        with suppress(OSError), open(2, "wb", closefd=False) as stderr:
+            stderr.write(data)
         return bool(data)
 
     def _await_end(self, seconds_max: float) -> bytes:
@@ -218,12 +224,12 @@ class _Worker:
         with suppress(OSError):
             self._control.shutdown(socket.SHUT_WR)
 
-    def close(self, patience_s: float = 0.0) -> None:
-        """Stop the worker, allowing it `patience_s` seconds to exit cleanly before it is killed."""
+    def close(self, grace_s: float = 0.0) -> None:
+        """Stop the worker, allowing it `grace_s` seconds to exit cleanly before it is killed."""
         with self._process, self._control:
             with suppress(BrokenPipeError):
                 self._requests.close()
-            self._await_end(patience_s)
+            self._await_end(grace_s)
             self.kill()
             self._await_end(END_SECONDS)
             self._process.kill()

@@ -94,7 +94,8 @@ def _describe_type(kind: Any, describe: Describe) -> Tree:
     if name == "StructType":
         return ["arrow_struct", *map(describe, kind)]
     if name in _FACTORIES and abs(getattr(kind, "scale", 0)) <= _SCALE_MAX:
-        return ["arrow_type", name, *(describe(getattr(kind, x)) for x in _FACTORIES[name][1:])]
+        _, *attributes = _FACTORIES[name]
+        return ["arrow_type", name, *(describe(getattr(kind, attr)) for attr in attributes)]
     if str(kind) in _ALIASES:
         return ["arrow_type", str(kind)]
     raise refuse(f"an Arrow array of {kind}", "cast it to another type")
@@ -122,32 +123,32 @@ def _split(array: Any, valid: Any) -> tuple[list[Any], list[Any]]:
     kind = array.type
     rows = len(array)
 
-    def read(at: int, dtype: str, first: int, count: int) -> Any:
-        buffer = array.buffers()[at] or b""
+    def read_buffer(index: int, dtype: str, first: int, count: int) -> Any:
+        buffer = array.buffers()[index] or b""
         return numpy.frombuffer(buffer, dtype, first + count)[first:]
 
-    if width := _TEXTS.get(str(kind)) or _LISTS.get(type(kind).__name__):
-        offsets = read(1, width, array.offset, rows + 1)
+    if offset_dtype := _TEXTS.get(str(kind)) or _LISTS.get(type(kind).__name__):
+        offsets = read_buffer(1, offset_dtype, array.offset, rows + 1)
         sizes = numpy.diff(offsets)
         first = int(offsets[0])
-        kept = valid.repeat(sizes)
-        ends = numpy.append(0, (sizes * valid).cumsum()).astype(width)
+        item_mask = valid.repeat(sizes)
+        ends = numpy.append(0, (sizes * valid).cumsum()).astype(offset_dtype)
         if str(kind) in _TEXTS:
-            return [ends, read(2, "u1", first, len(kept))[kept]], []
-        return [ends], [array.values.slice(first, len(kept)).filter(kept)]
+            return [ends, read_buffer(2, "u1", first, len(item_mask))[item_mask]], []
+        return [ends], [array.values.slice(first, len(item_mask)).filter(item_mask)]
     if isinstance(kind, _arrow().StructType):
         flat = enumerate(array.flatten())
-        return [], [each if kind[at].nullable else array.field(at) for at, each in flat]
+        return [], [child if kind[index].nullable else array.field(index) for index, child in flat]
     if isinstance(kind, _arrow().FixedSizeListType):
-        places = numpy.arange(rows * kind.list_size) + array.offset * kind.list_size
-        hidden = ~valid.repeat(kind.list_size) & kind.value_field.nullable
-        return [], [array.values.take(_arrow().array(places, mask=hidden))]
+        positions = numpy.arange(rows * kind.list_size) + array.offset * kind.list_size
+        null_mask = ~valid.repeat(kind.list_size) & kind.value_field.nullable
+        return [], [array.values.take(_arrow().array(positions, mask=null_mask))]
     if str(kind) == "null":
         return [], []
     if str(kind) == "bool":
         return [_pack(array.fill_null(False).to_numpy(zero_copy_only=False))], []
     size = kind.bit_width // 8
-    data = read(1, "u1", array.offset * size, rows * size) * valid.repeat(size)
+    data = read_buffer(1, "u1", array.offset * size, rows * size) * valid.repeat(size)
     return [data.view(_FLOATS.get(str(kind), "u1"))], []
 
 
@@ -171,11 +172,11 @@ def _build_type(name: str, *parts: Any) -> Any:
 
 
 def _as_fields(fields: tuple[Any, ...]) -> list[Any]:
-    return [expect(each, _arrow().Field) for each in fields]
+    return [expect(field, _arrow().Field) for field in fields]
 
 
 def _check_types(arrays: tuple[Any, ...], kind: type, types: list[Any]) -> None:
-    if [expect(each, kind).type for each in arrays] != types:
+    if [expect(array, kind).type for array in arrays] != types:
         raise ValueError("the parts of an Arrow value have other types than it states")
 
 
@@ -189,19 +190,21 @@ def _build_array(kind: Any, rows: int, parts: tuple[Any, ...], *children: Any) -
     numpy = import_module("numpy")
     if isinstance(expect(kind, arrow.DataType), arrow.DictionaryType):
         raise TypeError("an Arrow array lacks its dictionary")
-    if any(expect(each, numpy.ndarray).dtype.kind not in "iuf" for each in expect(parts, tuple)):
+    if any(expect(part, numpy.ndarray).dtype.kind not in "iuf" for part in expect(parts, tuple)):
         raise TypeError("an Arrow buffer holds no numbers")
-    buffers = [arrow.py_buffer(each.tobytes()) for each in parts]
+    buffers = [arrow.py_buffer(part.tobytes()) for part in parts]
     if not 0 <= expect(rows, int) <= 8 * len(buffers[0]) or len(buffers) != kind.num_buffers:
         raise ValueError("an Arrow array's buffers do not fit its length and type")
-    _check_types(children, arrow.Array, [kind.field(at).type for at in range(kind.num_fields)])
+    _check_types(
+        children, arrow.Array, [kind.field(index).type for index in range(kind.num_fields)]
+    )
     if str(kind) == "null":
         return arrow.nulls(rows)
     if isinstance(kind, arrow.MapType):
         (pairs,) = children
         if pairs.null_count or pairs.field(0).null_count:
             raise ValueError("an Arrow map has a null as a key")
-    if isinstance(kind, arrow.StructType) and any(len(each) != rows for each in children):
+    if isinstance(kind, arrow.StructType) and any(len(child) != rows for child in children):
         raise ValueError("the fields of an Arrow array differ in length")
     return _validate(arrow.Array.from_buffers(kind, rows, buffers, children=list(children)))
 

@@ -48,7 +48,11 @@ def is_simple(kind: type) -> bool:
 def has_hooks(kind: type, except_in: Container[str]) -> bool:
     """Whether a class or one of its bases defines a hook for pickling or finalization. Bases from
     the modules in `except_in` are ignored."""
-    bases = (x for x in kind.__mro__ if x not in _EMPTY_BASES and x.__module__ not in except_in)
+    bases = (
+        base
+        for base in kind.__mro__
+        if base not in _EMPTY_BASES and base.__module__ not in except_in
+    )
     return any(_HOOKS.intersection(vars(base)) for base in bases)
 
 
@@ -69,12 +73,14 @@ def may_set(kind: type, name: object) -> bool:
     hide a method, nor be a special name such as `__array_interface__`."""
     if type(name) is not str or is_reserved(name):
         return False
-    found = _look_up(kind, name)
-    if isinstance(found, types.MemberDescriptorType | functools.cached_property):
+    class_attribute = _look_up(kind, name)
+    if isinstance(class_attribute, types.MemberDescriptorType | functools.cached_property):
         return True
     if dataclasses.is_dataclass(kind) and name in kind.__dataclass_fields__:
-        return not callable(found)
-    return not (callable(found) or hasattr(found, "__get__")) or hasattr(found, "__set__")
+        return not callable(class_attribute)
+    return not (callable(class_attribute) or hasattr(class_attribute, "__get__")) or hasattr(
+        class_attribute, "__set__"
+    )
 
 
 def _look_up(kind: type, name: str) -> Any:

@@ -45,9 +45,9 @@ def compare_numbers(
         for first, second in pairs:
             if not (math.isfinite(first) and math.isfinite(second)) and str(first) != str(second):
                 return f"{first} against {second}"
-        finite = [pair for pair in pairs if math.isfinite(pair[0])]
-        reference = [pair[0] for pair in finite]
-        other = [pair[1] for pair in finite]
+        finite = [(first, second) for first, second in pairs if math.isfinite(first)]
+        reference = [first for first, _ in finite]
+        other = [second for _, second in finite]
     allowed = tolerance * max(map(abs, reference), default=0.0)
     gap = max(map(abs, map(sub, reference, other)), default=0.0)
     if gap > allowed:
@@ -85,17 +85,22 @@ def compare_trees(reference: Tree, other: Tree, tolerance: float) -> str | None:
     if all(type(part) is float for part in (*reference[1:], *other[1:])):
         return compare_numbers(reference[1:], other[1:], tolerance)
     for pair in zip(reference[1:], other[1:], strict=True):
-        if found := compare_trees(*pair, tolerance):
-            return found
+        if difference := compare_trees(*pair, tolerance):
+            return difference
     return None
 
 
 def _compare_floats(
     dtype: str, first: memoryview, second: memoryview, tolerance: float
 ) -> str | None:
-    code, least = _FLOATS[dtype]
-    rows = [struct.unpack(f"<{len(x) // struct.calcsize(code)}{code}", x) for x in (first, second)]
-    return compare_numbers(rows[0], rows[1], tolerance and max(tolerance, least))
+    code, tolerance_min = _FLOATS[dtype]
+    if tolerance:
+        tolerance = max(tolerance, tolerance_min)
+    size = struct.calcsize(code)
+    reference, other = (
+        struct.unpack(f"<{len(data) // size}{code}", data) for data in (first, second)
+    )
+    return compare_numbers(reference, other, tolerance)
 
 
 def _name(node: Tree) -> str:

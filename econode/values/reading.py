@@ -52,25 +52,27 @@ def decode(
     """
     tree = read_tree(data)
     kinds = dict(_KINDS)
-    own = classes or {}
-    kinds["file"] = lambda at: files[expect(at, int)]
-    kinds["member"] = lambda name, key: find_member(own[name], key)
+    own_classes = classes or {}
+    kinds["file"] = lambda index: files[expect(index, int)]
+    kinds["member"] = lambda name, key: find_member(own_classes[name], key)
     kinds["instance"] = lambda name, items, attributes: build_instance(
-        own[name], expect(items, tuple), expect(attributes, dict)
+        own_classes[name], expect(items, tuple), expect(attributes, dict)
     )
     kinds["constant"] = libraries.load_constant
 
     def find_builder(name: str) -> Callable[..., Any]:
-        return kinds.get(name) or partial(libraries.build_object, libraries.KINDS[name], own)
+        return kinds.get(name) or partial(
+            libraries.build_object, libraries.KINDS[name], own_classes
+        )
 
     scopes: list[dict[str, Any]] = [{}]
-    is_weighed = False
+    is_size_checked = False
 
     def share(number: int, value: Any) -> Any:
-        nonlocal is_weighed
-        if not is_weighed and is_inflated(tree):
+        nonlocal is_size_checked
+        if not is_size_checked and is_inflated(tree):
             raise ValueError("the same parts appear too many times")
-        is_weighed = True
+        is_size_checked = True
         scopes[-1][hex(number)] = value
         return value
 
@@ -96,7 +98,8 @@ def decode(
 
 
 def _check_keys(keys: Sequence[Any]) -> Sequence[Any]:
-    if sum(n * n for n in Counter(map(hash, keys)).values()) > _KEYS_PER_HASH_MAX * len(keys):
+    keys_per_hash = Counter(map(hash, keys)).values()
+    if sum(count * count for count in keys_per_hash) > _KEYS_PER_HASH_MAX * len(keys):
         raise ValueError("too many keys have the same hash")
     return keys
 
@@ -109,7 +112,7 @@ def _build_dict(*parts: Any) -> dict[Any, Any]:
 
 
 def _check_factors(parts: Sequence[int]) -> Sequence[int]:
-    if max(expect(each, int).bit_length() for each in parts) > FACTOR_BITS_MAX:
+    if max(expect(number, int).bit_length() for number in parts) > FACTOR_BITS_MAX:
         raise ValueError(f"a fraction or a range has more than {FACTOR_BITS_MAX} bits")
     return parts
 
@@ -128,9 +131,9 @@ def _build_namespace(attributes: dict[str, Any]) -> SimpleNamespace:
     return SimpleNamespace(**attributes)
 
 
-def _build_pytz(key: str, *season: Any) -> Any:
+def _build_pytz(key: str, *transition: Any) -> Any:
     zone = import_module("pytz").timezone(expect(key, str))
-    return zone._tzinfos[season] if season else zone
+    return zone._tzinfos[transition] if transition else zone
 
 
 # --- numpy ---------------------------------------------------------------------------------------
@@ -156,14 +159,16 @@ def _build_objects(shape: tuple[int, ...], *items: Any) -> Any:
 def _build_records(shape: tuple[int, ...], fields: dict[str, Any], is_aligned: bool = False) -> Any:
     shape = _as_shape(shape)
     fields = expect(fields, dict)
-    if not fields or any(_as_array(each).shape[: len(shape)] != shape for each in fields.values()):
+    if not fields or any(
+        _as_array(field).shape[: len(shape)] != shape for field in fields.values()
+    ):
         raise ValueError("the fields of an array differ in shape")
-    dtype = [(name, each.dtype, each.shape[len(shape) :]) for name, each in fields.items()]
+    dtype = [(name, field.dtype, field.shape[len(shape) :]) for name, field in fields.items()]
     records = _numpy().zeros(shape, _numpy().dtype(dtype, align=expect(is_aligned, bool)))
     if not records.itemsize:  # empty records would let a few bytes stand for a huge array
         raise ValueError("the records of an array are empty")
-    for name, each in fields.items():
-        records[name] = each
+    for name, field in fields.items():
+        records[name] = field
     return records
 
 
@@ -179,8 +184,8 @@ def _build_masked(data: Any, mask: Any, fill: Any = None, is_hard: bool = False)
 
 
 def _build_texts(objects: Any) -> Any:
-    for each in _as_array(objects).flat:
-        expect(each, str)
+    for text in _as_array(objects).flat:
+        expect(text, str)
     return objects.astype("T")
 
 
@@ -191,7 +196,7 @@ def _build_text_scalar(text: str | bytes) -> Any:
 
 
 def _as_shape(part: Any) -> tuple[int, ...]:
-    return tuple(expect(each, int) for each in expect(part, tuple))
+    return tuple(expect(size, int) for size in expect(part, tuple))
 
 
 def _as_array(part: Any) -> Any:
@@ -235,7 +240,9 @@ def _build_series(name: Any, index: Any, column: Any) -> Any:
 
 def _build_frame(index: Any, names: Any, *columns: Any) -> Any:
     rows = _pandas().RangeIndex(len(_as_index(index)))
-    series = {at: _build_series(None, rows, each) for at, each in enumerate(columns)}
+    series = {
+        position: _build_series(None, rows, column) for position, column in enumerate(columns)
+    }
     frame = _pandas().DataFrame(series, rows)
     frame.index, frame.columns = index, _as_index(names)
     return frame
@@ -261,14 +268,14 @@ def _build_zoned(in_utc: Any, zone: datetime.tzinfo) -> Any:
 
 def _build_strings(has_na: bool, *texts: str | None) -> Any:
     pandas = _pandas()
-    items = [expect(each, str, type(None)) for each in texts]
+    items = [expect(text, str, type(None)) for text in texts]
     return pandas.array(items, pandas.StringDtype() if has_na else "str")
 
 
 def _build_stored_strings(storage: str, has_na: bool, *texts: str | None) -> Any:
     options = {} if has_na or storage == "pyarrow_numpy" else {"na_value": _numpy().nan}
     dtype = _pandas().StringDtype(expect(storage, str), **options)
-    return _pandas().array([expect(each, str, type(None)) for each in texts], dtype)
+    return _pandas().array([expect(text, str, type(None)) for text in texts], dtype)
 
 
 def _build_annotated(table: Any, attrs: dict[Any, Any], allows_duplicates: bool) -> Any:
@@ -278,8 +285,8 @@ def _build_annotated(table: Any, attrs: dict[Any, Any], allows_duplicates: bool)
 
 
 def _build_levels(names: Any, sorted_by: int | None, levels: Any, *codes: Any) -> Any:
-    levels = [_as_index(each) for each in expect(levels, tuple)]
-    if any(_as_array(_as_column(each)).dtype.kind != "i" for each in codes):
+    levels = [_as_index(level) for level in expect(levels, tuple)]
+    if any(_as_array(_as_column(column)).dtype.kind != "i" for column in codes):
         raise ValueError("the codes of an index are not integers")
     if not are_levels_bounded(levels, min(map(len, codes))):
         raise ValueError("an index has too many unused labels")
@@ -353,7 +360,7 @@ _KINDS: dict[str, Callable[..., Any]] = {
     "index": _build_index,
     "range_index": lambda name, *bounds: _pandas().RangeIndex(_build_range(*bounds), name=name),
     "multi_index": lambda *levels: _pandas().MultiIndex.from_arrays(
-        [_as_index(each, is_stored=True) for each in levels]
+        [_as_index(level, is_stored=True) for level in levels]
     ),
     "element": lambda column: _pandas().Index(_as_column(column))[0],
     "na": lambda: _pandas().NA,

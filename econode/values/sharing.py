@@ -26,7 +26,7 @@ an object.
 def mark_shared(tree: Tree, repeated: Container[int]) -> Tree:
     """Rewrite a tree so that each node whose `id` is in `repeated` is written out only once, and
     referred to by number afterwards. Raises Unsendable."""
-    seen: dict[int, Tree] = {}
+    scope_by_node: dict[int, Tree] = {}
 
     def mark(node: Tree, scope: Tree, numbers: dict[int, int]) -> Tree:
         if type(node) is not list:
@@ -38,7 +38,7 @@ def mark_shared(tree: Tree, repeated: Container[int]) -> Tree:
         marked = [mark(part, scope, numbers) for part in node]
         if id(node) not in repeated:
             return marked
-        if seen.setdefault(id(node), scope) is not scope:
+        if scope_by_node.setdefault(id(node), scope) is not scope:
             raise refuse("an object that is both inside and outside an Unchecked")
         return ["shared", numbers.setdefault(id(node), len(numbers)), marked]
 
@@ -50,20 +50,20 @@ def mark_shared(tree: Tree, repeated: Container[int]) -> Tree:
 
 def is_inflated(tree: Tree) -> bool:
     """Whether a tree would be far larger with its repeated objects written out."""
-    added = 0
+    repeated_bytes = 0
 
-    def weigh(node: Tree, sizes: dict[str, int]) -> int:
-        nonlocal added
+    def measure(node: Tree, sizes: dict[str, int]) -> int:
+        nonlocal repeated_bytes
         if type(node) is not list:
             return _NODE_BYTES + (len(node) if isinstance(node, str | bytes | memoryview) else 0)
         if node[0] == "again":
-            added += sizes[hex(node[1])]
+            repeated_bytes += sizes[hex(node[1])]
             return _NODE_BYTES + sizes[hex(node[1])]
         inner = {} if node[0] == "unchecked" else sizes
-        size = sum(weigh(part, inner) for part in node)
+        size = sum(measure(part, inner) for part in node)
         if node[0] == "shared":
             sizes[hex(node[1])] = min(size, 1 << 62)
         return size
 
-    total = weigh(tree, {})
-    return total > _FREE_BYTES + _GROWTH_MAX * (total - added)
+    total = measure(tree, {})
+    return total > _FREE_BYTES + _GROWTH_MAX * (total - repeated_bytes)

@@ -28,7 +28,8 @@ FREQUENCY = re.compile(r"-?[0-9]{0,9}[A-Za-z]{1,5}(-[0-9A-Z]{1,4})?")
 FACTOR_BITS_MAX = 1 << 17
 """The most bits of the integers in fractions and ranges, since division takes quadratic time."""
 FACTORIES = {
-    x.__name__: x for x in (bool, int, float, complex, str, bytes, list, tuple, dict, set, Counter)
+    kind.__name__: kind
+    for kind in (bool, int, float, complex, str, bytes, list, tuple, dict, set, Counter)
 }
 """The factories that a defaultdict may have, by name."""
 _UNUSED_LABELS_MAX = 1 << 22
@@ -71,8 +72,10 @@ class Numbers:
     data: bytes
 
 
-def refuse(what: str, remedy: str = _REMEDY) -> Unsendable:
-    return Unsendable(f"{what} cannot be returned, because results are never unpickled; {remedy}")
+def refuse(subject: str, remedy: str = _REMEDY) -> Unsendable:
+    return Unsendable(
+        f"{subject} cannot be returned, because results are never unpickled; {remedy}"
+    )
 
 
 def expect(part: Any, *kinds: type) -> Any:
@@ -118,11 +121,11 @@ def read_tree(data: bytes) -> Tree:
     """Turn the bytes of a value into a tree, whose buffers are views. Raises InvalidValue."""
     if not data.startswith(LABEL):
         raise InvalidValue(f"expected the label {LABEL!r} first, got {data[: len(LABEL)]!r}")
-    first = len(LABEL) + 4
+    text_start = len(LABEL) + 4
     view = memoryview(data)
-    end = last = first + int.from_bytes(data[len(LABEL) : first])
+    end = text_end = text_start + int.from_bytes(data[len(LABEL) : text_start])
 
-    def take(entry: dict[str, Any]) -> memoryview:
+    def next_buffer(entry: dict[str, Any]) -> memoryview:
         nonlocal end
         size = entry.get("b")
         if len(entry) != 1 or type(size) is not int or not 0 <= size <= len(data) - end:
@@ -131,7 +134,7 @@ def read_tree(data: bytes) -> Tree:
         return view[end - size : end]
 
     try:
-        tree = json.loads(data[first:last].decode("ascii"), object_hook=take)
+        tree = json.loads(data[text_start:text_end].decode("ascii"), object_hook=next_buffer)
     except (ValueError, RecursionError) as error:
         raise InvalidValue(f"the value's text is damaged: {error}") from None
     if end != len(data):

@@ -127,12 +127,13 @@ class _Writer:
 
 def _has_identity(value: Any, tree: Tree) -> bool:
     """Whether the object is mutable, so that two references to it must be decoded as one object."""
-    if tree[0] == "instance":
+    kind = tree[0]
+    if kind == "instance":
         return not isinstance(value, tuple) or hasattr(value, "__dict__")
-    if tree[0] in libraries.KINDS:
-        return libraries.KINDS[tree[0]].is_mutable
-    is_index = tree[0] in ("index", "range_index", "levels")
-    return tree[0] == "set" or (hasattr(value, "__setitem__") and not is_index)
+    if kind in libraries.KINDS:
+        return libraries.KINDS[kind].is_mutable
+    is_index = kind in ("index", "range_index", "levels")
+    return kind == "set" or (hasattr(value, "__setitem__") and not is_index)
 
 
 def _split_own(value: Any) -> tuple[Any, ...] | None:
@@ -175,7 +176,7 @@ def _split_clock(value: Any) -> tuple[Any, ...]:
 
 
 def _split_factors(kind: str, *factors: int) -> tuple[Any, ...]:
-    if max(int(each).bit_length() for each in factors) > FACTOR_BITS_MAX:
+    if max(int(factor).bit_length() for factor in factors) > FACTOR_BITS_MAX:
         raise refuse(f"a {kind} of more than {FACTOR_BITS_MAX} bits", "return its integers")
     return kind, *map(int, factors)
 
@@ -200,34 +201,36 @@ def _split_defaults(mapping: Any) -> tuple[Any, ...]:
 
 
 _IMMUTABLE: dict[type, Callable[[Any], tuple[Any, ...]]] = {
-    tuple: lambda x: ("tuple", *x),
-    int: lambda x: ("int", hex(x)),
-    str: lambda x: ("str", x.encode(errors="surrogatepass")),
-    complex: lambda x: ("complex", x.real, x.imag),
-    range: lambda x: _split_factors("range", x.start, x.stop, x.step),
-    slice: lambda x: ("slice", x.start, x.stop, x.step),
+    tuple: lambda value: ("tuple", *value),
+    int: lambda value: ("int", hex(value)),
+    str: lambda value: ("str", value.encode(errors="surrogatepass")),
+    complex: lambda value: ("complex", value.real, value.imag),
+    range: lambda value: _split_factors("range", value.start, value.stop, value.step),
+    slice: lambda value: ("slice", value.start, value.stop, value.step),
     type(...): lambda _: ("ellipsis",),
-    decimal.Decimal: lambda x: ("decimal", str(x)),
-    fractions.Fraction: lambda x: _split_factors("fraction", x.numerator, x.denominator),
-    uuid.UUID: lambda x: ("uuid", x.hex, x.is_safe.name),
-    PurePosixPath: lambda x: ("pure_path", str(x)),
+    decimal.Decimal: lambda value: ("decimal", str(value)),
+    fractions.Fraction: lambda value: _split_factors(
+        "fraction", value.numerator, value.denominator
+    ),
+    uuid.UUID: lambda value: ("uuid", value.hex, value.is_safe.name),
+    PurePosixPath: lambda value: ("pure_path", str(value)),
     datetime.datetime: _split_clock,
     datetime.time: _split_clock,
-    datetime.date: lambda x: ("date", x.isoformat()),
-    datetime.timedelta: lambda x: ("timedelta", x.days, x.seconds, x.microseconds),
-    datetime.timezone: lambda x: ("offset", *x.__getinitargs__()),
-    Numbers: lambda x: ("numbers", x.dtype, x.data),
-    Unchecked: lambda x: ("unchecked", x.value),
+    datetime.date: lambda value: ("date", value.isoformat()),
+    datetime.timedelta: lambda value: ("timedelta", value.days, value.seconds, value.microseconds),
+    datetime.timezone: lambda value: ("offset", *value.__getinitargs__()),
+    Numbers: lambda value: ("numbers", value.dtype, value.data),
+    Unchecked: lambda value: ("unchecked", value.value),
 }
 """For each immutable type: a function that returns the name of a value's kind, and its parts."""
 _MUTABLE: dict[type, Callable[[Any], tuple[Any, ...]]] = {
-    list: lambda x: ("list", *x),
+    list: lambda value: ("list", *value),
     dict: _split_dict,
-    bytearray: lambda x: ("bytearray", bytes(x)),
-    array.array: lambda x: ("packed", x.typecode, tuple(x)),
-    deque: lambda x: ("deque", tuple(x), x.maxlen),
-    Counter: lambda x: ("counter", _copy_items(x)),
-    OrderedDict: lambda x: ("ordered", _copy_items(x)),
+    bytearray: lambda value: ("bytearray", bytes(value)),
+    array.array: lambda value: ("packed", value.typecode, tuple(value)),
+    deque: lambda value: ("deque", tuple(value), value.maxlen),
+    Counter: lambda value: ("counter", _copy_items(value)),
+    OrderedDict: lambda value: ("ordered", _copy_items(value)),
     defaultdict: _split_defaults,
-    SimpleNamespace: lambda x: ("namespace", _check_attributes(x, dict(vars(x)))),
+    SimpleNamespace: lambda value: ("namespace", _check_attributes(value, dict(vars(value)))),
 }

@@ -30,12 +30,14 @@ def describe_numpy(value: Any, describe: Describe) -> Tree:
         return ["masked_constant"]
     if kind is numpy.ma.MaskedArray and value.baseclass is numpy.ndarray:
         mask = None if value.mask is numpy.ma.nomask else numpy.asarray(value.mask)
-        fill, usual = (describe(each.fill_value) for each in (value, kind(value.data)))
+        with_defaults = kind(value.data)
+        fill = describe(value.fill_value)
+        default_fill = describe(with_defaults.fill_value)
         return [
             "masked",
             _describe_with_layout(value.data, describe),
             None if mask is None else describe_array(mask, describe),
-            None if write_tree(fill) == write_tree(usual) else fill,
+            None if write_tree(fill) == write_tree(default_fill) else fill,
             bool(value.hardmask),
         ]
     return None
@@ -58,10 +60,14 @@ def describe_array(array: Any, describe: Describe) -> Tree:
         return tree if dtype.kind == "O" else ["texts", tree]
     if dtype.names and dtype.itemsize:
         is_aligned = dtype.isalignedstruct
-        if dtype == numpy.dtype([(x, dtype[x]) for x in dtype.names], align=is_aligned):
-            fields = (part for x in dtype.names for part in (x, describe_array(array[x], describe)))
+        if dtype == numpy.dtype([(name, dtype[name]) for name in dtype.names], align=is_aligned):
+            fields = (
+                part
+                for name in dtype.names
+                for part in (name, describe_array(array[name], describe))
+            )
             return ["records", shape, ["dict", *fields], is_aligned]
-    elif DTYPE.fullmatch(little := dtype.str.replace(">", "<")):
-        tree = ["array", little, shape, array.astype(little, copy=False).tobytes()]
-        return tree if little == dtype.str else ["big_endian", tree]
+    elif DTYPE.fullmatch(little_endian := dtype.str.replace(">", "<")):
+        tree = ["array", little_endian, shape, array.astype(little_endian, copy=False).tobytes()]
+        return tree if little_endian == dtype.str else ["big_endian", tree]
     raise refuse(f"an array of {dtype}", "convert it by astype")

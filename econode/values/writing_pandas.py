@@ -66,7 +66,7 @@ class _Writer:
         if table.ndim == 1:
             tree = [*self._node("series", table.name, table.index), self._describe_column(table)]
         else:
-            columns = (self._describe_column(each) for _, each in table.items())
+            columns = (self._describe_column(column) for _, column in table.items())
             tree = [*self._node("frame", table.index, table.columns), *columns]
         allows_duplicates = table.flags.allows_duplicate_labels
         if table.attrs or not allows_duplicates:

@@ -58,7 +58,10 @@ _RUN_PREFIX = "run-"
 
 
 class Direct:
-    """Unless it `is_enabled`, the line is never opened, and all calls go into tasks."""
+    """Sends and cancels direct packs for the scheduler.
+
+    Unless it `is_enabled`, the line is never opened, and all calls go into tasks.
+    """
 
     def __init__(
         self,
@@ -104,17 +107,17 @@ class Direct:
         scheduler = self._dispatcher.scheduler
         self._dispatcher.tell(LineChanged(self.is_connected))
         with self._dispatcher.changed:
-            leaving = scheduler.list_leaving()
+            outbound = scheduler.list_leaving()
         is_watching = self._record.shown or scheduler.idleness.seconds > _WATCH_SECONDS
         for call in [call for call in list(self._adopted) if call.future.checks]:
             self._cancel_adopted(call)
         if self.runs.needs_line:
             await self.partners.look()
             await self._connect(report)
-        if leaving or scheduler.records.has_news or (is_watching and self._dispatcher.has_calls):
+        if outbound or scheduler.records.has_news or (is_watching and self._dispatcher.has_calls):
             await self.partners.look()
-        if leaving and self._is_enabled and self.partners.has_able and not self.is_connected:
-            self._record.order["name"] = self._record.order["name"] or leaving[0].name
+        if outbound and self._is_enabled and self.partners.has_able and not self.is_connected:
+            self._record.order["name"] = self._record.order["name"] or outbound[0].name
             await self._connect(report)
 
     async def has_sellers(self) -> bool:
@@ -129,7 +132,7 @@ class Direct:
             self._record.make_report_due()  # the node divides a budget among the reported calls
             await report()
             params = {"run": self._record.run, "capability": self._market.capability}
-            opened = await self._caller.open_socket(PATH, params, SUBPROTOCOL)
+            connection = await self._caller.open_socket(PATH, params, SUBPROTOCOL)
         except Refused as refused:
             if is_away(refused):
                 raise
@@ -137,10 +140,10 @@ class Direct:
                 return
             self._is_enabled = False
             self.runs.close()
-            told = f"calls are slow, since the node or a proxy refuses a WebSocket: {refused}"
-            self._dispatcher.warn(told)
+            warning = f"calls are slow, since the node or a proxy refuses a WebSocket: {refused}"
+            self._dispatcher.warn(warning)
         else:
-            self.runs.connect(Line(opened, self._dispatcher.on_fault, self._dispatcher.warn))
+            self.runs.connect(Line(connection, self._dispatcher.on_fault, self._dispatcher.warn))
             self._dispatcher.tell(LineChanged(True))
 
     def cancel_all(self) -> None:
@@ -167,9 +170,9 @@ class Direct:
         """Wait for the run that an earlier program began. Returns False if it opened a task."""
         if not placed.task.startswith(_RUN_PREFIX):
             return False
-        seller, _, id_ = placed.task.removeprefix(_RUN_PREFIX).partition("-")
+        seller, _, run_id = placed.task.removeprefix(_RUN_PREFIX).partition("-")
         self._record.order["name"] = self._record.order["name"] or call.program.name
-        terms = RUN_TERMS.pack(bytes.fromhex(id_), 0, True)
+        terms = RUN_TERMS.pack(bytes.fromhex(run_id), 0, True)
         request = Request(seller, 0, terms, b"", partial(self._end_adopted, call, seller))
         needs_checks = self._dispatcher.scheduler.state.policy.checks == "all"
         is_avoided = seller in self._market.terms.get("avoid", ())
@@ -236,14 +239,16 @@ class Direct:
             raise
 
     def _write(self, progress: PackProgress) -> None:
-        pack, *seconds = progress.action
+        pack, *limits_s = progress.action
         seller = pack.account.seller
-        allowance_ms, patience_ms, least_ms = (int(min(1_000 * x, MS_MAX)) for x in seconds)
+        allowance_ms, patience_ms, least_ms = map(_to_ms, limits_s)
         if progress.billed_s:
             allowance_ms = max(ALLOWANCE_MS_MIN, min(allowance_ms, self._count_left_ms(progress)))
-            patience_ms = max(patience_ms, int(min(1_000 * progress.billed_s, MS_MAX)))
+            patience_ms = max(patience_ms, _to_ms(progress.billed_s))
         head = Head(allowance_ms, patience_ms, len(progress.calls), *self.partners.needs)
-        data = encode_input(head, [self._offer.make_input(x, seller.peer) for x in progress.calls])
+        data = encode_input(
+            head, [self._offer.make_input(call, seller.peer) for call in progress.calls]
+        )
         if not self.is_connected:
             raise NotRunning("not-running", "the line to the node has closed")
         terms = self._make_terms(progress) if seller.keeps_runs else b""
@@ -255,19 +260,19 @@ class Direct:
 
     def _count_left_ms(self, progress: PackProgress) -> int:
         left_s = self._dispatcher.scheduler.state.policy.seconds_max - progress.billed_s
-        return int(min(1_000 * left_s, MS_MAX))
+        return _to_ms(left_s)
 
     def _make_terms(self, progress: PackProgress) -> bytes:
         pack = progress.action.pack
         calls = progress.calls
-        id_ = secrets.token_bytes(16)
+        run_id = secrets.token_bytes(16)
         policy = self._dispatcher.scheduler.state.policy
-        is_plain = len(calls) == 1 and policy.checks != "all" and not pack.checks
-        is_kept = self._cache is not None and is_plain and not calls[0].future.checks
-        if self._cache is not None and is_kept:
-            task = f"{_RUN_PREFIX}{pack.account.seller.peer}-{id_.hex()}"
+        is_single_unchecked = len(calls) == 1 and policy.checks != "all" and not pack.checks
+        is_cached = self._cache is not None and is_single_unchecked and not calls[0].future.checks
+        if self._cache is not None and is_cached:
+            task = f"{_RUN_PREFIX}{pack.account.seller.peer}-{run_id.hex()}"
             self._cache.note_placed(calls[0], Placed(task, 0, 1))
-        return RUN_TERMS.pack(id_, self._count_left_ms(progress), is_kept)
+        return RUN_TERMS.pack(run_id, self._count_left_ms(progress), is_cached)
 
     def _cancel(self, pack: Pack) -> None:
         if request := self._requests.get(pack):
@@ -292,15 +297,19 @@ class Direct:
         if (
             is_wanted
             and progress.billed_s >= _WORTH_TELLING_SECONDS
-            and (why := _explain_loss(answers))
+            and (reason := _explain_loss(answers))
         ):
-            told = f"worker {peer} was paid for a part of a call, whose work is lost: {why}"
-            self._dispatcher.warn(told, f"{peer} lost")
-        may_go_on = is_wanted and self._count_left_ms(progress) > 0
-        if may_go_on and isinstance(answers, list) and (awaited := progress.advance(answers)):
+            warning = f"worker {peer} was paid for a part of a call, whose work is lost: {reason}"
+            self._dispatcher.warn(warning, f"{peer} lost")
+        may_resume = is_wanted and self._count_left_ms(progress) > 0
+        if may_resume and isinstance(answers, list) and (awaited := progress.advance(answers)):
             start_thread(self._resume, progress, *awaited)
         else:
             self._dispatcher.tell(progress.end(answers))
+
+
+def _to_ms(seconds: float) -> int:
+    return int(min(1_000 * seconds, MS_MAX))
 
 
 def _explain_loss(answers: list[Given] | Failed) -> str:

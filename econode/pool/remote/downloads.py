@@ -64,14 +64,14 @@ class Downloads:
         self._away_s: dict[str, float] = {}
         """The length of each seller's present outage, so that queued results do not wait anew."""
 
-    def fetch(self, result: Delivery, is_needed: IsNeeded, then: Then) -> None:
-        """Download a result's files. `then` gets the outcome or the error, maybe in another thread.
-        It is not called if the files cease to be needed before they have arrived."""
+    def fetch(self, result: Delivery, is_needed: IsNeeded, on_done: Then) -> None:
+        """Download a result's files. `on_done` gets the outcome or the error, maybe in another
+        thread. It is not called if the files cease to be needed before they have arrived."""
         if not result.files:
-            self._get(result, is_needed, then)
+            self._get(result, is_needed, on_done)
             return
         with self._lock:
-            self._waiting.setdefault(result.executor, deque()).append((result, is_needed, then))
+            self._waiting.setdefault(result.executor, deque()).append((result, is_needed, on_done))
             if self._threads[result.executor] < AT_ONCE:
                 self._threads[result.executor] += 1
                 start_thread(self._work, result.executor)
@@ -85,20 +85,22 @@ class Downloads:
                 download = self._waiting[seller].popleft()
             self._get(*download)
 
-    def _get(self, result: Delivery, is_needed: IsNeeded, then: Then) -> None:
+    def _get(self, result: Delivery, is_needed: IsNeeded, on_done: Then) -> None:
         paths: list[Path] = []
         try:
-            is_whole = all(self._download(is_needed, result, file, paths) for file in result.files)
+            is_complete = all(
+                self._download(is_needed, result, file, paths) for file in result.files
+            )
             outcome = Outcome(result.body, paths, result.checks, result.task, result.executor)
-            if is_whole:
+            if is_complete:
                 outcome = restore_value(outcome)
         except Exception as error:  # a future that never ends would hang its program
             self._endings.discard(paths)
             self._note_failure(result.executor, error)
-            then(error)
+            on_done(error)
             return
-        if is_whole:
-            then(outcome)
+        if is_complete:
+            on_done(outcome)
         else:
             self._endings.discard(paths)
 
@@ -107,33 +109,33 @@ class Downloads:
     ) -> bool:
         """Download a file, and append its local path to `paths`. Returns False if it is no longer
         needed."""
-        known = len(paths)
-        waited_s = node_away_s = 0.0
-        seller_away_s = self._away_s.get(result.executor, 0.0)
+        earlier_paths = len(paths)
+        waited_s = node_outage_s = 0.0
+        seller_outage_s = self._away_s.get(result.executor, 0.0)
         while is_needed():
-            asked_s = time.monotonic()
+            began_s = time.monotonic()
             try:
-                is_whole, is_unreachable = self._poll(result, file)
-                if is_whole:
+                is_complete, is_unreachable = self._poll(result, file)
+                if is_complete:
                     self._away_s.pop(result.executor, None)
-                    if len(paths) == known:
+                    if len(paths) == earlier_paths:
                         paths.append(self._endings.make_path(file.name))
                     Node(self._caller).files.get(file, paths[-1], task=result.task or None)
                     return True
             except Error as error:
-                node_away_s += min(time.monotonic() - asked_s, _FAILED_POLL_SECONDS)
-                if not is_away(error) or node_away_s > AWAY_SECONDS_MAX:
+                node_outage_s += min(time.monotonic() - began_s, _FAILED_POLL_SECONDS)
+                if not is_away(error) or node_outage_s > AWAY_SECONDS_MAX:
                     raise
                 continue
-            taken_s = time.monotonic() - asked_s
+            elapsed_s = time.monotonic() - began_s
             if not result.task:
-                taken_s = min(taken_s, _POLL_SECONDS)
+                elapsed_s = min(elapsed_s, _POLL_SECONDS)
             if is_unreachable:
-                seller_away_s += taken_s
+                seller_outage_s += elapsed_s
             else:
-                seller_away_s = 0.0
-                waited_s += taken_s
-            self._note_outage(result.executor, seller_away_s)
+                seller_outage_s = 0.0
+                waited_s += elapsed_s
+            self._note_outage(result.executor, seller_outage_s)
             if waited_s > WAIT_SECONDS + file.size / BYTES_PER_SECOND_MIN:
                 raise Error(_UNAVAILABLE, f"{file.name!r} did not come in {waited_s:.0f} s")
         return False
@@ -145,18 +147,21 @@ class Downloads:
             return finish(has_fetched(self._caller, file, result.task)), False
         body = {"root": file.root.hex(), "size_bytes": file.size, "seller": result.executor}
         params = {"brief": True, "patient": True}
-        found = finish(self._caller.ask_json("POST", "/v1/files/fetches", params, body=body))
-        return found["whole"], found.get("unreachable", False)  # release 0.3.0 lacks the field
+        response = finish(self._caller.ask_json("POST", "/v1/files/fetches", params, body=body))
+        is_unreachable = response.get("unreachable", False)  # release 0.3.0 lacks the field
+        return response["whole"], is_unreachable
 
-    def _note_outage(self, seller: str, away_s: float) -> None:
+    def _note_outage(self, seller: str, outage_s: float) -> None:
         """Record for how long a seller has been unreachable. Raises Error if that is too long."""
-        self._away_s[seller] = away_s
-        if away_s <= OUTAGE_SECONDS:
+        self._away_s[seller] = outage_s
+        if outage_s <= OUTAGE_SECONDS:
             return
-        if away_s > SOLE_OUTAGE_SECONDS or self._can_replace(seller):
-            raise _SellerUnreachable(_UNAVAILABLE, f"its seller was unreachable for {away_s:.0f} s")
-        told = f"waiting for worker {seller}, which has the files of results but is unreachable"
-        self._endings.dispatcher.warn(told, f"{seller} is awaited")
+        if outage_s > SOLE_OUTAGE_SECONDS or self._can_replace(seller):
+            raise _SellerUnreachable(
+                _UNAVAILABLE, f"its seller was unreachable for {outage_s:.0f} s"
+            )
+        warning = f"waiting for worker {seller}, which has the files of results but is unreachable"
+        self._endings.dispatcher.warn(warning, f"{seller} is awaited")
 
     def _can_replace(self, seller: str) -> bool:
         """Whether this machine or another seller could repeat the seller's calls."""
@@ -165,14 +170,16 @@ class Downloads:
             state = dispatcher.scheduler.state
             if any(workload.runs_here for workload in state.workloads):
                 return True
-            able = (each for workload in state.workloads for each in state.list_able(workload))
-            return any(account.seller.peer != seller for account in able)
+            eligible = (
+                account for workload in state.workloads for account in state.list_able(workload)
+            )
+            return any(account.seller.peer != seller for account in eligible)
 
     def _note_failure(self, seller: str, error: Exception) -> None:
         if isinstance(error, _SellerUnreachable):
-            told = f"worker {seller} is unreachable; calls whose files it has run again"
-            self._endings.dispatcher.warn(told, f"{seller} is unreachable")
+            warning = f"worker {seller} is unreachable; calls whose files it has run again"
+            self._endings.dispatcher.warn(warning, f"{seller} is unreachable")
         elif is_withheld(error):
-            told = f"worker {seller} did not deliver a file; such calls run again: {error}"
-            self._endings.dispatcher.warn(told, f"{seller} withholds")
+            warning = f"worker {seller} did not deliver a file; such calls run again: {error}"
+            self._endings.dispatcher.warn(warning, f"{seller} withholds")
             self._endings.dispatcher.tell(SellerBanned(seller, is_outvoted=False))

@@ -59,13 +59,13 @@ class Line:
 
     def __init__(
         self,
-        opened: Upgraded,
+        connection: Upgraded,
         on_fault: Callable[[Exception], None],
         on_notice: Callable[[str], None],
     ) -> None:
         self._on_notice = on_notice
-        self._opened = opened
-        self._socket = opened.socket
+        self._opened = connection
+        self._socket = connection.socket
         self._on_fault = on_fault
         self._socket.setblocking(False)
         self._lock = threading.Lock()
@@ -76,13 +76,16 @@ class Line:
         self.is_open = True
         start_thread(self._run)
 
-    def send(self, seller: str, least_ms: int, terms: bytes, data: bytes, then: Then) -> int | None:
+    def send(
+        self, seller: str, least_ms: int, terms: bytes, data: bytes, on_ending: Then
+    ) -> int | None:
         """Send a pack, and return its number; None if the line has closed. `terms` are those of a
         durable run, or empty."""
         with self._lock:
             if not self.is_open:
                 return None
-            self._waiting[number := next(self._numbers)] = then
+            number = next(self._numbers)
+            self._waiting[number] = on_ending
             head = FRAME.pack(
                 DURABLE_RUN if terms else RUN, number, TARGET.size + len(terms) + len(data)
             )
@@ -104,7 +107,7 @@ class Line:
     def _write(self, data: bytes) -> None:
         was_idle = not self._unsent
         starts = range(0, len(data), INPUT_BYTES_MAX)
-        self._unsent += [make_frame(data[at : at + INPUT_BYTES_MAX]) for at in starts]
+        self._unsent += [make_frame(data[start : start + INPUT_BYTES_MAX]) for start in starts]
         if was_idle and not self._flush():
             start_thread(self._drain)
 
@@ -112,7 +115,9 @@ class Line:
         """Send as much queued data as the socket accepts now. Returns whether none is left."""
         try:
             while self._unsent:
-                if rest := self._unsent[0][self._socket.send(self._unsent[0]) :]:
+                frame = self._unsent[0]
+                sent = self._socket.send(frame)
+                if rest := frame[sent:]:
                     self._unsent[0] = rest
                 else:
                     self._unsent.popleft()
@@ -127,7 +132,8 @@ class Line:
             with self._lock:
                 if not self.is_open or self._flush():
                     return
-                (writable := select.poll()).register(self._socket, select.POLLOUT)
+                writable = select.poll()
+                writable.register(self._socket, select.POLLOUT)
             writable.poll(1_000)
 
     def _run(self) -> None:
@@ -136,20 +142,25 @@ class Line:
         except Exception as error:  # a future that never ends would hang its program
             self._on_fault(error)
         with self._lock:
-            self.is_open, lost, self._waiting = False, self._waiting, {}
+            self.is_open = False
+            lost = self._waiting
+            self._waiting = {}
             self._opened.close()
-        for then in lost.values():
-            then(Ending(NotRunning("not-running", "the connection to the node was lost")))
+        for on_ending in lost.values():
+            on_ending(Ending(NotRunning("not-running", "the connection to the node was lost")))
 
     def _read(self) -> None:
         frames = Frames()
         unread = bytearray()
         for data in self._receive():
             unread += data
-            while (payload := find_payload(unread)) and len(unread) >= payload[1]:
+            while bounds := find_payload(unread):
+                start, end = bounds
+                if len(unread) < end:
+                    break
                 opcode = unread[0] & 0xF
-                message = unread[slice(*payload)]
-                del unread[: payload[1]]
+                message = unread[start:end]
+                del unread[:end]
                 if opcode == _CLOSE:
                     return
                 if opcode in (_BINARY, _CONTINUATION):
@@ -163,7 +174,8 @@ class Line:
             self._waiting.pop(number)(_read_ending(kind, body))
 
     def _receive(self) -> Iterator[bytes]:
-        (readable := select.poll()).register(self._socket, select.POLLIN)
+        readable = select.poll()
+        readable.register(self._socket, select.POLLIN)
         is_tls = isinstance(self._socket, ssl.SSLSocket)
         while readable.poll():
             while True:
@@ -185,6 +197,6 @@ def _read_ending(kind: bytes, body: memoryview) -> Ending:
     price, billed_ms, allowance_ms = BILL.unpack_from(body)
     output: memoryview | Error = body[BILL.size :]
     if kind != DONE:
-        told = json.loads(bytes(body[BILL.size :]))
-        output = Error(told["type"], told["detail"], remedy=told.get("remedy", ""))
+        problem = json.loads(bytes(body[BILL.size :]))
+        output = Error(problem["type"], problem["detail"], remedy=problem.get("remedy", ""))
     return Ending(output, price, billed_ms / 1_000, allowance_ms / 1_000)

@@ -37,7 +37,11 @@ NO_SELLER = "no-seller"
 COMMITTEE_AWAY = "committee-away"
 """The type of the error for a committee that is temporarily not processing operations."""
 _PASSING = (
-    *("members-away", "members-paused", "committee-stalled", "awaits-partners", "catching-up"),
+    "members-away",
+    "members-paused",
+    "committee-stalled",
+    "awaits-partners",
+    "catching-up",
 )
 _NOBODY = ("unknown-capability", "not-offered")
 _NO_OFFER = (*_NOBODY, "not-served")
@@ -123,16 +127,18 @@ class Market:
         with suppress(Refused):  # the node is light, or of an earlier release
             machines = (await self._caller.ask_json("GET", "/v1/machines"))["machines"]
             self._has_own_machines = len(machines) > 1
-        alike = [each for each in offers if each.number == environments.CAPABILITY_NUMBER]
-        found = await self._choose_machine(alike)
-        passed_over = _explain_releases(offers, self.capability)
-        if isinstance(found, Error) and found.type.startswith((*_NOBODY, "too-few-", "cannot-run")):
-            found.remedy = passed_over or found.remedy
-        elif passed_over:
-            warn(passed_over)
-        if isinstance(found, Error):
-            raise found
-        return found
+        compatible = [offer for offer in offers if offer.number == environments.CAPABILITY_NUMBER]
+        choice = await self._choose_machine(compatible)
+        release_warning = _explain_releases(offers, self.capability)
+        if isinstance(choice, Error) and choice.type.startswith(
+            (*_NOBODY, "too-few-", "cannot-run")
+        ):
+            choice.remedy = release_warning or choice.remedy
+        elif release_warning:
+            warn(release_warning)
+        if isinstance(choice, Error):
+            raise choice
+        return choice
 
     async def _choose_machine(self, offers: list[_Offer]) -> Way | Error:
         """Set `machine` to the first architecture that has sellers, and return the way to buy from
@@ -143,11 +149,11 @@ class Market:
         """
         own = package_index.MACHINE
         errors = dict[str, Error]()
-        largest = sorted(offers, key=lambda each: -len(each.agents))
-        others = (each.machine for each in largest if each.machine in _MACHINES)
+        by_size = sorted(offers, key=lambda offer: -len(offer.agents))
+        others = (offer.machine for offer in by_size if offer.machine in _MACHINES)
         for machine in dict.fromkeys([own, *others]):
             self.machine = machine
-            await self._ask_for_python([each for each in offers if each.machine == machine])
+            await self._ask_for_python([offer for offer in offers if offer.machine == machine])
             try:
                 return await self.choose()
             except (NoAnswer, NotRunning):
@@ -159,18 +165,21 @@ class Market:
                 self.machine = machine
                 if await self._list_direct_sellers():
                     return errors[own]
+
         # Prefer an error about sellers that exist but are unusable to one that says there are none.
-        self.machine = min(
-            errors, key=lambda x: (errors[x].type != NO_SELLER, errors[x].type in _NO_OFFER)
-        )
+        def rank(machine: str) -> tuple[bool, bool]:
+            kind = errors[machine].type
+            return kind != NO_SELLER, kind in _NO_OFFER
+
+        self.machine = min(errors, key=rank)
         return errors[self.machine]
 
     async def _list_direct_sellers(self) -> list[Any]:
         """The known sellers on `machine`, including those that the ledger lacks."""
         body = {"capability": self.capability, "needs": self._terms.get("needs")}
         with suppress(Refused):  # the node or the rules are too old for direct calls
-            found = await self._caller.ask_json("POST", "/v1/functions/sellers", body=body)
-            return list(found["sellers"])
+            response = await self._caller.ask_json("POST", "/v1/functions/sellers", body=body)
+            return list(response["sellers"])
         return []
 
     async def _ask_for_python(self, offers: list[_Offer]) -> None:
@@ -179,18 +188,20 @@ class Market:
 
         Sellers download the version when they see the wish.
         """
-        having = _list_agents(each for each in offers if each.python == package_index.PYTHON)
-        lacking: set[str] = set()
+        with_python = _list_agents(
+            offer for offer in offers if offer.python == package_index.PYTHON
+        )
+        without_python: set[str] = set()
         for offer in offers:
-            if set(offer.agents) - {*having, *lacking}:
-                lacking |= await self._list_present(offer) - set(having)
-        if lacking and len(having) <= _AVOIDED_MAX:
+            if set(offer.agents) - {*with_python, *without_python}:
+                without_python |= await self._list_present(offer) - set(with_python)
+        if without_python and len(with_python) <= _AVOIDED_MAX:
             # The node publishes a wish only for work that no seller can take. So exclude the
             # sellers that already have this version of Python.
-            body = {"capability": self.capability, "options": {"avoid": having}}
+            body = {"capability": self.capability, "options": {"avoid": with_python}}
             with suppress(Refused):  # for example, the access token may not trade
                 await self._caller.ask_json("PUT", "/v1/market/wishes", body=body)
-                self._asked[self.machine] = sorted(lacking)
+                self._asked[self.machine] = sorted(without_python)
 
     async def _list_present(self, offer: _Offer) -> set[str]:
         """The connected sellers of an offer that would take this account's tasks."""
@@ -216,7 +227,9 @@ class Market:
             cores = (await self.choose()).cores
         if self._has_own_machines:  # they need no offer in the ledger
             with suppress(Error):
-                cores = max(cores, sum(x["slots"] for x in await self._list_direct_sellers()))
+                cores = max(
+                    cores, sum(seller["slots"] for seller in await self._list_direct_sellers())
+                )
         return cores
 
     async def choose(self, shunned: Sequence[str] = ()) -> Way:
@@ -224,10 +237,10 @@ class Market:
 
         `shunned` sellers are used only as a last resort, and then every result is checked.
         """
-        if not self.is_trading and (stop := await self._find_stop()):
-            raise stop
+        if not self.is_trading and (blocker := await self._find_stop()):
+            raise blocker
         try:
-            way = await self._choose_without(shunned)
+            method = await self._choose_without(shunned)
         except (NoAnswer, NotRunning):
             raise
         except Error as error:
@@ -235,15 +248,15 @@ class Market:
             # first.
             raise await self._find_stop() or self._await_own_machines(error) from None
         self._has_found_way = True
-        return way
+        return method
 
     def _await_own_machines(self, error: Error) -> Error:
         """Turn a lack of offers or credits into an absence of sellers, if the owner has other
         machines: their direct calls need neither."""
         # Credits that sufficed before may only be reserved by open tasks.
         lacks_credits = error.remedy == MORE_CREDITS and not self._has_found_way
-        is_lack = lacks_credits or error.type.startswith((*_NO_OFFER, "too-few-"))
-        if not (is_lack and self._has_own_machines and self._may_sample):
+        is_shortage = lacks_credits or error.type.startswith((*_NO_OFFER, "too-few-"))
+        if not (is_shortage and self._has_own_machines and self._may_sample):
             return error
         detail = f"none of your other machines takes the calls now, and {error.detail}"
         return Error(NO_SELLER, detail, remedy=f"see `econode peers --mine`; or {error.remedy}")
@@ -324,11 +337,13 @@ class Market:
             raise self._explain_nobody(409, "not-offered")
         if "too_few_to_compare" in plan["obstacles"]:
             raise NeedsSecond("cannot-run", _ONLY_ONE, remedy="its owner must upgrade Econode")
-        told = "; ".join(plan["obstacles"]).replace("_", " ")
+        obstacles = "; ".join(plan["obstacles"]).replace("_", " ")
         remedy = f"see `econode task plan --capability {capability}`"
         if "insufficient_credits" in plan["obstacles"]:
             remedy = MORE_CREDITS
-        raise Error("cannot-run", f"the network cannot run functions now: {told}", remedy=remedy)
+        raise Error(
+            "cannot-run", f"the network cannot run functions now: {obstacles}", remedy=remedy
+        )
 
     def _explain_nobody(self, status: int, kind: str) -> Error:
         python = package_index.PYTHON
@@ -351,10 +366,10 @@ class Market:
 
 def _alone(terms: Terms) -> Terms:
     """The terms for a lone seller, whose results the buyer accepts."""
-    alone: Terms = {**terms, "verification": "accepted", "accept_ms": ACCEPT_MS}
-    alone.pop("checks", None)
-    alone.pop("tolerance", None)
-    return alone
+    lone_terms: Terms = {**terms, "verification": "accepted", "accept_ms": ACCEPT_MS}
+    lone_terms.pop("checks", None)
+    lone_terms.pop("tolerance", None)
+    return lone_terms
 
 
 def is_lone(capability: str) -> bool:
@@ -368,10 +383,11 @@ async def _list_offers(caller: Caller) -> list[_Offer]:
     params = dict[str, str]()
     while True:
         page = await caller.ask_json("GET", "/v1/capabilities", params)
-        for each in page["capabilities"]:
-            parts = _VERSION.fullmatch(each["version"])
-            if each["name"] == CAPABILITY and parts and parts[1] in package_index.PYTHONS:
-                offers.append(_Offer(parts[1], parts[2], int(parts[3]), each["agents"]))
+        for capability in page["capabilities"]:
+            parts = _VERSION.fullmatch(capability["version"])
+            if capability["name"] == CAPABILITY and parts and parts[1] in package_index.PYTHONS:
+                python, machine, number = parts.groups()
+                offers.append(_Offer(python, machine, int(number), capability["agents"]))
         if not page.get("next"):
             return offers
         params["cursor"] = page["next"]
@@ -380,8 +396,8 @@ async def _list_offers(caller: Caller) -> list[_Offer]:
 def _explain_releases(offers: list[_Offer], capability: str) -> str:
     """Describe the sellers that are skipped for running another release; empty if none."""
     own = environments.CAPABILITY_NUMBER
-    older = _list_agents(each for each in offers if each.number < own)
-    newer = _list_agents(each for each in offers if each.number > own)
+    older = _list_agents(offer for offer in offers if offer.number < own)
+    newer = _list_agents(offer for offer in offers if offer.number > own)
     return "; ".join(
         f"workers with {age} Econode are passed over, since their results may differ from those of"
         f" {capability} ({_name_some(agents)}): {remedy}"
@@ -394,7 +410,7 @@ def _explain_releases(offers: list[_Offer], capability: str) -> str:
 
 
 def _list_agents(offers: Iterable[_Offer]) -> list[str]:
-    return list(dict.fromkeys(agent for each in offers for agent in each.agents))
+    return list(dict.fromkeys(agent for offer in offers for agent in offer.agents))
 
 
 def _name_some(agents: list[str]) -> str:

@@ -81,13 +81,13 @@ class OpenTasks:
     def __len__(self) -> int:
         return len(self._open)
 
-    def add(self, parcel: Parcel[Any], ended: Ended, needs_checker: bool) -> None:
+    def add(self, parcel: Parcel[Any], on_end: Ended, needs_checker: bool) -> None:
         opened = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
-        self._open[parcel.task] = _Open(opened, ended, needs_checker)
+        self._open[parcel.task] = _Open(opened, on_end, needs_checker)
         self.watcher.add(parcel.task, parcel.position or 0, parcel.committee)
 
     def count_awaited(self) -> int:
-        return sum(not each.is_given_up for each in self._open.values())
+        return sum(not tracked.is_given_up for tracked in self._open.values())
 
     def give_up_unchecked(self, lone_seconds: float) -> bool:
         """Queue again the calls of tasks that have waited too long for a checker.
@@ -96,24 +96,24 @@ class OpenTasks:
         given up.
         """
         oldest_s = time.monotonic() - lone_seconds * _PATIENCE_PARTS
-        has_found = False
-        for each in self._open.values():
-            if each.ended and each.needs_checker and each.opened_s > oldest_s:
-                items: Sequence[Any] = each.task.inputs
-                each.task.inputs = [Item(item.number, b"", b"") for item in items]
-                each.needs_checker = False
-                each.is_given_up = True
-                has_found = True
-                each.ended(each.task, [])
+        has_given_up = False
+        for tracked in self._open.values():
+            if tracked.ended and tracked.needs_checker and tracked.opened_s > oldest_s:
+                items: Sequence[Any] = tracked.task.inputs
+                tracked.task.inputs = [Item(item.number, b"", b"") for item in items]
+                tracked.needs_checker = False
+                tracked.is_given_up = True
+                has_given_up = True
+                tracked.ended(tracked.task, [])
                 for item in reversed(items):
                     self._dispatcher.tell(Returned(item.given))
-        return has_found
+        return has_given_up
 
     def note_deserted(self) -> None:
         """Record that the sellers have left. If an open task now fails, its calls are not to blame,
         and are run again."""
-        for each in self._open.values():
-            each.was_deserted = True
+        for tracked in self._open.values():
+            tracked.was_deserted = True
 
     def look_again(self) -> None:
         """Poll every task: the node was unreachable, and their events may have been missed."""
@@ -123,18 +123,18 @@ class OpenTasks:
         """Follow the task that an earlier program opened for the call."""
         task, number, count = placed
         if task not in self._open:
-            opened = OpenTask(task, [Item(at, b"", b"") for at in range(count)])
+            opened = OpenTask(task, [Item(index, b"", b"") for index in range(count)])
             self._open[task] = _Open(opened, None, needs_checker=False)
             self.watcher.poll(task)
-        places: Any = self._open[task].task.inputs
-        if places[number].given:  # an identical call has already adopted that input
+        inputs: Any = self._open[task].task.inputs
+        if inputs[number].given:  # an identical call has already adopted that input
             self._dispatcher.tell(Returned(call))
         else:
-            places[number] = Item(number, call, call.data)
+            inputs[number] = Item(number, call, call.data)
         self._due.add(task)
 
     def leave_adopted(self) -> None:
-        for task in [task for task, each in self._open.items() if each.ended is None]:
+        for task in [task for task, tracked in self._open.items() if tracked.ended is None]:
             self._drop(task)
 
     def cancel_needless(self) -> None:
@@ -143,15 +143,17 @@ class OpenTasks:
         The requests are sent in parallel, so that the committee handles them in one round of
         consensus.
         """
-        own = (each for each in self._open.values() if each.ended and not each.is_cancelled)
-        needless = [each for each in own if each.is_needless]
+        own = (
+            tracked for tracked in self._open.values() if tracked.ended and not tracked.is_cancelled
+        )
+        needless = [tracked for tracked in own if tracked.is_needless]
         errors = list[Error]()
-        coming = iter(needless)
+        remaining = iter(needless)
 
         def cancel() -> None:
-            for each in coming:
+            for tracked in remaining:
                 try:
-                    self._cancel(each)
+                    self._cancel(tracked)
                 except Error as error:
                     errors.append(error)
                     return
@@ -166,15 +168,16 @@ class OpenTasks:
         if errors:
             raise errors[0]
 
-    def _cancel(self, each: _Open) -> None:
-        task = each.task.task
+    def _cancel(self, tracked: _Open) -> None:
+        task = tracked.task.task
         try:
-            key = f"cancel-{task}-{each.cancels}"
+            key = f"cancel-{task}-{tracked.cancels}"
             finish(self._caller.send("POST", f"/v1/tasks/{task}/cancel", key=key))
             self._purse.note_fees()
         except Refused as refused:
             self._note_refused(refused)
-        each.is_cancelled, each.cancels = True, each.cancels + 1
+        tracked.is_cancelled = True
+        tracked.cancels += 1
         self.watcher.poll(task)
         self._due.add(task)
 
@@ -191,47 +194,58 @@ class OpenTasks:
             await self._collect(self._open[task])
             self._due.discard(task)
 
-    async def _collect(self, each: _Open) -> None:
-        opened = each.task
+    async def _collect(self, tracked: _Open) -> None:
+        opened = tracked.task
         paid = None
         outcomes: list[tuple[Any, Result | Error]]
         try:
-            if (found := await self._look(opened))["state"] not in FINAL_STATES:
+            status = await self._look(opened)
+            if status["state"] not in FINAL_STATES:
                 # Cancelling fails while a task's result awaits a check. If the task has since gone
                 # back to auction (a new round), allow another attempt to cancel it.
-                if opened.state in _CANCELLABLE and each.cancels <= min(found["round"], _CANCELS):
-                    each.is_cancelled = False
+                if opened.state in _CANCELLABLE and tracked.cancels <= min(
+                    status["round"], _CANCELS
+                ):
+                    tracked.is_cancelled = False
                 return
-            paid = found["paid"]
-            dones, unfinished = ([], []) if each.is_needless else await opened.end_all(self._caller)
-            outcomes = [(done.input, done.outcome) for done in dones if done.input]
+            paid = status["paid"]
+            finished, unfinished = (
+                ([], []) if tracked.is_needless else await opened.end_all(self._caller)
+            )
+            outcomes = [(done.input, done.outcome) for done in finished if done.input]
         except Error as error:
             if is_away(error):
                 raise
-            outcomes = [(x.given, error) for x in opened.inputs if x.given]
+            outcomes = [(item.given, error) for item in opened.inputs if item.given]
             unfinished = []
         self._purse.note_ended(opened.task, paid)
         self._drop(opened.task)
-        if each.ended is None:  # an earlier program's task: queue its unfinished calls again
-            again = [call for call, outcome in outcomes if isinstance(outcome, Error)]
-            outcomes = [pair for pair in outcomes if not isinstance(pair[1], Error)]
-            for call in filter(None, [*again, *(item.given for item in unfinished)]):
+        if tracked.ended is None:  # an earlier program's task: queue its unfinished calls again
+            failed_calls = [call for call, outcome in outcomes if isinstance(outcome, Error)]
+            outcomes = [
+                (call, result) for call, result in outcomes if not isinstance(result, Error)
+            ]
+            for call in filter(None, [*failed_calls, *(item.given for item in unfinished)]):
                 self._dispatcher.tell(Returned(call))
-        elif not each.is_given_up:
-            each.ended(opened, unfinished)
-        for agent in opened.outvoted:
-            self._dispatcher.tell(SellerBanned(agent))
-        seconds = (time.monotonic() - each.opened_s) / len(opened.inputs)
-        outcomes = [pair for pair in outcomes if not pair[0].future.done()]
-        ending = [(call, _read(x)) for call, x in outcomes if not self._repeat(each, call, x)]
-        self._intake.take(ending, seconds)
+        elif not tracked.is_given_up:
+            tracked.ended(opened, unfinished)
+        for seller in opened.outvoted:
+            self._dispatcher.tell(SellerBanned(seller))
+        seconds = (time.monotonic() - tracked.opened_s) / len(opened.inputs)
+        outcomes = [(call, outcome) for call, outcome in outcomes if not call.future.done()]
+        results = [
+            (call, _read(outcome))
+            for call, outcome in outcomes
+            if not self._repeat(tracked, call, outcome)
+        ]
+        self._intake.take(results, seconds)
 
-    def _repeat(self, each: _Open, call: Call, outcome: Result | Error) -> bool:
+    def _repeat(self, tracked: _Open, call: Call, outcome: Result | Error) -> bool:
         """Report a call that failed because its seller left. Returns whether this one did."""
-        if type(outcome) is not TaskFailed or each.task.state == "cancelled":
+        if type(outcome) is not TaskFailed or tracked.task.state == "cancelled":
             return False
         is_unfetched = isinstance(cause := outcome.__cause__, Error) and is_away(cause)
-        is_lost = is_unfetched or each.was_deserted or outcome.code in failure_codes.SELLER_LOST
+        is_lost = is_unfetched or tracked.was_deserted or outcome.code in failure_codes.SELLER_LOST
         if not is_lost:
             return False
         self._dispatcher.tell(Returned(call, Cause.LOST, outcome))
@@ -246,14 +260,14 @@ class OpenTasks:
         buyer: those credits would be destroyed.
         """
         read = partial(self._caller.ask_json, "GET", f"/v1/tasks/{opened.task}", {"paid": "true"})
-        opened.update(found := await read())
-        if (found["state"], found["verification"]) == ("delivered", "accepted"):
+        opened.update(status := await read())
+        if (status["state"], status["verification"]) == ("delivered", "accepted"):
             try:
                 await opened.answer(self._caller, None)
             except Refused as refused:  # the seller is paid even if the buyer never answers
                 self._note_refused(refused)
-            opened.update(found := await read())
-        return found
+            opened.update(status := await read())
+        return status
 
     def _drop(self, task: str) -> None:
         self.watcher.drop(task)

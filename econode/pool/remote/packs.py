@@ -26,13 +26,13 @@ def read_given(output: memoryview, count: int, seller: str = "") -> list[Given]:
     return [_read_one(status, payload, seller) for status, payload in results]
 
 
-def find_awaited(given: Given) -> str:
+def find_awaited(response: Given) -> str:
     """The file for which a seller has suspended a call; empty if it has not."""
-    if not isinstance(given, Delivery) or len(given.body) > _SUSPENSION_BYTES_MAX:
+    if not isinstance(response, Delivery) or len(response.body) > _SUSPENSION_BYTES_MAX:
         return ""
-    if SUSPENDED.encode() in given.body:
+    if SUSPENDED.encode() in response.body:
         with suppress(values.InvalidValue, ImportError):
-            match values.decode(given.body):
+            match values.decode(response.body):
                 case (str(kind), [str(name)]) if kind == SUSPENDED:
                     return name
     return ""

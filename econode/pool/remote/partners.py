@@ -55,10 +55,10 @@ class Partners:
             return
         terms = self._market.terms
         with self._dispatcher.changed:
-            news = self._records.read_news()
-        body = {"capability": self._market.capability, "needs": terms.get("needs"), **news}
+            check_results = self._records.read_news()
+        body = {"capability": self._market.capability, "needs": terms.get("needs"), **check_results}
         try:
-            found = await self._caller.ask_json("POST", PATH, body=body)
+            response = await self._caller.ask_json("POST", PATH, body=body)
         except Refused as refused:
             if is_away(refused):
                 raise
@@ -67,33 +67,33 @@ class Partners:
             self.drop_all()
         else:
             with self._dispatcher.changed:
-                self._records.update(news, found["sellers"])
-            self._take(found, terms.get("avoid", ()))
+                self._records.update(check_results, response["sellers"])
+            self._take(response, terms.get("avoid", ()))
         self._due_s = time.monotonic() + LOOK_SECONDS
 
-    def _take(self, found: Any, avoided: Any) -> None:
+    def _take(self, response: Any, avoided: Any) -> None:
         quotes = [
             Quote(
-                each["peer"],
-                each["slots"],
-                each["rate"],
-                each["note"],
-                each["avoided"],
-                each.get("keeps_runs", False),
-                each.get("rank", 0),
-                each.get("bytes_per_s", 0),
+                seller["peer"],
+                seller["slots"],
+                seller["rate"],
+                seller["note"],
+                seller["avoided"],
+                seller.get("keeps_runs", False),
+                seller.get("rank", 0),
+                seller.get("bytes_per_s", 0),
             )
-            for each in found["sellers"]
-            if each["peer"] not in avoided
+            for seller in response["sellers"]
+            if seller["peer"] not in avoided
         ]
         self._all.update(quote.peer for quote in quotes if quote.slots)
         self.missing = {
-            x.peer: x.note
-            for x in quotes
-            if not x.slots and (x.peer in self._all or not found["trading"])
+            quote.peer: quote.note
+            for quote in quotes
+            if not quote.slots and (quote.peer in self._all or not response["trading"])
         }
         self.has_able = any(quote.slots for quote in quotes)
-        self.needs = found["cores"], found["memory_bytes"]
+        self.needs = response["cores"], response["memory_bytes"]
         self.is_listed = True
-        self._market.is_trading = found["trading"]
-        self._dispatcher.tell(SellersListed(quotes, found["trading"]))
+        self._market.is_trading = response["trading"]
+        self._dispatcher.tell(SellersListed(quotes, response["trading"]))

@@ -69,8 +69,8 @@ class Runs:
         if (line := self._line) is None or self._is_closed:
             return False
         data = b"" if request.is_cancelled else request.data
-        then = partial(self._on_ending, request)
-        number = line.send(request.seller, request.least_ms, request.terms, data, then)
+        on_ending = partial(self._on_ending, request)
+        number = line.send(request.seller, request.least_ms, request.terms, data, on_ending)
         if number is None:
             return False
         request.line = line

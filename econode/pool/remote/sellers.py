@@ -46,8 +46,8 @@ class Sellers:
     @property
     def may_return(self) -> bool:
         """Whether the sellers are absent, and calls should still wait for them."""
-        patience_s = min(AWAY_SECONDS_MAX, self._market.task_seconds)
-        return self._absent_s is not None and time.monotonic() < self._absent_s + patience_s
+        timeout_s = min(AWAY_SECONDS_MAX, self._market.task_seconds)
+        return self._absent_s is not None and time.monotonic() < self._absent_s + timeout_s
 
     def forget(self) -> None:
         self._found = None
@@ -73,8 +73,8 @@ class Sellers:
                     self._found = error
             now_s = time.monotonic()
             self._due_s = now_s + LOOK_SECONDS + _REST * min(1.0, now_s - began_s)
-            has_one = isinstance(self._found, Way) and is_lone(self._found.capability)
-            self._lone_s = (self._lone_s or now_s) if has_one else None
+            has_lone_seller = isinstance(self._found, Way) and is_lone(self._found.capability)
+            self._lone_s = (self._lone_s or now_s) if has_lone_seller else None
             is_absent = isinstance(self._found, Error) and is_absence(self._found)
             self._absent_s = (self._absent_s or now_s) if is_absent else None
         return self._found

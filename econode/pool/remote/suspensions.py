@@ -20,6 +20,8 @@ _PACK_SECONDS_MAX = 2.0
 
 @dataclass(slots=True)
 class PackProgress:
+    """The answers and the bill of one pack, accumulated over its requests."""
+
     action: SendPack
     calls: list[Call] = field(init=False)
     """The calls of the current request."""
@@ -41,21 +43,28 @@ class PackProgress:
     def advance(self, answers: list[Given]) -> tuple[str, Given] | None:
         """If the last call that ran is suspended, make it the first of `calls`, and return the file
         that it waits for and its answer."""
-        ran = len(answers) - answers.count(None)
-        name = find_awaited(answers[ran - 1])
-        if not name or any(answers[ran:]) or (self.calls[ran - 1], name) in self._awaited:
+        run_count = len(answers) - answers.count(None)
+        name = find_awaited(answers[run_count - 1])
+        if (
+            not name
+            or any(answers[run_count:])
+            or (self.calls[run_count - 1], name) in self._awaited
+        ):
             return None
-        self._answers += answers[: ran - 1]
+        self._answers += answers[: run_count - 1]
         is_late = time.monotonic() > self._began_s + _PACK_SECONDS_MAX
-        self.calls = self.calls[ran - 1 : ran if is_late else None]
+        self.calls = self.calls[run_count - 1 : run_count if is_late else None]
         self._awaited.add((self.calls[0], name))
-        return name, answers[ran - 1]
+        return name, answers[run_count - 1]
 
-    def end(self, last: list[Given] | Failed) -> PackEnded:
+    def end(self, last_answers: list[Given] | Failed) -> PackEnded:
         """The event for the whole pack, given the answers to the current request."""
         pack = self.action.pack
         bill = self._price / MICRO, self.billed_s, self._allowance_s
-        if isinstance(last, Failed) and not self._answers:
-            return PackEnded(pack, last, *bill)
-        answers = self._answers + ([last] if isinstance(last, Failed) else last)
-        return PackEnded(pack, answers + [None] * (len(pack.items) - len(answers)), *bill)
+        if isinstance(last_answers, Failed) and not self._answers:
+            return PackEnded(pack, last_answers, *bill)
+        answers = self._answers + (
+            [last_answers] if isinstance(last_answers, Failed) else last_answers
+        )
+        unanswered = len(pack.items) - len(answers)
+        return PackEnded(pack, answers + [None] * unanswered, *bill)

@@ -94,21 +94,25 @@ class _Lane:
         return call
 
     @property
+    def capability(self) -> str:
+        return self.order[0]
+
+    @property
     def is_undecided(self) -> bool:
         """Whether the last request got no response. It may have opened tasks, so it is repeated."""
         return self.feeder is not None and self.feeder.undecided is not None
 
     def reset(self) -> None:
         """Drop the feeder, and return the calls that are in no open task to the scheduler."""
-        held = self.held
+        pending = self.held
         self.held = {}
         self.feeder = None
-        for call in reversed(held):
+        for call in reversed(pending):
             self._dispatcher.tell(Returned(call))
 
     def note_ended(self, capability: str, opened: OpenTask, unfinished: list[Any]) -> None:
-        like = opened.task if capability == self.order[0] else None
-        self.scheduler.note_ended(like, len(opened.inputs), opened.size_bytes)
+        sample_task = opened.task if capability == self.capability else None
+        self.scheduler.note_ended(sample_task, len(opened.inputs), opened.size_bytes)
         if opened.state == "failed" and self.program.runs_here and not self.program.has_worked:
             self.paused_s = time.monotonic() + REFUSED_SECONDS
         unfinished = [item for item in unfinished if item.given.needs_run]
@@ -200,8 +204,8 @@ class Network:
                 self._explain_idleness()
                 await self._record.report(closed=True, **self._count_all())
                 # The node's total also includes the fees of `econode job cancel`.
-                if shown := self._record.shown:
-                    self._purse.spent = max(self._purse.spent, shown["paid"])
+                if job := self._record.shown:
+                    self._purse.spent = max(self._purse.spent, job["paid"])
         except Exception as error:  # a future that never ends would hang its program
             self._endings.fail_all(error)
         finally:
@@ -314,19 +318,22 @@ class Network:
     async def _report(self) -> None:
         record = self._record
         dispatcher = self._dispatcher
-        self._waits = self._waits if dispatcher.has_calls else ""
+        if not dispatcher.has_calls:
+            self._waits = ""
         await record.report(closed=False, waits=self._waits, **self._count_all())
         if record.shown and record.shown["state"] == "cancelled":
             self._endings.fail_all(Error("job-cancelled", "the job was cancelled"))
 
     async def _watch_sellers(self) -> None:
-        found = await self._sellers.look(self._list_banned())
-        if not isinstance(found, Error):
+        method = await self._sellers.look(self._list_banned())
+        if not isinstance(method, Error):
             self._waits = ""
-        elif is_absence(found):
+        elif is_absence(method):
             self._tasks.note_deserted()
-            for program in (each for each, lane in self._lanes.items() if lane.scheduler.tasks):
-                self._tell_absence(program, found)
+            for program in (
+                program for program, lane in self._lanes.items() if lane.scheduler.tasks
+            ):
+                self._tell_absence(program, method)
         if self._tasks.give_up_unchecked(self._sellers.lone_seconds):
             self._warn(
                 "only one seller is left; until another comes, no partner checks its results"
@@ -339,7 +346,7 @@ class Network:
         would be idle while the next task is opened.
         """
         scheduler = lane.scheduler
-        depth = 1.5 if is_lone(lane.order[0]) else 1
+        depth = 1.5 if is_lone(lane.capability) else 1
         first = FIRST_TASKS if scheduler.like else self._slots
         scheduler.share(Pace(first=first, patience_s=0, depth=depth), self._tasks.count_awaited())
         return scheduler.find_room() is not None
@@ -347,13 +354,14 @@ class Network:
     async def _feed(self, lane: _Lane) -> bool:
         """Open further tasks for the lane's calls. Returns whether there was progress."""
         try:
-            room = Room(1) if (is_repeated := lane.is_undecided) else await self._prepare(lane)
-            if room is None or (feeder := lane.feeder) is None:
+            is_repeated = lane.is_undecided
+            capacity = Room(1) if is_repeated else await self._prepare(lane)
+            if capacity is None or (feeder := lane.feeder) is None:
                 return False
             feeder.read_on()
             try:
                 with self._tasks.watcher.adding():
-                    parcels = await feeder.advance(room)
+                    parcels = await feeder.advance(capacity)
                     self._note_opened(lane, parcels or [], feeder.opened)
             finally:
                 self._purse.note_fees(feeder.take_charged())
@@ -384,55 +392,58 @@ class Network:
             return None
         self._record.order["name"] = self._record.order["name"] or program.name
         await self._record.open()
-        if (way := await self._find_way(lane, advice.serving)) is None:
+        if (method := await self._find_way(lane, advice.serving)) is None:
             return None
-        self._purse.fee = way.fee
-        lane.way = way
+        self._purse.fee = method.fee
+        lane.way = method
         self._waits = ""
-        terms = way.terms.copy()
+        terms = method.terms.copy()
         terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *sorted(advice.excluded)]))
-        if lane.feeder is None or lane.order != (way.capability, terms):
+        if lane.feeder is None or lane.order != (method.capability, terms):
             lane.reset()
-            if lane.order[0] != way.capability:
+            if lane.capability != method.capability:
                 lane.scheduler.forget_run_times()
-            lane.order, calls = (way.capability, terms), cast(Any, lane)
+            lane.order = (method.capability, terms)
+            calls = cast(Any, lane)
             lane.feeder = work.make_feeder(
-                self._caller, way.capability, calls, terms, None, self._caller.is_anywhere
+                self._caller, method.capability, calls, terms, None, self._caller.is_anywhere
             )
             lane.feeder.join(self._record, lane.scheduler)
-        spare = self._advise(program).items
+        available = self._advise(program).items
         # Leave half of the calls to this machine or to direct sellers, if they take any.
-        lane.allowed = -(-spare // 2) if program.runs_here or advice.serving else spare
+        lane.allowed = (available + 1) // 2 if program.runs_here or advice.serving else available
         if advice.tasks_max is not None:
             free = advice.tasks_max - lane.scheduler.tasks
             return Room(free) if free > 0 else None
-        room = await lane.feeder.find_room(spare + len(lane.held))
+        capacity = await lane.feeder.find_room(available + len(lane.held))
         self._slots = max(FIRST_TASKS, lane.scheduler.advice.slots or self._slots)
-        return room
+        return capacity
 
     async def _find_way(self, lane: _Lane, serving: list[str]) -> Way | None:
         """Plan how to buy the lane's calls as tasks. The sellers in `serving` are left out, since
         they get direct calls. If no task can be bought now, pause the lane and return None."""
-        shunned = self._list_banned()
-        way = None
+        banned = self._list_banned()
+        method = None
         if not serving:
-            way = await self._sellers.look(shunned)
+            method = await self._sellers.look(banned)
         else:
-            if self._others[0] != (avoided := [*serving, *shunned]):
+            avoided = [*serving, *banned]
+            last_avoided, others = self._others
+            if last_avoided != avoided:
                 market = self._market.without(avoided)
-                self._others = avoided, Sellers(market) if market else None
-            if others := self._others[1]:
-                way = await others.look(())
-        if isinstance(way, Way):
-            return way
+                others = Sellers(market) if market else None
+                self._others = avoided, others
+            if others:
+                method = await others.look(())
+        if isinstance(method, Way):
+            return method
         lane.reset()
         lane.paused_s = time.monotonic() + LOOK_SECONDS
-        if way is not None and not (serving or self._leave_to_packs(lane.program)):
-            if way.type == COMMITTEE_AWAY and self._direct.partners.has_able:
-                await self._direct.partners.look(
-                    is_due=True
-                )  # the warning names each seller's cause
-            self._note_no_way(lane, way)
+        if method is not None and not (serving or self._leave_to_packs(lane.program)):
+            if method.type == COMMITTEE_AWAY and self._direct.partners.has_able:
+                # Refresh first, since the warning names each seller's cause.
+                await self._direct.partners.look(is_due=True)
+            self._note_no_way(lane, method)
         return None
 
     def _note_no_way(self, lane: _Lane, error: Error) -> None:
@@ -454,11 +465,11 @@ class Network:
             self._waits = f"calls wait for {awaited}: {error}"
             self._warn(self._waits, "waiting")
 
-    def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]], done: Any) -> None:
-        opened = [each for each in parcels if each.fault is None]
+    def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]], response: Any) -> None:
+        opened = [parcel for parcel in parcels if parcel.fault is None]
         cache = self._endings.cache
         if opened:
-            self._purse.note_opened(done["tasks"], done["reserved"], done["fees"])
+            self._purse.note_opened(response["tasks"], response["reserved"], response["fees"])
         for parcel in parcels:
             for number, (_, call, *_) in enumerate(parcel.inputs):
                 lane.held.pop(call, None)
@@ -467,10 +478,10 @@ class Network:
                 elif cache is not None and not (call.run or call.future.checks):
                     # A call that Ctrl-C has just failed counts, too: the next run collects it.
                     cache.note_placed(call, Placed(parcel.task, number, len(parcel.inputs)))
-        ended = partial(lane.note_ended, lane.order[0])
-        needs_checker = not is_lone(lane.order[0])
+        on_end = partial(lane.note_ended, lane.capability)
+        needs_checker = not is_lone(lane.capability)
         for parcel in opened:
-            self._tasks.add(parcel, ended, needs_checker)
+            self._tasks.add(parcel, on_end, needs_checker)
 
     async def _note_refusal(self, lane: _Lane, error: Error) -> None:
         """Handle a refusal to open tasks.
@@ -485,7 +496,8 @@ class Network:
         if self._leave_to_packs(lane.program):
             lane.paused_s = time.monotonic() + REFUSED_SECONDS
             return
-        lane.refused_s = min(lane.refused_s, now_s := time.monotonic())
+        now_s = time.monotonic()
+        lane.refused_s = min(lane.refused_s, now_s)
         partners = self._direct.partners
         # A node that has just started lists no sellers yet, not even as missing.
         is_awaited = partners.missing or (partners.has_known and error.type == "duration-too-short")

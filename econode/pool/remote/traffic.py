@@ -27,14 +27,14 @@ class Traffic:
             return
         self._looked_s = time.monotonic()
         parts = []
-        found = await self._caller.ask_json("GET", "/v1/files", {"limit": 1})
-        for way in self._sums:
+        response = await self._caller.ask_json("GET", "/v1/files", {"limit": 1})
+        for direction in self._sums:
             # Older nodes lack a counter; a restart resets both.
-            count = found.get(f"{way}_bytes", 0)
-            new = max(0, count - self._last.get(way, count))
-            self._last[way] = count
-            self._sums[way] += new
-            if self._sums[way] >= _MEGABYTE:
-                rate = f" at {new / seconds / _MEGABYTE:.1f} MB/s" * bool(new)
-                parts.append(f"{self._sums[way] // _MEGABYTE} MB {way}{rate}")
+            count = response.get(f"{direction}_bytes", 0)
+            new_bytes = max(0, count - self._last.get(direction, count))
+            self._last[direction] = count
+            self._sums[direction] += new_bytes
+            if self._sums[direction] >= _MEGABYTE:
+                rate = f" at {new_bytes / seconds / _MEGABYTE:.1f} MB/s" if new_bytes else ""
+                parts.append(f"{self._sums[direction] // _MEGABYTE} MB {direction}{rate}")
         self.parts = parts

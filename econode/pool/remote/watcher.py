@@ -68,12 +68,12 @@ class Watcher:
 
     def take_news(self) -> set[str]:
         with self._changed:
-            news = self._news
+            updated = self._news
             self._news = set()
         if time.monotonic() >= self._poll_s:
             self._poll_s = time.monotonic() + _POLL_SECONDS
-            news |= self._polled
-        return news
+            updated |= self._polled
+        return updated
 
     def _pass(self, committee: str) -> None:
         with self._adding:

@@ -79,7 +79,11 @@ def _read_entries(file: IO[bytes]) -> _Entries:
         return _read_zip(file)
     if head.startswith(b"ustar", _TAR_MARK_OFFSET):
         return _read_tar(file)
-    return ((mark.hex(), read(file)) for mark, read in _STREAMS.items() if head.startswith(mark))
+    return (
+        (magic.hex(), decompress(file))
+        for magic, decompress in _STREAMS.items()
+        if head.startswith(magic)
+    )
 
 
 def _read_zip(file: IO[bytes]) -> _Entries:
@@ -89,7 +93,8 @@ def _read_zip(file: IO[bytes]) -> _Entries:
             if entry.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
                 raise ValueError(f"expected deflate, got the method {entry.compress_type}")
             mode = entry.external_attr >> 16
-            title = ("zip", entry.filename, mode >> 12, mode & _RUNNING_BITS)
+            file_type = mode >> 12
+            title = ("zip", entry.filename, file_type, mode & _RUNNING_BITS)
             yield repr(title), archive.open(entry)
 
 

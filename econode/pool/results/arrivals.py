@@ -89,12 +89,14 @@ class Arrivals:
         for name, content in list_written(outcome, notes).items():
             if content is None:
                 return _TOO_MUCH
-            is_kept = self._keeps_returned and isinstance(content, Path)
-            if not is_kept and (why := self._refuse(call, notes, name, content, is_trusted)):
-                return f"writes {name[:200]!r}, which {why}"
+            goes_to_results = self._keeps_returned and isinstance(content, Path)
+            if not goes_to_results and (
+                reason := self._refuse(call, notes, name, content, is_trusted)
+            ):
+                return f"writes {name[:200]!r}, which {reason}"
         for name in notes.removed:
-            if why := self._refuse_removal(call, name, is_trusted):
-                return f"deletes {name[:200]!r}, which {why}"
+            if reason := self._refuse_removal(call, name, is_trusted):
+                return f"deletes {name[:200]!r}, which {reason}"
         return ""
 
     def deliver(self, call: Call, outcome: Outcome, notes: Notes, is_trusted: bool) -> list[Path]:
@@ -103,30 +105,36 @@ class Arrivals:
         Raises FunctionFailed unless each file has arrived or is set aside.
         """
         written = list_written(outcome, notes)
-        whole = {name: content for name, content in written.items() if content is not None}
-        if len(whole) < len(written):
-            failed = FunctionFailed(f"{call.program.name} {_TOO_MUCH}, so none was saved")
-            failed.remedy = "write fewer files in each call, or leave out `local=0`"
-            raise failed
-        kept = self._results / os.urandom(6).hex()
+        transferred = {name: content for name, content in written.items() if content is not None}
+        if len(transferred) < len(written):
+            failure = FunctionFailed(f"{call.program.name} {_TOO_MUCH}, so none was saved")
+            failure.remedy = "write fewer files in each call, or leave out `local=0`"
+            raise failure
+        results_folder = self._results / os.urandom(6).hex()
         arrived: dict[str, Path] = {}
-        for name, content in whole.items():
-            told = f"{call.program.name} wrote {name[:200]!r}"
+        for name, content in transferred.items():
+            description = f"{call.program.name} wrote {name[:200]!r}"
             try:
                 if self._keeps_returned and isinstance(content, Path):
-                    arrived[name] = _write(kept / _check_path(name), content)
-                elif not (why := self._place(call, notes, name, content, is_trusted)):
+                    arrived[name] = _write(results_folder / _check_path(name), content)
+                elif not (reason := self._place(call, notes, name, content, is_trusted)):
                     arrived[name] = Path(name)
                 else:
-                    arrived[name] = _set_aside(kept, name, content)
-                    self._warn(f"{told}, which {why}; such files go below {self._results}", "kept")
+                    arrived[name] = _set_aside(results_folder, name, content)
+                    self._warn(
+                        f"{description}, which {reason}; such files go below {self._results}",
+                        "kept",
+                    )
             except (InvalidFileList, OSError) as error:
-                raise FunctionFailed(f"{told}, which cannot be saved: {error}") from None
+                raise FunctionFailed(f"{description}, which cannot be saved: {error}") from None
         for name in sorted(notes.removed, reverse=True):  # a folder's content goes first
-            if why := self._remove(call, name, is_trusted):
-                self._warn(f"{call.program.name} deleted {name[:200]!r}, which {why}", "deleted")
+            if reason := self._remove(call, name, is_trusted):
+                self._warn(f"{call.program.name} deleted {name[:200]!r}, which {reason}", "deleted")
         folder = call.context.folder
-        return [Path(folder if is_whole else "", arrived[x]) for x, is_whole in notes.attached]
+        return [
+            Path(folder if is_absolute else "", arrived[name])
+            for name, is_absolute in notes.attached
+        ]
 
     def note_own(self, call: Call, outcome: Outcome, notes: Notes) -> list[Path]:
         """Return the paths of the files that a call's result names, for a call that ran on the own
@@ -139,13 +147,13 @@ class Arrivals:
             )
         self._returned.update(outcome.files)
         if self._keeps_returned:
-            kept = self._results / os.urandom(6).hex()
+            results_folder = self._results / os.urandom(6).hex()
             pairs = zip(notes.attached, outcome.files, strict=True)
             copies = {name: path for (name, _), path in pairs}
-            copies = {name: _write(kept / name, path) for name, path in copies.items()}
+            copies = {name: _write(results_folder / name, path) for name, path in copies.items()}
             return [copies[name] for name, _ in notes.attached]
         pairs = zip(notes.attached, outcome.files, strict=True)
-        return [path if is_whole else Path(name) for (name, is_whole), path in pairs]
+        return [path if is_absolute else Path(name) for (name, is_absolute), path in pairs]
 
     def _place(
         self, call: Call, notes: Notes, name: str, content: bytes | Path, is_trusted: bool
@@ -154,8 +162,8 @@ class Arrivals:
         fails, and an empty string on success."""
         path = Path(call.context.folder, name)
         exists = os.path.lexists(path)
-        if why := self._refuse(call, notes, name, content, is_trusted):
-            return why
+        if reason := self._refuse(call, notes, name, content, is_trusted):
+            return reason
         try:
             if name.endswith("/"):
                 path.mkdir(parents=True, exist_ok=True)
@@ -170,8 +178,8 @@ class Arrivals:
     def _remove(self, call: Call, name: str, is_trusted: bool) -> str:
         """Delete a file or an empty folder. Returns as `_place` does."""
         path = Path(call.context.folder, name)
-        if why := self._refuse_removal(call, name, is_trusted):
-            return why
+        if reason := self._refuse_removal(call, name, is_trusted):
+            return reason
         try:
             if name.endswith("/"):
                 path.rmdir()
@@ -185,19 +193,20 @@ class Arrivals:
     def _refuse(
         self, call: Call, notes: Notes, name: str, content: bytes | Path, is_trusted: bool
     ) -> str:
-        if why := self._refuse_path(call, name):
-            return why
+        if reason := self._refuse_path(call, name):
+            return reason
         path = Path(call.context.folder, name)
         is_folder = name.endswith("/")
         # The partner may have appended to a file that it lacked, and so has only a part of it.
         is_partial = (failures.UPDATE, name) in notes.failures or (READ, name) in notes.read
-        if os.path.isdir(path) if is_folder else is_there(path, content):
+        is_present = os.path.isdir(path) if is_folder else is_there(path, content)
+        if is_present:
             # Two calls that each add one to a counter in a file deliver equal files.
             is_stale = name in call.reads.sent and _has_changed(call, name)
             return _CHANGED if is_stale else ""
         if os.path.lexists(path):
-            if why := self._refuse_change(call, name, "replace", is_trusted):
-                return why
+            if reason := self._refuse_change(call, name, "replace", is_trusted):
+                return reason
             if is_partial or not (notes.watched or name in call.reads.sent):
                 return "a partner may not replace without having seen it (see `files`)"
         elif name in call.reads.sent:
@@ -246,7 +255,7 @@ class Arrivals:
             return "was not asked for"
         real = Path(os.path.realpath(path.parent), path.name)
         allowed = (call.context.folder, *self._rules.roots, *self._rules.outputs)
-        if not any(real.parent.is_relative_to(os.path.realpath(each)) for each in allowed):
+        if not any(real.parent.is_relative_to(os.path.realpath(root)) for root in allowed):
             return "would leave the folder by a link"
         if ".git" in map(str.lower, (*path.parts, *real.parts)):
             return "belongs to git"
@@ -279,23 +288,23 @@ def _set_aside(folder: Path, name: str, content: bytes | Path) -> Path:
 def _write(path: Path, content: bytes | Path, *, replaces: bool = False) -> Path:
     """Write a file atomically. Unless it `replaces` one, its name must be free. Raises OSError."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    fresh = path.with_name(f".{os.urandom(8).hex()}.econode-new")
+    temporary = path.with_name(f".{os.urandom(8).hex()}.econode-new")
     try:
         if isinstance(content, Path):
-            shutil.copyfile(content, fresh)
+            shutil.copyfile(content, temporary)
         else:
-            fresh.write_bytes(content)
+            temporary.write_bytes(content)
         if replaces:
-            shutil.copymode(path, fresh)
-            return fresh.replace(path)
+            shutil.copymode(path, temporary)
+            return temporary.replace(path)
         try:
-            os.link(fresh, path)
+            os.link(temporary, path)
         except OSError as error:
             if error.errno not in _NO_LINKS:
                 raise
             path.touch(exist_ok=False)  # this file system has no links: claim the name first
-            fresh.replace(path)
+            temporary.replace(path)
     finally:
         with suppress(FileNotFoundError):
-            fresh.unlink()
+            temporary.unlink()
     return path

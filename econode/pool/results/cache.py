@@ -85,8 +85,8 @@ class Cache:
                 return None
             if body is None:
                 return Placed(task, number, count)
-            files = [self._locate(key, *each) for each in enumerate(json.loads(names))]
-            if all(each.is_file() for each in files):
+            files = [self._locate(key, index, name) for index, name in enumerate(json.loads(names))]
+            if all(path.is_file() for path in files):
                 with self._writing():
                     self._ask("UPDATE calls SET used_s = ? WHERE key = ?", int(time.time()), key)
                 return Outcome(body, files, checks, task, executor or "")
@@ -134,8 +134,8 @@ class Cache:
         except (OSError, sqlite3.Error) as error:
             if not self._has_warned:
                 self._has_warned = True
-                told = f"the cache in {self._folder} cannot be written: {error}"
-                warn(f"{told}; a further run may pay again")
+                warning = f"the cache in {self._folder} cannot be written: {error}"
+                warn(f"{warning}; a further run may pay again")
 
     def _write(self, call: Call, checks: str, placed: Placed, result: tuple[object, ...]) -> None:
         row = (call.key, checks, self._tolerance, int(time.time()), *placed, *result)

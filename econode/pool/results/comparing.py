@@ -35,6 +35,9 @@ _REMEDY = (
 
 
 class Comparer:
+    """Gives the verdict on a seller's outcome (`theirs`), from the outcomes of the process pool
+    (`own`) and of an imitated sandbox (`imitated`)."""
+
     def __init__(self, endings: Endings, tolerance: float) -> None:
         self._endings = endings
         self._review = endings.review
@@ -69,8 +72,8 @@ class Comparer:
             return Verdict.NEEDS_RUN
         if not _compare(call, own, theirs, self._tolerance):
             return Verdict.PASSED
-        is_far = _compare(call, own, theirs, _OTHER_KERNELS)
-        return Verdict.DOUBTFUL if is_far else Verdict.NEEDS_RUN
+        exceeds_tolerance = _compare(call, own, theirs, _OTHER_KERNELS)
+        return Verdict.DOUBTFUL if exceeds_tolerance else Verdict.NEEDS_RUN
 
     def _differs(self, call: Call, own: Outcome | None, imitated: Outcome, theirs: Outcome) -> bool:
         if self._compare_returned(call, imitated, theirs):
@@ -84,8 +87,8 @@ class Comparer:
 
     def _compare_returned(self, call: Call, imitated: Outcome, theirs: Outcome) -> str:
         """Compare the values, the files that they name, and the number of other written files."""
-        if found := compare_values(call.program, imitated.body, theirs.body, self._tolerance):
-            return found
+        if difference := compare_values(call.program, imitated.body, theirs.body, self._tolerance):
+            return difference
         notes = read_result(call, imitated).notes
         their_notes = read_result(call, theirs).notes
         if len(imitated.files) != len(theirs.files):
@@ -107,52 +110,52 @@ class Comparer:
             self._review.tie(program, "gives results that depend on its process's earlier calls")
             return
         if own is not None and HOLDS_OWN_PATHS in read_result(call, imitated).notes.read:
-            if found := _compare(call, own, theirs, _OTHER_KERNELS):
-                self._review.tie(program, f"gives another result on a partner ({found})")
+            if mismatch := _compare(call, own, theirs, _OTHER_KERNELS):
+                self._review.tie(program, f"gives another result on a partner ({mismatch})")
             return
         if difference := self._compare_returned(call, imitated, theirs):
             raise self._explain(call, theirs, difference)
         if own is None and self._differs(call, None, imitated, theirs):
             self._warned_of_files.add(program)
             self._endings.dispatcher.warn(f"{program.name} {_WRITES_OTHERS}")
-        if own is not None and (found := _compare(call, own, theirs, _OTHER_KERNELS)):
-            why = (
-                f"gives another result in this program's processes than in new ones ({found});"
+        if own is not None and (mismatch := _compare(call, own, theirs, _OTHER_KERNELS)):
+            reason = (
+                f"gives another result in this program's processes than in new ones ({mismatch});"
                 " set up its state in an `initializer`"
             )
-            if found == _OTHER_FILES:
-                why = _WRITES_OTHERS
-            self._review.tie(program, why)
+            if mismatch == _OTHER_FILES:
+                reason = _WRITES_OTHERS
+            self._review.tie(program, reason)
 
     def _explain(self, call: Call, theirs: Outcome, difference: str) -> NotReproducible:
         program = call.program
-        told = f"gives another result on worker {theirs.executor} than on this machine"
-        told += f" ({difference})"
+        reason = f"gives another result on worker {theirs.executor} than on this machine"
+        reason += f" ({difference})"
         if program.used_results:
-            told += f"; {program.used_results} of its results were used before"
-        found = (theirs.executor, True, difference, None, ())
-        error = NotReproducible(theirs.task, f"{program.name} {told}", *found)
+            reason += f"; {program.used_results} of its results were used before"
+        detail = f"{program.name} {reason}"
+        error = NotReproducible(theirs.task, detail, theirs.executor, True, difference, None, ())
         error.remedy = _REMEDY
         if program.runs_here:
-            self._review.pin(program, f"{told}; {_REMEDY}")
+            self._review.pin(program, f"{reason}; {_REMEDY}")
         return error
 
 
 def _list_in_place(call: Call, imitated: Outcome, theirs: Outcome) -> dict[str, Blob]:
     """The seller's files that an imitation seems to have written into the program's own folder, as
     compiled code does by an absolute path."""
-    found: dict[str, Blob] = {}
+    files: dict[str, Blob] = {}
     for name in list_files(call, theirs).keys() - list_files(call, imitated).keys():
         with suppress(InvalidFileList, OSError):
             if not call.reads.is_older(path := _locate(call.context.folder, name)):
-                found[name] = path
-    return found
+                files[name] = path
+    return files
 
 
 def _find_outcome(runs: Sequence[Run]) -> Outcome | None:
     """The last outcome of these runs. Raises FunctionFailed if there are only failures."""
     ended = [run.outcome for run in runs if run.outcome is not None]
-    outcomes = [each for each in ended if isinstance(each, Outcome)]
+    outcomes = [outcome for outcome in ended if isinstance(outcome, Outcome)]
     if ended and not outcomes:
         raise FunctionFailed(str(ended[-1]))
     return outcomes[-1] if outcomes else None
@@ -174,7 +177,7 @@ def _compare(call: Call, own: Outcome, theirs: Outcome, tolerance: float) -> str
     or in the written files. Returns an empty string if they agree."""
     if difference := compare_values(call.program, own.body, theirs.body, tolerance):
         return difference
-    own_notes, their_notes = (read_result(call, each).notes for each in (own, theirs))
+    own_notes, their_notes = (read_result(call, outcome).notes for outcome in (own, theirs))
     written = list_written(theirs, their_notes)
     seen = {*own_notes.wrote, *dict(own_notes.attached)}
     has_unseen = any(name not in seen and not name.endswith("/") for name in written)

@@ -92,29 +92,29 @@ def _read_result(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
     except values.InvalidValue as error:
         return _refuse(outcome, str(error))
     match result if type(result) is tuple else ():
-        case (str(kind), value, *told) if kind == RETURNED:
-            return Reply(value, None, read_notes(*told[:1]))
+        case (str(kind), value, *raw_notes) if kind == RETURNED:
+            return Reply(value, None, read_notes(*raw_notes[:1]))
         case (str(kind), list(names)) if kind in (MISSING, SUSPENDED):
             failed = FunctionFailed(f"{call.program.name} did not get all the files that it reads")
-            return Reply(None, failed, missing=tuple(x for x in names if type(x) is str))
-        case (str(kind), str(why), pickled, told) if kind == PICKLED:
-            why = clean(why[:1_000])
-            notes = read_notes(told)
+            return Reply(None, failed, missing=tuple(file for file in names if type(file) is str))
+        case (str(kind), str(reason), pickled, raw_notes) if kind == PICKLED:
+            reason = clean(reason[:1_000])
+            notes = read_notes(raw_notes)
             if is_trusted and type(pickled) is bytes:
-                return Reply(_unpickle(call, outcome, pickled), None, notes, why)
+                return Reply(_unpickle(call, outcome, pickled), None, notes, reason)
             remedy = "or let this machine run such calls, or name partners in `trust`"
-            return Reply(None, TypeError(f"{why}; {remedy}"), notes, why)
-        case (str(kind), str(), str(), str(), str(), *told) if kind == RAISED:
-            name, base, message, lines = (clean(each[:TEXT_CHARS_MAX]) for each in result[1:5])
-            notes = read_notes(*told[:1])
+            return Reply(None, TypeError(f"{reason}; {remedy}"), notes, reason)
+        case (str(kind), str(), str(), str(), str(), *raw_notes) if kind == RAISED:
+            name, base, message, lines = (clean(text[:TEXT_CHARS_MAX]) for text in result[1:5])
+            notes = read_notes(*raw_notes[:1])
             raised: BaseException | None = _restore(call, name, message, *notes.error)
             if is_trusted and outcome.checks == OWN and notes.raised:
                 with suppress(Exception):  # many exceptions' constructors do not fit their pickles
-                    whole = _unpickle(call, outcome, notes.raised)
-                    is_whole = isinstance(whole, BaseException) and (
-                        raised is None or str(whole) == message
+                    unpickled = _unpickle(call, outcome, notes.raised)
+                    is_intact = isinstance(unpickled, BaseException) and (
+                        raised is None or str(unpickled) == message
                     )
-                    raised = whole if is_whole else raised
+                    raised = unpickled if is_intact else raised
             is_imitated = raised is None
             raised = _imitate(name, base, message) if raised is None else raised
             raised = _trace(raised, lines, call.program.sources, outcome)
@@ -140,8 +140,8 @@ def _locate(outcome: Outcome) -> str:
     return "on this machine"
 
 
-def _refuse(outcome: Outcome, why: str) -> Reply:
-    error = FunctionFailed(f"the result {_locate(outcome)} cannot be read: {clean(why)}")
+def _refuse(outcome: Outcome, reason: str) -> Reply:
+    error = FunctionFailed(f"the result {_locate(outcome)} cannot be read: {clean(reason)}")
     return Reply(None, error, is_unreadable=True)
 
 
@@ -154,15 +154,18 @@ def _restore(
     kind: Any = call.classes.get(full_name) or find_class(module, qualname, Exception)
     if kind is None or not issubclass(kind, Exception) or kind.__name__ != name:
         return None
-    base = next(each for each in kind.__mro__ if each.__module__ == "builtins")
+    base = next(ancestor for ancestor in kind.__mro__ if ancestor.__module__ == "builtins")
     with suppress(Exception):  # parts that do not fit the class; its `__str__` may raise anything
-        given = values.decode(content, (), call.classes) if content else ((_Text(message),), {})
-        # A tuple only: a huge range could fill the memory.
-        error: Exception = base.__new__(kind, *expect(given[0], tuple))
-        base.__init__(error, *given[0])
-        vars(error).update({key: x for key, x in given[1].items() if not hasattr(base, key)})
-        if isinstance(error, ImportError) and type(given[1].get("name")) is str:
-            error.name = clean(given[1]["name"])
+        state = values.decode(content, (), call.classes) if content else ((_Text(message),), {})
+        args = expect(state[0], tuple)  # a tuple only: a huge range could fill the memory
+        error: Exception = base.__new__(kind, *args)
+        base.__init__(error, *args)
+        attributes = state[1]
+        vars(error).update(
+            {key: value for key, value in attributes.items() if not hasattr(base, key)}
+        )
+        if isinstance(error, ImportError) and type(attributes.get("name")) is str:
+            error.name = clean(attributes["name"])
         for note in vars(error).pop("__notes__", ()):
             error.add_note(clean(note))
         # Never rebuild a SyntaxError: Python would print its untrusted text, and read the local
@@ -177,9 +180,14 @@ def _imitate(name: str, base: str, message: str) -> Exception:
     error: Exception = FunctionFailed(f"{name}: {message}")
     if isinstance(kind, type) and issubclass(kind, Exception):
         # Some types, such as UnicodeDecodeError, take more than a message; their bases do not.
-        for each in kind.__mro__[: kind.__mro__.index(Exception) + (name == "Exception")]:
+        candidates = kind.__mro__[: kind.__mro__.index(Exception)]
+        if name == "Exception":
+            candidates += (Exception,)
+        for candidate in candidates:
             try:
-                error = each(_Text(message if name == each.__name__ else f"{name}: {message}"))
+                error = candidate(
+                    _Text(message if name == candidate.__name__ else f"{name}: {message}")
+                )
                 break
             except TypeError:
                 continue
@@ -192,17 +200,21 @@ def _trace(
     def add_source(frame: re.Match[str]) -> str:
         number = int(frame[2])
         function = frame[3]
-        files = {each.file for each in sources if each.name == function and number in each.lines}
+        files = {
+            source.file for source in sources if source.name == function and number in source.lines
+        }
         if len(files) != 1:
             return frame[0]
-        line = linecache.getline(file := files.pop(), number).strip()
-        return f'  File "{file}", line {number}, in {function}\n' + (line and f"    {line}\n")
+        file = files.pop()
+        line = linecache.getline(file, number).strip()
+        heading = f'  File "{file}", line {number}, in {function}\n'
+        return f"{heading}    {line}\n" if line else heading
 
-    for hinted, hint in _HINTS.items():
-        if outcome.executor and isinstance(error, hinted):
+    for error_class, hint in _HINTS.items():
+        if outcome.executor and isinstance(error, error_class):
             error.add_note(hint)
-    place = _locate(outcome)
+    origin = _locate(outcome)
     BaseException.__setattr__(
-        error, "__cause__", RemoteTraceback(f"{place}\n{_FRAME.sub(add_source, lines).rstrip()}")
+        error, "__cause__", RemoteTraceback(f"{origin}\n{_FRAME.sub(add_source, lines).rstrip()}")
     )
     return error

@@ -91,9 +91,9 @@ class Differ:
         for index, name in enumerate(sorted(first)):
             # Each call has names of its own.
             address = ("file", len(first), index, PurePath(name).suffix)
-            for found in self._compare_blobs(address, first[name], second[name], True):
-                self.has_opaque_file |= found == address
-                yield Difference(found, f"the file {name[:200]!r} differs")
+            for differing in self._compare_blobs(address, first[name], second[name], True):
+                self.has_opaque_file |= differing == address
+                yield Difference(differing, f"the file {name[:200]!r} differs")
 
     def _compare_trees(
         self, address: Address, first: Tree, second: Tree, is_data: bool
@@ -104,16 +104,16 @@ class Differ:
         if text is None:
             self.has_equal_data = self.has_equal_data or (is_data and _has_data(first))
         elif type(first) is type(second) and type(first) in (str, memoryview):
-            found = self._compare_blobs(address, _to_bytes(first), _to_bytes(second), is_data)
-            yield from (Difference(each, text) for each in found)
+            differing = self._compare_blobs(address, _to_bytes(first), _to_bytes(second), is_data)
+            yield from (Difference(part, text) for part in differing)
         elif len(address) > DEPTH_MAX or (pair := _divide(first, second)) is None:
             yield Difference(address, text)
         else:
             ours, theirs = pair
-            data = _index_data(ours)
+            data_indices = _index_data(ours)
             for index in range(1, len(ours)):
                 inner = (*address, _name_item(ours, index))
-                is_item_data = is_data and index in data
+                is_item_data = is_data and index in data_indices
                 yield from self._compare_trees(inner, ours[index], theirs[index], is_item_data)
 
     def _compare_blobs(
@@ -148,14 +148,14 @@ class Differ:
                 yield packaging
             size = sum(member.path.stat().st_size for member in ours)
             theirs = unpack(second, Path(their_folder), 2 * size + _BLOCK_BYTES) or []
-            if [each.title for each in ours] != [each.title for each in theirs]:
+            if [member.title for member in ours] != [member.title for member in theirs]:
                 yield address
                 return
             for index, (our, their) in enumerate(zip(ours, theirs, strict=True)):
                 inner = (*address, ("member", len(ours), index))
-                for found in self._compare_blobs(inner, our.path, their.path, True):
-                    self.has_opaque_file |= found == inner and len(ours) == 1
-                    yield found
+                for differing in self._compare_blobs(inner, our.path, their.path, True):
+                    self.has_opaque_file |= differing == inner and len(ours) == 1
+                    yield differing
 
     def _limit_unpacking(self, folder: str) -> int:
         if self._is_first_own:
@@ -167,15 +167,16 @@ def _divide(first: Tree, second: Tree) -> tuple[Tree, Tree] | None:
     """Return two trees as lists whose items correspond; None if they are one part."""
     if type(first) is not list or type(second) is not list or len(first) != len(second):
         return None
-    if first[0] != second[0] or type(first[0]) is not str or first[0] in _INDIVISIBLE:
+    kind = first[0]
+    if kind != second[0] or type(kind) is not str or kind in _INDIVISIBLE:
         return None
-    if first[0] == "array":
+    if kind == "array":
         ours = _split_columns(first)
         theirs = _split_columns(second)
         if ours and theirs and first[:3] == second[:3]:
             return (ours, theirs)
         return None
-    is_long = len(first) - 1 > ROW_ITEMS_MAX and first[0] not in ("dict", "tuple")
+    is_long = len(first) - 1 > ROW_ITEMS_MAX and kind not in ("dict", "tuple")
     is_row = is_long and not any(type(item) is list for item in first)
     return None if is_row else (first, second)
 
@@ -186,8 +187,8 @@ def _split_columns(array: Tree) -> Tree:
         case [_, str(dtype), ["tuple", *_, int(width)], memoryview() as data]:
             code = _ITEM_CODES.get(dtype[2:]) if dtype[1:2] in "biuf" else None
             if code and 0 < width <= ROW_ITEMS_MAX and not len(data) % struct.calcsize(code):
-                columns = (data.cast(code)[at::width].tobytes() for at in range(width))
-                return ["list", *(["numbers", dtype, memoryview(each)] for each in columns)]
+                columns = (data.cast(code)[index::width].tobytes() for index in range(width))
+                return ["list", *(["numbers", dtype, memoryview(column)] for column in columns)]
     return None
 
 

@@ -55,7 +55,7 @@ class Disputes:
 
     def settle(
         self,
-        doubted: Sequence[tuple[Call, NotReproducible]],
+        mismatches: Sequence[tuple[Call, NotReproducible]],
         rivals: Rivals | None = None,
         seconds: float = 0.0,
     ) -> None:
@@ -64,7 +64,7 @@ class Disputes:
         worker = OwnWorker(self._scratch)
         with self._dispatcher.changed:
             self.workers.add(worker)
-        start_thread(self._run, worker, doubted, rivals, seconds)
+        start_thread(self._run, worker, mismatches, rivals, seconds)
 
     def stop(self) -> None:
         """Kill the local runs of all disputes, and wait for their threads. On return each disputed
@@ -78,16 +78,20 @@ class Disputes:
     def _run(
         self,
         worker: OwnWorker,
-        doubted: Sequence[tuple[Call, NotReproducible]],
+        mismatches: Sequence[tuple[Call, NotReproducible]],
         rivals: Rivals | None = None,
         seconds: float = 0.0,
     ) -> None:
         is_reproducible = False
         studies: _Studies = {}
         try:
-            if rivals is None and self._is_explained(worker, doubted, studies):
-                doubted = [pair for pair in doubted if not self._deliver(*pair, seconds)]
-            disputed = [pair for pair in doubted if pair[1].disputed and pair[0].program.runs_here]
+            if rivals is None and self._is_explained(worker, mismatches, studies):
+                mismatches = [pair for pair in mismatches if not self._deliver(*pair, seconds)]
+            disputed = [
+                (call, error)
+                for call, error in mismatches
+                if error.disputed and call.program.runs_here
+            ]
             is_reproducible = bool(disputed) and all(
                 self._judge(worker, call, error, (rivals or {}).get(call, {}), studies)
                 for call, error in disputed
@@ -96,12 +100,12 @@ class Disputes:
             worker.close()
             for outcome, _ in studies.values():
                 self._endings.discard(outcome.files)
-            for call, error in doubted:
-                may_leave = is_reproducible and not error.disputed
+            for call, error in mismatches:
+                may_run_remotely = is_reproducible and not error.disputed
                 if not call.program.runs_here or self._is_stopped:
                     self._endings.fail(call, error)
                 else:
-                    cause = Cause.DOUBTED if may_leave else Cause.NEEDS_HOME
+                    cause = Cause.DOUBTED if may_run_remotely else Cause.NEEDS_HOME
                     self._dispatcher.tell(Returned(call, cause))
             with self._dispatcher.changed:
                 self.workers.discard(worker)
@@ -113,11 +117,14 @@ class Disputes:
         return studies[call]
 
     def _is_explained(
-        self, worker: OwnWorker, doubted: Sequence[tuple[Call, NotReproducible]], studies: _Studies
+        self,
+        worker: OwnWorker,
+        mismatches: Sequence[tuple[Call, NotReproducible]],
+        studies: _Studies,
     ) -> bool:
         """Whether a task's disputed results vary by themselves, and are right in their stable
         parts. The network's checkers compare all parts."""
-        disputed = [pair for pair in doubted if pair[1].disputed]
+        disputed = [(call, error) for call, error in mismatches if error.disputed]
         if not (disputed and self._dispatcher.scheduler.state.policy.workers):
             return False
         try:
@@ -146,10 +153,10 @@ class Disputes:
             files, body = decode_with_files(error.output or b"")
         except ValueError:
             return False
-        is_full = self._dispatcher.scheduler.state.policy.checks == "all"
-        if files or (is_full and not error.disputed):
+        checks_all = self._dispatcher.scheduler.state.policy.checks == "all"
+        if files or (checks_all and not error.disputed):
             return False
-        label = "all_within_tolerance" if is_full else BY_BUYER
+        label = "all_within_tolerance" if checks_all else BY_BUYER
         result = Delivery([], body, label, error.task, error.executor)
         self._dispatcher.tell(TaskDelivered(error.executor, {call: result}, label, seconds))
         return True
@@ -159,7 +166,7 @@ class Disputes:
         worker: OwnWorker,
         call: Call,
         error: NotReproducible,
-        others: Mapping[str, bytes],
+        checker_outputs: Mapping[str, bytes],
         studies: _Studies,
     ) -> bool:
         """Mark each seller as wrong whose output differs from this machine's in a stable part.
@@ -175,7 +182,7 @@ class Disputes:
             review.pin(call.program, f"gives another result in each run; {error.remedy}")
             return False
         may_differ = review.may_differ(call, read_result(call, own))
-        for seller, output in {error.executor: error.output, **others}.items():
+        for seller, output in {error.executor: error.output, **checker_outputs}.items():
             if not may_differ and self._is_contradicted(call, own, output):
                 self._dispatcher.tell(SellerBanned(seller))
         return True
@@ -188,11 +195,11 @@ class Disputes:
             files, body = decode_with_files(output or b"")
             if is_stored(body):  # its file is not here, so only a far smaller value refutes it
                 return len(own.body) < INLINE_BYTES_MAX // 2
-            reply = read_result(call, Outcome(body, [Path(each.name) for each in files]))
+            reply = read_result(call, Outcome(body, [Path(file.name) for file in files]))
             if reply.missing is not None or self._endings.review.list_lacks(call, reply):
                 return False  # the seller lacked files, packages or programs
-            sizes = [each.stat().st_size for each in own.files]
-            has_other_files = not self._sealed and sizes != [each.size for each in files]
+            sizes = [file.stat().st_size for file in own.files]
+            has_other_files = not self._sealed and sizes != [file.size for file in files]
             return has_other_files or self._differ(call, own, body)
         except ValueError:  # the bytes cannot be decoded as a result
             return True

@@ -93,14 +93,15 @@ class Endings:
             if reply is None:
                 return
             if not call.future.done():
-                for event in (*output, *reply.notes.output) if is_new else ():
+                events = (*output, *reply.notes.output) if is_new else ()
+                for event in events:
                     self.speaker.repeat(event)
                 if reply.error is None:
                     call.future.set_result(reply.value)
                 else:
                     call.future.set_exception(reply.error)
-        is_away = is_new and reply.error is None and call.future.checks != OWN
-        self.dispatcher.tell(Ended(call, has_succeeded_away=is_away))
+        is_remote_success = is_new and reply.error is None and call.future.checks != OWN
+        self.dispatcher.tell(Ended(call, has_succeeded_away=is_remote_success))
 
     def _distrust(self, action: Distrust) -> None:
         if self.cache is not None:
@@ -154,8 +155,8 @@ class Endings:
 
         def may_stop() -> bool:
             """A run that has begun the same files, or changes existing ones, must go on."""
-            names = (x for x in list_written(outcome, reply.notes) if not x.endswith("/"))
-            exists = any(os.path.lexists(os.path.join(call.context.folder, x)) for x in names)
+            names = (file for file in list_written(outcome, reply.notes) if not file.endswith("/"))
+            exists = any(os.path.lexists(os.path.join(call.context.folder, file)) for file in names)
             return not (exists or reply.notes.removed or self._arrivals.find_refusal(*delivery))
 
         if (run := call.run) is not None and not self.stop_run(run, may_stop):
@@ -164,9 +165,10 @@ class Endings:
         if not (outcome.files or reply.notes.left or reply.notes.removed):
             return []
         with self._delivering:
-            if not (why := runs_here and self._arrivals.find_refusal(*delivery)):
+            refusal = self._arrivals.find_refusal(*delivery) if runs_here else ""
+            if not refusal:
                 return self._arrivals.deliver(*delivery)
-        self.review.pin(call.program, why)
+        self.review.pin(call.program, refusal)
         self.review.send_home(call)
         return None
 
@@ -205,8 +207,8 @@ def _may_keep(call: Call, reply: Reply) -> bool:
     if reply.error is not None or call.program.reads_here:
         return False
     is_listing = any(kind == LISTED for kind, _ in reply.notes.read)
-    others = {*reply.notes.touched, *call.reads.sent}.difference(call.reads.mentioned)
+    unmentioned = {*reply.notes.touched, *call.reads.sent}.difference(call.reads.mentioned)
     has_other_effects = reply.notes.wrote or reply.notes.wrote_unseen or reply.notes.removed
     # A seller's process may hold the content of a file that an earlier call has read.
     may_hold_others = not call.program.missed.issubset(call.reads.mentioned)
-    return not (is_listing or others or may_hold_others or has_other_effects)
+    return not (is_listing or unmentioned or may_hold_others or has_other_effects)

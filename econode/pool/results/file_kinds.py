@@ -77,7 +77,7 @@ def classify(folder: str, relative: Path, content: bytes | Path | None) -> FileK
     spellings = {relative}
     if real.is_relative_to(real_folder):
         spellings.add(real.relative_to(real_folder))
-    if any(_is_code_path(real_folder, each) for each in spellings):
+    if any(_is_code_path(real_folder, spelling) for spelling in spellings):
         return FileKind.CODE
     if _is_searched(real_folder, real):
         return FileKind.CODE
@@ -85,7 +85,7 @@ def classify(folder: str, relative: Path, content: bytes | Path | None) -> FileK
         return FileKind.DATA
     if _is_code_content(relative.name, content):
         return FileKind.CODE
-    is_project = any(os.path.exists(real.parent / mark) for mark in _PROJECT_MARKS)
+    is_project = any(os.path.exists(real.parent / marker) for marker in _PROJECT_MARKS)
     is_at_top = real.parent == real_folder or is_project
     if _DATA.search(relative.name) or (_DATA_BELOW_TOP.search(relative.name) and not is_at_top):
         return FileKind.DATA
@@ -95,13 +95,15 @@ def classify(folder: str, relative: Path, content: bytes | Path | None) -> FileK
 def _is_code_path(folder: Path, relative: Path) -> bool:
     if any(_CODE_NAME.search(part) or _CODE_SUFFIX.search(part) for part in relative.parts):
         return True
-    above = [folder / each for each in relative.parents[:-1]]
-    return any(os.path.exists(each / mark) for each in above for mark in _TOOL_FOLDER_MARKS)
+    parents = [folder / parent for parent in relative.parents[:-1]]
+    return any(
+        os.path.exists(parent / marker) for parent in parents for marker in _TOOL_FOLDER_MARKS
+    )
 
 
 def _is_searched(folder: Path, path: Path) -> bool:
     """Whether Python would import from this path, or a shell would find it as a command."""
-    searched = {os.path.realpath(each) for each in os.get_exec_path()} - {str(folder)}
+    searched = {os.path.realpath(directory) for directory in os.get_exec_path()} - {str(folder)}
     return str(path) in map(os.path.realpath, sys.path) or str(path.parent) in searched
 
 

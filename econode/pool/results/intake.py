@@ -26,7 +26,7 @@ _REMEDY = 'for work that cannot repeat, use Executor(checks="none")'
 
 
 class Intake:
-    """Any thread may call it."""
+    """Handles the scheduler's `Compare`, `Release` and `Dispute` actions. Thread-safe."""
 
     def __init__(
         self, endings: Endings, disputes: Disputes, downloads: Downloads, tolerance: float
@@ -44,47 +44,49 @@ class Intake:
     def take(self, outcomes: Iterable[tuple[Call, Delivery | Error]], seconds: float) -> None:
         """Report the outcomes of one task. `seconds` is the time that each call took."""
         is_checked = self._dispatcher.scheduler.state.policy.checks != "none"
-        doubted = []
+        mismatches = []
         delivered: dict[tuple[str, str], dict[Item, Delivery]] = {}
-        for call, each in outcomes:
-            if isinstance(each, Delivery):
-                label = "" if each.checks == ACCEPTED else each.checks
-                delivered.setdefault((each.executor, label), {})[call] = each
-            elif not isinstance(each, NotReproducible):
-                self._dispatcher.tell(Returned(call, Cause.FAILED, each))
+        for call, outcome in outcomes:
+            if isinstance(outcome, Delivery):
+                label = "" if outcome.checks == ACCEPTED else outcome.checks
+                delivered.setdefault((outcome.executor, label), {})[call] = outcome
+            elif not isinstance(outcome, NotReproducible):
+                self._dispatcher.tell(Returned(call, Cause.FAILED, outcome))
             elif is_checked or not call.program.runs_here:
-                each.remedy = _REMEDY if is_checked else each.remedy
-                doubted.append((call, each))
+                outcome.remedy = _REMEDY if is_checked else outcome.remedy
+                mismatches.append((call, outcome))
             else:
                 self.endings.review.pin(call.program, "returns files that differ between runs")
                 self._dispatcher.tell(Returned(call))
         for (seller, label), results in delivered.items():
             self._dispatcher.tell(TaskDelivered(seller, results, label, seconds))
-        if doubted:
-            self._disputes.settle(doubted, seconds=seconds)
+        if mismatches:
+            self._disputes.settle(mismatches, seconds=seconds)
 
     def _compare(self, action: Compare) -> None:
         check = action.check
         self._downloads.fetch(check.result, lambda: check.is_open, partial(self._judge, action))
 
     def _judge(self, action: Compare, theirs: Outcome | Exception) -> None:
-        answer = partial(Compared, action.check, len(action.runs))
+        make_event = partial(Compared, action.check, len(action.runs))
         if isinstance(theirs, Exception):
-            self._dispatcher.tell(answer(Verdict.UNFETCHED, theirs))
+            self._dispatcher.tell(make_event(Verdict.UNFETCHED, theirs))
             return
         try:
-            event = answer(self._comparer.judge(cast(Call, action.check.item), theirs, action.runs))
+            event = make_event(
+                self._comparer.judge(cast(Call, action.check.item), theirs, action.runs)
+            )
         except NotReproducible as error:
-            event = answer(Verdict.DIFFERS, error)
+            event = make_event(Verdict.DIFFERS, error)
         except Exception as error:  # a future that never ends would hang its program
-            event = answer(Verdict.UNCHECKABLE, error)
+            event = make_event(Verdict.UNCHECKABLE, error)
         self.endings.discard(theirs.files)  # the node keeps them for the release
         self._dispatcher.tell(event)
 
     def _release(self, action: Release) -> None:
         call = cast(Call, action.item)
-        use = partial(self._use, call, action.label)
-        self._downloads.fetch(action.result, lambda: not call.future.done(), use)
+        on_downloaded = partial(self._use, call, action.label)
+        self._downloads.fetch(action.result, lambda: not call.future.done(), on_downloaded)
 
     def _use(self, call: Call, label: str, outcome: Outcome | Exception) -> None:
         if isinstance(outcome, Exception):
@@ -105,8 +107,8 @@ class Intake:
                 rival = next(iter(action.rivals.values()))
                 difference = compare_deliveries(item.workload, result, rival, self._tolerance)
                 detail = f"its result differs between two sellers ({difference})"
-            found = (result.executor, is_disputed, difference, _encode(result), ())
-            error = NotReproducible("", f"{item.workload.name}: {detail}", *found)
+            evidence = (result.executor, is_disputed, difference, _encode(result), ())
+            error = NotReproducible("", f"{item.workload.name}: {detail}", *evidence)
             error.remedy = _REMEDY
             errors.append((cast(Call, item), error))
         rivals = {peer: _encode(result) for peer, result in action.rivals.items()}

@@ -24,6 +24,7 @@ from econode.runtime.surroundings import NOTES_MAX
 from econode.runtime.working_folder import LEFT_FILES_MAX
 
 _COLOURS = re.compile("\x1b\\[[0-9;]*m")
+_EVENT_OVERHEAD_BYTES = 16
 _SHAPES = {
     "stdout": [str, bytes],
     "stderr": [str, bytes],
@@ -66,39 +67,48 @@ class Notes(NamedTuple):
     """Whether the seller could see all failures. Earlier releases report none."""
 
 
-def read_notes(told: Any = None) -> Notes:
+def read_notes(raw: Any = None) -> Notes:
     """Parse untrusted notes, dropping the parts that are malformed or exceed their limits."""
 
     def get(key: str, kind: type) -> Any:
-        if type(told) is dict and type(told.get(key)) is kind:
-            return told[key]
+        if type(raw) is dict and type(raw.get(key)) is kind:
+            return raw[key]
         return kind()
 
     output = []
-    room = 2 * OUTPUT_BYTES_MAX
+    bytes_left = 2 * OUTPUT_BYTES_MAX
     for event in get("output", list):
         shape = _shape(event)
         if shape[:1] == [str] and shape == _SHAPES.get(event[0]):
-            if (room := room - len(event[1]) - 16) < 0:
+            bytes_left -= len(event[1]) + _EVENT_OVERHEAD_BYTES
+            if bytes_left < 0:
                 break
             output.append(event)
     files = islice(get("left", dict).items(), LEFT_FILES_MAX + 1)
     return Notes(
-        tuple(output),
-        tuple(each for each in get("read", list)[: 2 * NOTES_MAX] if _shape(each) == [str, str]),
-        tuple(each for each in files if _shape(each) in ([str, bytes], [str, type(None)])),
-        get("error", tuple) if _shape(get("error", tuple)) == [str, bytes] else ("", b""),
-        get("drew", bool),
-        get("unloaded", bool),
-        get("raised", bytes),
-        tuple(each for each in get("attached", list)[:FILES_MAX] if _shape(each) == [str, bool]),
-        tuple(each for each in get("touched", list) if type(each) is str),
-        tuple(each for each in get("wrote", list) if type(each) is str),
-        get("wrote_unseen", bool),
-        tuple(each for each in get("removed", list)[:ENTRIES_MAX] if type(each) is str),
-        tuple(filter(_is_failure, get("failures", list)[: 2 * (FAILURES_MAX + 1)])),
-        get("watched", bool),
+        output=tuple(output),
+        read=_filter_by_shape(get("read", list)[: 2 * NOTES_MAX], [str, str]),
+        left=_filter_by_shape(list(files), [str, bytes], [str, type(None)]),
+        error=get("error", tuple) if _shape(get("error", tuple)) == [str, bytes] else ("", b""),
+        drew=get("drew", bool),
+        unloaded=get("unloaded", bool),
+        raised=get("raised", bytes),
+        attached=_filter_by_shape(get("attached", list)[:FILES_MAX], [str, bool]),
+        touched=_filter_strings(get("touched", list)),
+        wrote=_filter_strings(get("wrote", list)),
+        wrote_unseen=get("wrote_unseen", bool),
+        removed=_filter_strings(get("removed", list)[:ENTRIES_MAX]),
+        failures=tuple(filter(_is_failure, get("failures", list)[: 2 * (FAILURES_MAX + 1)])),
+        watched=get("watched", bool),
     )
+
+
+def _filter_by_shape(items: list[Any], *shapes: list[type]) -> tuple[Any, ...]:
+    return tuple(item for item in items if _shape(item) in shapes)
+
+
+def _filter_strings(items: list[Any]) -> tuple[str, ...]:
+    return tuple(item for item in items if type(item) is str)
 
 
 def _is_failure(parts: Any) -> bool:
@@ -110,14 +120,14 @@ def _shape(parts: Any) -> list[type]:
 
 
 def clean(text: str) -> str:
-    return "".join(each if each.isprintable() or each in "\n\t\xa0" else "?" for each in text)
+    return "".join(char if char.isprintable() or char in "\n\t\xa0" else "?" for char in text)
 
 
 def find_class(module: str, name: str, base: type) -> Any:
     """A subclass of `base` in a module that is imported already, or None."""
     kind = getattr(sys.modules.get(module), "__dict__", {}).get(name)
-    is_fit = isinstance(kind, type) and issubclass(kind, base) and not hasattr(kind, "__del__")
-    return kind if is_fit else None
+    is_usable = isinstance(kind, type) and issubclass(kind, base) and not hasattr(kind, "__del__")
+    return kind if is_usable else None
 
 
 def _log(text: str, name: str, level: int, fields: dict[Any, Any]) -> None:
@@ -132,8 +142,8 @@ def _log(text: str, name: str, level: int, fields: dict[Any, Any]) -> None:
 
 def _write(stream: Any, text: str) -> None:
     with suppress(OSError, ValueError, AttributeError):  # a closed terminal must not end the job
-        coding = getattr(stream, "encoding", None) or "utf-8"
-        stream.write(text.encode(coding, "replace").decode(coding))
+        encoding = getattr(stream, "encoding", None) or "utf-8"
+        stream.write(text.encode(encoding, "replace").decode(encoding))
         stream.flush()
 
 
@@ -144,15 +154,15 @@ class Speaker:
         self._shown: dict[Any, Any] = {}
 
     def repeat(self, event: Event) -> None:
-        kind, text, *more = event
+        kind, text, *details = event
         text = text.decode(errors="replace") if isinstance(text, bytes) else text
         text = clean(_COLOURS.sub("", text).replace("\r\n", "\n").replace("\r", "\n"))
         erase_bars()
         try:
             if kind == "log":
-                _log(text, *more)
+                _log(text, *details)
             elif kind == "warning":
-                self._warn(text, *more)
+                self._warn(text, *details)
             else:
                 _write(getattr(sys, kind), text)
         except Exception:  # the program's filters and handlers may raise anything
@@ -168,7 +178,12 @@ class Speaker:
         if category is None or category.__str__ is not Warning.__str__:
             category = UserWarning
             text = f"{clean(name[:80])}: {text}"
-        place = f"<{clean(file[-200:])}>"
+        location = f"<{clean(file[-200:])}>"
         warnings.warn_explicit(
-            category.__new__(category, text), category, place, line % 10**9, "__main__", self._shown
+            category.__new__(category, text),
+            category,
+            location,
+            line % 10**9,
+            "__main__",
+            self._shown,
         )

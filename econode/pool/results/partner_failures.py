@@ -63,15 +63,15 @@ def _judge_import(call: Call, name: str, *, is_optional: bool) -> Lack | None:
         if is_optional and len(program.absent_modules) < failures.FAILURES_MAX:
             program.absent_modules.add(name)
         return None
-    shown = repr(name[:200])
+    quoted = repr(name[:200])
     if sources.is_own(name):
-        reason = f"needs {shown}; a module travels only if an import statement names it"
+        reason = f"needs {quoted}; a module travels only if an import statement names it"
         return None if is_optional else Lack(reason)
-    sent = (call.reads.lock or program.packages.first).packages
-    packages = frozenset(modules.name_packages([name]) - sent)
+    sent_packages = (call.reads.lock or program.packages.first).packages
+    packages = frozenset(modules.name_packages([name]) - sent_packages)
     if is_optional and not packages:
         return None
-    reason = f"imports {shown}, which a partner lacks (see `packages`)"
+    reason = f"imports {quoted}, which a partner lacks (see `packages`)"
     return Lack(reason, not is_optional, packages)
 
 
@@ -88,19 +88,19 @@ def _judge_read(call: Call, name: str, rules: OfferRules, *, has_failed: bool) -
 
 def explain_missing(call: Call, name: str, rules: OfferRules) -> str:
     """Say why a seller lacked a file that exists on this machine."""
-    shown = repr(name[:200])
+    quoted = repr(name[:200])
     if is_offered(call, name, rules):
-        return f"uses {shown}, which was made after the call had left"
+        return f"uses {quoted}, which was made after the call had left"
     if name.startswith("/dev/shm/"):
-        return shared_state.explain(shown)
+        return shared_state.explain(quoted)
     if name.endswith((".py", ".pyc")):
-        return f"needs {shown}; a module travels only if an import statement names it"
+        return f"needs {quoted}; a module travels only if an import statement names it"
     remedy = '`files="."` lets them read it'
     if _needs_container(call, name):
         remedy = _NO_CONTAINER
     elif name.startswith(("/", "../")) or rules.roots:
         remedy = "`files` offers paths within the working folder, without dotfiles, keys and links"
-    return f"reads {shown}, which other machines lack ({remedy})"
+    return f"reads {quoted}, which other machines lack ({remedy})"
 
 
 def _needs_container(call: Call, name: str) -> bool:

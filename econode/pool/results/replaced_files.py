@@ -18,9 +18,9 @@ class ReplacedFiles:
         self._all = find_cache() / "replaced"
         self._folder = self._all / f"{time.strftime('%Y-%m-%d-%H%M%S')}-{os.urandom(3).hex()}"
         with suppress(OSError):
-            for each in self._all.iterdir():
-                if each.stat().st_mtime < time.time() - KEPT_SECONDS:
-                    shutil.rmtree(each, ignore_errors=True)
+            for backup in self._all.iterdir():
+                if backup.stat().st_mtime < time.time() - KEPT_SECONDS:
+                    shutil.rmtree(backup, ignore_errors=True)
 
     def keep(self, path: Path) -> None:
         """Copy a file that is about to be replaced or deleted. Raises OSError."""

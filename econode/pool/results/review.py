@@ -80,12 +80,12 @@ class Review:
             return self._review_missing(call, reply)
         if (lacks := self.list_lacks(call, reply)) and not self._review_lacks(call, reply, lacks):
             return False
-        if not program.reads_here and (found := self._explain_reads(call, reply)):
-            self.tie(program, found)
+        if not program.reads_here and (dependency := self._explain_reads(call, reply)):
+            self.tie(program, dependency)
         if reply.unsendable is not None and not self._trusted and program.runs_here:
             kind = reply.unsendable.partition(" cannot be returned")[0]
-            why = f"returns what no stranger may send ({kind}); see `trust`"
-            self.pin(program, why, topic="unsendable")
+            reason = f"returns what no stranger may send ({kind}); see `trust`"
+            self.pin(program, reason, topic="unsendable")
         # A cached result may stem from a run that lacked a variable or a file which exists now.
         if outcome.checks == OWN and (is_new or not program.reads_here):
             self._review_own(call, program, reply)
@@ -108,7 +108,7 @@ class Review:
         if _add_packages(program, lacks):
             self._tell(Returned(call))
             return False
-        lack = max(lacks, key=lambda each: each.is_certain)
+        lack = max(lacks, key=lambda lack: lack.is_certain)
         if lack.is_certain and reply.error is None and not program.runs_here:
             error = FunctionFailed(f"{program.name} {lack.reason}, so its result is not used")
             error.remedy = "or let this machine run such calls: leave out `local=0`"
@@ -118,10 +118,10 @@ class Review:
         return True
 
     def _review_missing(self, call: Call, reply: Reply) -> bool:
-        if not (why := offer.note_missing(call, reply.missing or ())):
+        if not (reason := offer.note_missing(call, reply.missing or ())):
             self._tell(Returned(call))
             return False
-        self.pin(call.program, why, "such calls fail")
+        self.pin(call.program, reason, "such calls fail")
         if call.program.runs_here:
             self.send_home(call)
         elif not call.program.has_worked and reply.error:
@@ -134,7 +134,7 @@ class Review:
         if reply.raised and call.failure.startswith(f"{reply.raised}:"):
             program.raises.add(reply.raised)
         else:
-            hint = "; see `packages`" * call.failure.startswith(("Module", "Import"))
+            hint = "; see `packages`" if call.failure.startswith(("Module", "Import")) else ""
             if name := self._find_unoffered(call, call.failure):
                 hint = f"; partners lack {name!r} ({_OFFER})"
             self.pin(program, f"fails in a sandbox ({call.failure}){hint}")
@@ -143,29 +143,33 @@ class Review:
         """Return a local file that an error message mentions, provided that the user has offered no
         files to sellers. Otherwise return an empty string."""
         words = () if self._rules.roots else _WORD.findall(message[:_MESSAGE_CHARS])
-        return next((x for x in words if os.path.isfile(os.path.join(call.context.folder, x))), "")
+        return next(
+            (word for word in words if os.path.isfile(os.path.join(call.context.folder, word))), ""
+        )
 
     def _review_partners(
         self, call: Call, program: Program, outcome: Outcome, reply: Reply
     ) -> bool:
-        is_withheld = reply.unsendable is not None and reply.error is not None
-        if is_withheld and self._trusted:
+        is_pickle_refused = reply.unsendable is not None and reply.error is not None
+        if is_pickle_refused and self._trusted:
             self._tell(SellerExcluded(program, outcome.executor, "is not trusted with pickles"))
-        is_doubtful = not is_withheld and self._is_doubtful(program, reply)
+        is_doubtful = not is_pickle_refused and self._is_doubtful(program, reply)
         if is_doubtful:
             call.failure = reply.tell_error()
         if program.runs_here and (
-            program.reads_here or is_withheld or is_doubtful or reply.is_imitated
+            program.reads_here or is_pickle_refused or is_doubtful or reply.is_imitated
         ):
             is_suspect = is_doubtful and not program.has_worked
             self._tell(Returned(call, Cause.SUSPECT if is_suspect else Cause.NEEDS_HOME))
             return False
         is_lacking = reply.notes.unloaded or isinstance(reply.error, ImportError)
-        is_hopeless = is_lacking or (is_withheld and not self._trusted)
+        is_hopeless = is_lacking or (is_pickle_refused and not self._trusted)
         if is_hopeless and not program.has_worked and reply.error:
             self._give_up(program, reply.error)
-        is_lost = reply.error is not None and not (program.runs_here or program.reads_here)
-        if is_lost and (name := self._find_unoffered(call, str(reply.error))):
+        has_failed_for_good = reply.error is not None and not (
+            program.runs_here or program.reads_here
+        )
+        if has_failed_for_good and (name := self._find_unoffered(call, str(reply.error))):
             self.tie(program, f"reads {name!r}, which other machines lack ({_OFFER})")
         return True
 
@@ -176,9 +180,9 @@ class Review:
         has raised it here as well.
         """
         is_lacking = isinstance(reply.error, OSError | ImportError)
-        is_new = program.runs_here and reply.raised not in program.raises
-        is_odd = is_lacking or is_new or reply.notes.unloaded or reply.is_unreadable
-        return reply.error is not None and is_odd
+        is_new_error = program.runs_here and reply.raised not in program.raises
+        is_suspicious = is_lacking or is_new_error or reply.notes.unloaded or reply.is_unreadable
+        return reply.error is not None and is_suspicious
 
     def may_differ(self, call: Call, reply: Reply) -> bool:
         """Whether the reply shows a reason for which a sandbox and this machine may disagree."""
@@ -187,20 +191,22 @@ class Review:
             return True
         return reply.missing is not None or self._is_doubtful(program, reply)
 
-    def tie(self, program: Program, why: str) -> None:
+    def tie(self, program: Program, reason: str) -> None:
         """Record that a program's results depend on this machine, and keep its calls here."""
         program.reads_here = True
-        self.pin(program, why, "other machines' results may differ from this one's")
+        self.pin(program, reason, "other machines' results may differ from this one's")
 
-    def pin(self, program: Program, why: str, otherwise: str = "", topic: str = "") -> None:
+    def pin(self, program: Program, reason: str, otherwise: str = "", topic: str = "") -> None:
         """Keep a program's calls on this machine if it can run them, and warn the user with the
-        reason `why`. If it cannot run them, the warning ends with `otherwise`."""
+        reason `reason`. If it cannot run them, the warning ends with `otherwise`."""
         if program.is_pinned:
             return
         if program.runs_here:  # several threads may find a reason at once
             topic = topic or f"{program.name} {id(program)} stays"
-        self._warn(f"{program.name} {why}; {_ONLY_HERE if program.runs_here else otherwise}", topic)
-        self._tell(KeptHome(program, why))
+        self._warn(
+            f"{program.name} {reason}; {_ONLY_HERE if program.runs_here else otherwise}", topic
+        )
+        self._tell(KeptHome(program, reason))
 
     def send_home(self, call: Call) -> None:
         self._tell(Returned(call, Cause.NEEDS_HOME))
@@ -214,26 +220,26 @@ class Review:
         for kind, name in sorted(reply.notes.read, key=lambda note: note[0] != WRITE):
             if name in reply.notes.removed:  # `Arrivals` decides on those
                 continue
-            if kind in (READ, LISTED, WRITE) and (why := self._explain_path(call, kind, name)):
-                return why
-            shown = repr(name[:200])
+            if kind in (READ, LISTED, WRITE) and (reason := self._explain_path(call, kind, name)):
+                return reason
+            quoted = repr(name[:200])
             if kind == VARIABLE and name == "*":
                 return "reads all environment variables"
             if kind == VARIABLE and name in call.context.variables and name not in self._variables:
-                return f"reads the variable {shown}, which travels only with `env=[{shown}]`"
+                return f"reads the variable {quoted}, which travels only with `env=[{quoted}]`"
             if kind == PROGRAM and "\0" not in name and shutil.which(name):
-                return f"uses the program {shown}, which a partner lacks"
+                return f"uses the program {quoted}, which a partner lacks"
             if kind == FOLDER and not os.path.isdir(os.path.join(call.context.folder, name)):
-                return f"writes into the folder {shown}, which does not exist"
+                return f"writes into the folder {quoted}, which does not exist"
             if kind == FAILED:
-                return f"runs {shown}, which has failed in a sandbox"
+                return f"runs {quoted}, which has failed in a sandbox"
             if kind == OTHER:
                 return f"uses {clean(name[:60])}, which a partner cannot give it"
         return ""
 
     def _explain_path(self, call: Call, kind: str, name: str) -> str:
         folder = call.context.folder
-        shown = repr(name[:200])
+        quoted = repr(name[:200])
         path = os.path.normpath(os.path.join(folder, name))
         if kind == WRITE:
             # Later replies repeat a failed write as a note, and any reply may be read first.
@@ -245,7 +251,7 @@ class Review:
             return ""
         if kind == LISTED and is_offered(call, name, self._rules):
             if withheld := self._rules.find_withheld(path):
-                return f"lists {shown}, where {withheld!r} looks private (name it in `files`)"
+                return f"lists {quoted}, where {withheld!r} looks private (name it in `files`)"
             return ""
         return explain_missing(call, name, self._rules)
 
@@ -256,5 +262,7 @@ def _add_packages(program: Program, lacks: list[Lack]) -> bool:
     wanted = {name for lack in lacks for name in lack.packages}
     needed = {name for lack in lacks if lack.is_certain for name in lack.packages}
     with suppress(Error):  # the node is unreachable; the caller reports the missing package
-        return any(x and program.packages and program.packages.add(x) for x in (wanted, needed))
+        for names in (wanted, needed):
+            if names and program.packages and program.packages.add(names):
+                return True
     return False

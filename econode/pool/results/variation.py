@@ -49,14 +49,14 @@ def study(
     worker.close_checks()
     try:
         second = check(next_date_s + _FILE_CLOCK_LAG_SECONDS)
-        found = find_variation(call, first, second, tolerance)
-        if found is not None and (is_short or not found.parts):
+        variation = find_variation(call, first, second, tolerance)
+        if variation is not None and (is_short or not variation.parts):
             third = check()
             endings.discard(third.files)
-            changes = Differ(tolerance, found.parts).compare_bodies(second.body, third.body)
+            changes = Differ(tolerance, variation.parts).compare_bodies(second.body, third.body)
             call.program.keeps_history |= bool(_describe(changes))
             if _has_hit_time_limit(first, second, third, tolerance):
-                found = found._replace(is_total=True)
+                variation = variation._replace(is_total=True)
     except Interrupted:
         raise
     except FunctionFailed:  # the first run can still show that a seller is wrong
@@ -65,10 +65,12 @@ def study(
         worker.close_checks()
     endings.discard(second.files)
     dispatcher = endings.dispatcher
-    if found is None or (found.is_total and dispatcher.scheduler.state.policy.checks == "all"):
+    if variation is None or (
+        variation.is_total and dispatcher.scheduler.state.policy.checks == "all"
+    ):
         return first, False
     with dispatcher.changed:
-        call.program.variation = _merge(call.program.variation, found)
+        call.program.variation = _merge(call.program.variation, variation)
     return first, not call.program.keeps_history
 
 
@@ -87,7 +89,7 @@ def find_variation(
     differ = Differ(tolerance, is_first_own=True)
     in_value = differ.compare_bodies(first.body, second.body)
     in_files = list(differ.compare_files(list_files(call, first), list_files(call, second)))
-    parts = frozenset(each.address for each in chain(in_value, in_files))
+    parts = frozenset(difference.address for difference in chain(in_value, in_files))
     if () in parts:
         return None
     is_total = bool(parts) and (differ.has_opaque_file or not differ.has_equal_data)
@@ -96,11 +98,11 @@ def find_variation(
     return Variation(parts, is_total, in_attachments)
 
 
-def _merge(known: Variation, found: Variation) -> Variation:
+def _merge(known: Variation, new: Variation) -> Variation:
     return Variation(
-        found.parts | known.parts if len(known.parts) <= PARTS_MAX else found.parts,
-        known.is_total or found.is_total,
-        known.in_attachments or found.in_attachments,
+        new.parts | known.parts if len(known.parts) <= PARTS_MAX else new.parts,
+        known.is_total or new.is_total,
+        known.in_attachments or new.in_attachments,
     )
 
 
@@ -122,4 +124,4 @@ def compare_files(function: Workload, first: dict[str, Blob], second: dict[str, 
 
 
 def _describe(differences: Iterator[Difference]) -> str:
-    return next((clean(each.text) for each in differences), "")
+    return next((clean(difference.text) for difference in differences), "")

@@ -21,5 +21,5 @@ def find_one_in(passed: int, is_suspect: bool) -> int:
     a suspect if it was outvoted, or was invited into the network by an account that was. A suspect
     must pass more checks before its rate halves.
     """
-    steps = max(passed, 0) // (_SUSPECT_STEP_CHECKS if is_suspect else _STEP_CHECKS)
-    return min(1 << min(steps, ONE_IN_MAX.bit_length()), ONE_IN_MAX)
+    halvings = max(passed, 0) // (_SUSPECT_STEP_CHECKS if is_suspect else _STEP_CHECKS)
+    return min(1 << min(halvings, ONE_IN_MAX.bit_length()), ONE_IN_MAX)

@@ -46,8 +46,11 @@ Agree = Callable[[Workload, Any, Any], bool]
 
 
 class Checking:
-    """`delivered` counts the results of packs and of lone sellers' tasks, and `passed` those that
-    were run again and agreed."""
+    """Runs the checks of one job.
+
+    `delivered` counts the results of packs and of lone sellers' tasks, and `passed` those that
+    were run again and agreed. An `Account` holds the dealings with one seller over one workload.
+    """
 
     def __init__(self, state: State, records: Records, roster: Roster, agree: Agree) -> None:
         self._state = state
@@ -62,11 +65,12 @@ class Checking:
 
     def draw_for_pack(self, pack: Pack) -> None:
         account = pack.account
-        self._launch(self._draw(account, pack.items, estimate_seconds(account.workload), True))
+        item_s = estimate_seconds(account.workload)
+        self._launch(self._draw(account, pack.items, item_s, is_direct=True))
 
     def draw_first(self, account: Account, items: Sequence[Item]) -> None:
         """Pick the account's first check among items that have just been sent, if it needs one."""
-        if self._state.policy.checks != "spot" or any(each.is_first for each in account.checks):
+        if self._state.policy.checks != "spot" or any(check.is_first for check in account.checks):
             return
         item_s = estimate_seconds(account.workload)
         is_late = not self._state.policy.checks_early
@@ -93,7 +97,11 @@ class Checking:
         """
         state = self._state
         seller = account.seller
-        runs = [x for x in state.runs if x.item.workload is account.workload and not x.item.attempt]
+        runs = [
+            run
+            for run in state.runs
+            if run.item.workload is account.workload and not run.item.attempt
+        ]
         runs = [run for run in runs if run.item.stage is Stage.AT_HOME]
         if not (runs and seller.packs < seller.slots and self._sampling.is_reliable(account)):
             return False
@@ -124,12 +132,13 @@ class Checking:
         if checker is Checker.HOME and not self._sampling.has_room(account, item_s):
             return []
         seller = account.seller
-        one_in_min = self._sampling.find_one_in_min(account, checker, item_s)
-        drawn = self._records.draw(seller.peer, items, seller.pending_weight, one_in_min)
+        interval_min = self._sampling.find_one_in_min(account, checker, item_s)
+        drawn = self._records.draw(seller.peer, items, seller.pending_weight, interval_min)
         return [self._open(item, account, checker, item_s) for item in drawn]
 
     def _open(self, item: Item, account: Account, checker: Checker, item_s: float) -> Check:
-        check = item.check = Check(item, account, checker, 1 if item_s == inf else weigh(item_s))
+        weight = 1 if item_s == inf else weigh(item_s)
+        check = item.check = Check(item, account, checker, weight)
         account.checks[check] = None
         account.seller.pending_weight += check.weight
         if item.batch is not None:
@@ -171,7 +180,7 @@ class Checking:
             return
         self.delivered += len(results)
         if not batch.is_direct:
-            self._draw(account, list(batch.results), batch.item_s, False)
+            self._draw(account, list(batch.results), batch.item_s, is_direct=False)
         for check in batch.checks:
             if check.checker is Checker.HOME:
                 self._compare(check)
@@ -234,8 +243,8 @@ class Checking:
             return TRUSTED
         if account.workload.variation.is_total:
             name = account.workload.name
-            told = f"{name} gives another result or file in each run, which nobody can check"
-            self._state.actions.append(Warn(told, f"{name} varies"))
+            warning = f"{name} gives another result or file in each run, which nobody can check"
+            self._state.actions.append(Warn(warning, f"{name} varies"))
             return UNCHECKED
         if batch.label or mode == "all":
             return batch.label or "all_within_tolerance"
@@ -247,25 +256,27 @@ class Checking:
         self._warn_unchecked(account, "this machine is not set up to run it")
         return UNCHECKED
 
-    def _warn_unchecked(self, account: Account, why: str) -> None:
+    def _warn_unchecked(self, account: Account, reason: str) -> None:
         name = account.workload.name
-        told = f"nobody checks the results of {name}: there is only one seller, and {why}"
-        self._state.actions.append(Warn(told, name))
+        warning = f"nobody checks the results of {name}: there is only one seller, and {reason}"
+        self._state.actions.append(Warn(warning, name))
 
     def _release(self, batch: Batch, item: Item, label: str) -> None:
         self._state.actions.append(Release(item, batch.results[item], label))
         self._state.move(item, Stage.RELEASED)
-        batch.account.released += not label.startswith("all")
-        batch.account.seller.released += not label.startswith("all")
+        if not label.startswith("all"):
+            batch.account.released += 1
+            batch.account.seller.released += 1
 
     def _pass(self, check: Check, seconds: float) -> None:
         account = check.account
         if not account.workload.variation.is_total:
-            self.passed += not (check.batch and check.batch.label)
+            if not (check.batch and check.batch.label):
+                self.passed += 1
             self._records.note_passed(account.seller.peer, seconds)
         account.passed_by.add(check.checker)
         self._state.close_check(check)
-        for other in [each for each in account.checks if each.is_first]:
+        for other in [other for other in account.checks if other.is_first]:
             if other.checker is check.checker or check.checker is Checker.HOME or check.is_first:
                 other.is_first = False
                 if other.is_spare and not other.runs and not other.rivals:
@@ -287,7 +298,9 @@ class Checking:
             is_useful = (
                 item.workload.runs_here and item in item.workload.out and not check.needs_study
             )
-            check.run = Run(item, state.now, False, check, is_imitation=not is_useful)
+            check.run = Run(
+                item, state.now, is_alone=False, check=check, is_imitation=not is_useful
+            )
             check.run.is_study = check.needs_study
             state.start_run(check.run)
             return True
@@ -297,7 +310,9 @@ class Checking:
         """Whether a running study may make this check's needless."""
         if not check.needs_study:
             return False
-        return any(x.is_study and x.item.workload is check.item.workload for x in self._state.runs)
+        return any(
+            run.is_study and run.item.workload is check.item.workload for run in self._state.runs
+        )
 
     def _run_instead_of_study(self, account: Account) -> bool:
         """Run a waiting or held item here, if that ends the job sooner than a study would."""
@@ -320,8 +335,12 @@ class Checking:
     def _reconsider(self, studied: Check) -> None:
         """Judge a check after its study, and those that may need no study of their own now."""
         waiting = self._state.home_checks
-        alike = [x for x in waiting if x.needs_study and x.item.workload is studied.item.workload]
-        checks = [check for check in (studied, *alike) if check.is_open]
+        similar = [
+            check
+            for check in waiting
+            if check.needs_study and check.item.workload is studied.item.workload
+        ]
+        checks = [check for check in (studied, *similar) if check.is_open]
         for check in checks:
             waiting.pop(check, None)
             if check.checker is Checker.HOME:
@@ -336,7 +355,7 @@ class Checking:
 
     def note_verdict(self, compared: Compared) -> None:
         state = self._state
-        check, runs, verdict, error = compared
+        check, compared_runs, verdict, error = compared
         account = check.account
         check.is_comparing = False
         check.is_doubtful = verdict is Verdict.DOUBTFUL
@@ -358,7 +377,7 @@ class Checking:
             account.passed_by.add(Checker.HOME)
             state.close_check(check)
         elif verdict in (Verdict.NEEDS_RUN, Verdict.DOUBTFUL):
-            if runs < len(check.runs):
+            if compared_runs < len(check.runs):
                 self._compare(check)
             elif check.run is None:
                 state.home_checks.setdefault(check, state.now)
@@ -382,12 +401,12 @@ class Checking:
             self._warn_unstudied(account)
 
     def _warn_unstudied(self, account: Account) -> None:
-        told = (
+        warning = (
             f"{account.workload.name} gives another result on worker {account.seller.peer} than on"
             " this machine, and that worker's results are used: there was no time to find the"
             " cause; wrap timings in econode.Unchecked, and make settings in an `initializer`"
         )
-        self._state.actions.append(Warn(told))
+        self._state.actions.append(Warn(warning))
 
     def _doubt(self, account: Account) -> None:
         if not self._sampling.is_trusted(account):
@@ -428,8 +447,8 @@ class Checking:
         placement = Placement.HOME if workload.runs_here else Placement.NOWHERE
         state.place(workload, placement, "gave another result on a partner")
         self._doubt(account)
-        for each in workload.accounts.values():
-            state.discard_held(each)
+        for other in workload.accounts.values():
+            state.discard_held(other)
         if not workload.runs_here:
             for item in list(workload.waiting):
                 state.queue(item)
@@ -439,15 +458,17 @@ class Checking:
     def _ask_seller(self, checks: list[Check]) -> None:
         """Send checks to the least busy other seller, and to a reliable one if there is any."""
         asked = {seller for check in checks for seller in check.asked}
-        able = [x for x in self._sampling.list_others(checks[0].account) if x.seller not in asked]
-        reliable = [each for each in able if self._sampling.is_reliable(each)]
-        if not able:
+        candidates = [
+            other
+            for other in self._sampling.list_others(checks[0].account)
+            if other.seller not in asked
+        ]
+        reliable = [other for other in candidates if self._sampling.is_reliable(other)]
+        if not candidates:
             for check in checks:
                 self._do_without_seller(check)
             return
-        account = min(
-            reliable or able, key=lambda x: (x.seller.busy_turns, x.seller.packs / x.seller.slots)
-        )
+        account = min(reliable or candidates, key=lambda other: other.seller.load)
         pack = Pack(account, [check.item for check in checks], self._state.now, checks)
         for check in checks:
             check.pack = pack
@@ -484,13 +505,15 @@ class Checking:
         rivals = check.rivals
         for peer in [peer for peer in rivals if sellers[peer].presence is Presence.BANNED]:
             del rivals[peer]
-        differing = [x for x in rivals if not self._agree(workload, check.result, rivals[x])]
+        differing = [
+            peer for peer in rivals if not self._agree(workload, check.result, rivals[peer])
+        ]
         if differing and self._bring_home(check):
             return True
         if len(differing) < len(rivals):
             if check.is_doubtful:
-                told = f"two partners agree on a result of {workload.name} that differs here"
-                self._state.actions.append(Warn(f"{told}; theirs is used"))
+                warning = f"two partners agree on a result of {workload.name} that differs here"
+                self._state.actions.append(Warn(f"{warning}; theirs is used"))
             self._pass(check, min(estimate_seconds(workload), check.account.item_s or 0.0))
             for peer in differing:
                 self._roster.ban(peer)
@@ -536,8 +559,8 @@ class Checking:
         batch = check.batch
         assert batch is not None
         results = {**batch.results, check.item: check.result}
-        for each in list(batch.checks):
-            self._state.close_check(each)
+        for other in list(batch.checks):
+            self._state.close_check(other)
         for item in list(batch.results):
             self._state.move(item, Stage.RELEASED)
         check.account.passed_by.clear()  # its other results wait for a new first check

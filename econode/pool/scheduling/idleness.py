@@ -19,7 +19,7 @@ class Idle(NamedTuple):
 
 
 class Idleness:
-    """`seconds` is the time during which the job has had open items."""
+    """Tracks sellers' idle time. `seconds` is the time during which the job has had open items."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -33,26 +33,27 @@ class Idleness:
     def sample(self) -> None:
         """Count the time since the last sample, and note the present reasons."""
         state = self._state
-        passed_s = state.now - self._since_s
-        self.seconds += passed_s * self._is_active
+        elapsed_s = state.now - self._since_s
+        if self._is_active:
+            self.seconds += elapsed_s
         for share, peer, reason in self._current:
-            self._idle_s[peer, reason] += share * passed_s
-            self._known_s[peer] += passed_s
+            self._idle_s[peer, reason] += share * elapsed_s
+            self._known_s[peer] += elapsed_s
         self._since_s = state.now
         self._is_active = bool(state.workloads)
         self._current = []
         if state.workloads:
-            workload = max(state.workloads, key=lambda each: len(each.waiting))
-            self._current = [self._explain(workload, each) for each in state.sellers.values()]
+            workload = max(state.workloads, key=lambda workload: len(workload.waiting))
+            self._current = [self._explain(workload, seller) for seller in state.sellers.values()]
 
     def list_idle(self) -> list[Idle]:
         """List the reasons, the largest share first."""
-        found = (
+        shares = (
             Idle(seconds / self._known_s[peer], peer, reason)
             for (peer, reason), seconds in self._idle_s.items()
             if seconds
         )
-        return sorted(found, reverse=True)
+        return sorted(shares, reverse=True)
 
     def _explain(self, workload: Workload, seller: Seller) -> Idle:
         last_sent = next(reversed(workload.out), None)
@@ -74,8 +75,8 @@ class Idleness:
             if account.held:
                 return "the last results waited for checks"
             return _NO_WORK
-        is_worth = sending.count_spare(state, workload, sending.WORTH_SECONDS)
-        if not is_worth or sending.is_too_slow(state, account):
+        worth_sending = sending.count_spare(state, workload, sending.WORTH_SECONDS)
+        if not worth_sending or sending.is_too_slow(state, account):
             return "this machine was expected to finish the waiting calls sooner"
         if not sending.list_direct(state, workload):
             return f"the calls of {workload.name} needed tasks, and none was open"

@@ -198,6 +198,11 @@ class Seller:
     pending_weight: int = 0
     """The amount that its pending checks would add to its record."""
 
+    @property
+    def load(self) -> tuple[int, float]:
+        """A sort key that puts the least busy seller first."""
+        return self.busy_turns, self.packs / self.slots
+
 
 @dataclass(slots=True, eq=False)
 class Account:

@@ -25,13 +25,13 @@ def weigh(seconds: float) -> int:
 
 
 class Records:
-    """Chooses which results of a seller to check. Sellers must not be able to predict `chance`.
+    """Chooses which results of a seller to check. Sellers must not be able to predict `rng`.
 
     A seller that the node has not listed (older nodes list none) is checked at the lowest rate.
     """
 
-    def __init__(self, chance: random.Random) -> None:
-        self._chance = chance
+    def __init__(self, rng: random.Random) -> None:
+        self._chance = rng
         self._known: dict[str, tuple[int, bool]] = {}
         """For each seller: its number of passed checks, and whether it is a suspect."""
         self._passed = Counter[str]()
@@ -43,21 +43,21 @@ class Records:
     def is_suspect(self, seller: str) -> bool:
         return not self.is_proven(seller) and self._known[seller][1]
 
-    def draw(self, seller: str, items: Sequence[T], pending: int, one_in_min: float) -> list[T]:
-        """Choose a random sample of a seller's items to check, at most one in `one_in_min`.
+    def draw(self, seller: str, items: Sequence[T], pending: int, interval_min: float) -> list[T]:
+        """Choose a random sample of a seller's items to check, at most one in `interval_min`.
 
         The more checks a seller has passed, the smaller the share. The `pending` checks and those
         drawn here count as passed, or a big seller's whole first wave would be run twice.
         """
         if self.is_proven(seller):
-            one_in = max(ONE_IN_MAX, one_in_min)
-            return [each for each in items if self._chance.random() * one_in < 1]
+            interval = max(ONE_IN_MAX, interval_min)
+            return [item for item in items if self._chance.random() * interval < 1]
         passed, is_suspect = self._known[seller]
         drawn: list[T] = []
-        for each in self._chance.sample(items, len(items)):
-            one_in = max(find_one_in(passed + pending + len(drawn), is_suspect), one_in_min)
-            if self._chance.random() * one_in < 1:
-                drawn.append(each)
+        for item in self._chance.sample(items, len(items)):
+            interval = max(find_one_in(passed + pending + len(drawn), is_suspect), interval_min)
+            if self._chance.random() * interval < 1:
+                drawn.append(item)
         return drawn
 
     def choose(self, results: Sequence[T]) -> T:
@@ -75,7 +75,8 @@ class Records:
     def note_failed(self, seller: str, *, is_outvoted: bool) -> None:
         """Record a failed check. Unless the seller `is_outvoted`, nobody knows who was wrong."""
         if seller in self._known:
-            self._known[seller] = 0, is_outvoted or self._known[seller][1]
+            _, was_suspect = self._known[seller]
+            self._known[seller] = 0, is_outvoted or was_suspect
             del self._passed[seller]
             if is_outvoted or seller not in self._failed:
                 self._failed[seller] = "outvoted" if is_outvoted else "doubted"
@@ -87,20 +88,23 @@ class Records:
     def read_news(self) -> dict[str, Any]:
         """Return the results of checks that were not yet reported to the node, as fields of `POST
         /v1/functions/sellers`."""
-        news: dict[str, Any] = {"passed": dict(self._passed), "doubted": [], "outvoted": []}
+        report: dict[str, Any] = {"passed": dict(self._passed), "doubted": [], "outvoted": []}
         for seller, kind in self._failed.items():
-            news[kind].append(seller)
-        return news
+            report[kind].append(seller)
+        return report
 
-    def update(self, told: dict[str, Any], sellers: Iterable[Any]) -> None:
-        """Take over the node's records of `sellers`. `told` is the report from `read_news` that the
+    def update(self, report: dict[str, Any], sellers: Iterable[Any]) -> None:
+        """Take over the node's records of `sellers`. `report` has the results of checks that the
         node has just received, and that these records already include."""
-        self._passed -= Counter(told["passed"])
+        self._passed -= Counter(report["passed"])
         for kind in ("doubted", "outvoted"):
-            for seller in (each for each in told[kind] if self._failed.get(each) == kind):
+            for seller in (peer for peer in report[kind] if self._failed.get(peer) == kind):
                 del self._failed[seller]
-        for each in (each for each in sellers if each["peer"] not in self._failed):
-            passed, was_suspect = self._known.get(each["peer"], (0, False))
+        for record in sellers:
+            if record["peer"] in self._failed:
+                continue
+            passed, was_suspect = self._known.get(record["peer"], (0, False))
+            if was_suspect != record["suspect"]:
+                passed = 0
             # The node ignores passes reported with an access token, so keep the local count.
-            passed = max(each["passed"], passed * (was_suspect == each["suspect"]))
-            self._known[each["peer"]] = passed, each["suspect"]
+            self._known[record["peer"]] = max(record["passed"], passed), record["suspect"]

@@ -66,10 +66,10 @@ class Roster:
             state.discard_held(state.get_account(workload, peer))
         if is_outvoted:
             self._records.note_failed(peer, is_outvoted=True)
-            told = f"worker {peer} gave a wrong result"
+            warning = f"worker {peer} gave a wrong result"
             if seller.released:
-                told += f"; {seller.released} results that it gave before had only spot checks"
-            state.actions += [Distrust(peer), Warn(told)]
+                warning += f"; {seller.released} results that it gave before had only spot checks"
+            state.actions += [Distrust(peer), Warn(warning)]
 
     def exclude(self, account: Account, reason: str) -> None:
         """Send the seller no further item of the workload, not even in a task."""
@@ -79,8 +79,8 @@ class Roster:
     def _give_up(self, account: Account, reason: str) -> None:
         self.exclude(account, reason)
         peer = account.seller.peer
-        told = f"worker {peer} {reason}, and gets no more calls of {account.workload.name}"
-        self._state.actions.append(Warn(told, peer))
+        warning = f"worker {peer} {reason}, and gets no more calls of {account.workload.name}"
+        self._state.actions.append(Warn(warning, peer))
 
     def note_fault(self, account: Account, failed: Failed) -> None:
         if failed.fault is Fault.LEFT:
@@ -98,10 +98,10 @@ class Roster:
         account = ended.pack.account
         seller = account.seller
         timing = account.workload.timing
-        ran = sum(answer is not None for answer in answers)
+        run_count = sum(answer is not None for answer in answers)
         faults = {answer.fault: answer for answer in answers if isinstance(answer, Failed)}
-        seller.busy_turns = 0 if ran else seller.busy_turns + 1
-        if not ran and seller.presence is Presence.ACTIVE:
+        seller.busy_turns = 0 if run_count else seller.busy_turns + 1
+        if not run_count and seller.presence is Presence.ACTIVE:
             self._set(seller, Presence.BUSY, "it was busy with other work", _BUSY_SECONDS)
         if Fault.UNFIT in faults:
             self.note_fault(account, faults[Fault.UNFIT])
@@ -109,14 +109,14 @@ class Roster:
             self._give_up(account, "stops calls before their time is up")
         elif Fault.OVERRUN in faults:
             timing.note_overrun(ended.billed_s)
-        elif ran and not faults:
-            timing.note_time(ran, ended.billed_s)
-            item_s = ended.billed_s / ran
+        elif run_count and not faults:
+            timing.note_time(run_count, ended.billed_s)
+            item_s = ended.billed_s / run_count
             account.item_s = (item_s + (account.item_s or item_s)) / 2
             delay_s = self._state.now - ended.pack.sent_s - ended.billed_s
             account.delay_s = min(account.delay_s, max(0.0, delay_s))
         if ended.billed_s:
-            results = ran - sum(isinstance(answer, Failed) for answer in answers)
+            results = run_count - sum(isinstance(answer, Failed) for answer in answers)
             timing.note_bill(seller.peer, seller.slots, results, ended.credits)
             self._compare_cost(account.workload, account)
 

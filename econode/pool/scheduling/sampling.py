@@ -56,7 +56,7 @@ class Sampling:
         return workload.runs_here and is_few and estimate_seconds(workload) >= SHORT_SECONDS
 
     def list_others(self, account: Account) -> list[Account]:
-        return [each for each in self._state.list_able(account.workload) if each is not account]
+        return [other for other in self._state.list_able(account.workload) if other is not account]
 
     def choose_checker(self, account: Account, item_s: float, is_direct: bool) -> Checker | None:
         """Choose who checks the sample. A long check at another seller would take a slot from the
@@ -69,7 +69,7 @@ class Sampling:
         if not self.can_check_here(workload):
             return Checker.SELLER if others else None
         if workload.runs_here:  # two new sellers may be one dishonest party
-            others = [each for each in others if self.is_reliable(each)]
+            others = [other for other in others if self.is_reliable(other)]
         if others and item_s < SHORT_SECONDS:
             return Checker.SELLER
         return Checker.HOME
@@ -89,13 +89,16 @@ class Sampling:
         has_others = is_direct and bool(self.list_others(account))
         is_short = item_s < SHORT_SECONDS
         if self.is_trusted(account):
-            is_cheap = is_short or self._count_waves(workload) > is_late
+            waves_min = 2 if is_late else 1
+            is_cheap = is_short or self._count_waves(workload) >= waves_min
             return Checker.HOME if is_cheap and self.wants_repeat(account) else None
         if workload.runs_here:
             rounds = workload.burst.submitted / self._state.policy.workers
             is_cheap = is_short or rounds >= _ROUNDS_MIN
         else:
-            is_cheap = not (has_others and is_short) and not (is_late and item_s > LONG_SECONDS)
+            suits_other_seller = has_others and is_short
+            would_delay_job = is_late and item_s > LONG_SECONDS
+            is_cheap = not (suits_other_seller or would_delay_job)
         if has_others and not is_short:
             is_cheap = is_cheap and self._count_backlog_rounds() <= self._count_waves(workload)
         if is_cheap and self.can_check_here(workload):
@@ -135,16 +138,17 @@ class Sampling:
         return sum(account.seller.slots for account in self._state.list_able(workload))
 
     def _count_waves(self, workload: Workload) -> int:
+        """The number of times that the waiting items would fill all the sellers' slots."""
         return ceil(len(workload.waiting) / max(1, self._count_slots(workload)))
 
     def _count_backlog_rounds(self) -> int:
         state = self._state
-        firsts = sum(check.is_first for check in state.home_checks)
-        return (firsts + len(state.runs)) // max(1, state.policy.workers)
+        first_checks = sum(check.is_first for check in state.home_checks)
+        return (first_checks + len(state.runs)) // max(1, state.policy.workers)
 
 
 def estimate_seconds(workload: Workload) -> float:
     """The time of an item; infinite until one has ended. A seller cannot make items seem longer
     than they are here, and so have fewer checked."""
-    known = (workload.timing.call_s, workload.timing.own_s)
-    return min((seconds for seconds in known if seconds is not None), default=inf)
+    estimates = (workload.timing.call_s, workload.timing.own_s)
+    return min((seconds for seconds in estimates if seconds is not None), default=inf)

@@ -136,16 +136,28 @@ class Scheduler:
     def list_leaving(self) -> list[Workload]:
         """List the workloads with items that are worth sending."""
         state = self.state
-        return [x for x in state.workloads if sending.count_spare(state, x, sending.WORTH_SECONDS)]
+        return [
+            workload
+            for workload in state.workloads
+            if sending.count_spare(state, workload, sending.WORTH_SECONDS)
+        ]
 
     def list_banned(self) -> list[str]:
-        return [x.peer for x in self.state.sellers.values() if x.presence is Presence.BANNED]
+        return [
+            seller.peer
+            for seller in self.state.sellers.values()
+            if seller.presence is Presence.BANNED
+        ]
 
     def advise_tasks(self, workload: Workload) -> TaskAdvice:
         state = self.state
         serving = [account.seller.peer for account in sending.list_serving(state, workload)]
         items = sending.count_spare(state, workload, sending.ALONE_SECONDS)
-        excluded = [peer for peer, x in workload.accounts.items() if x.fitness is Fitness.EXCLUDED]
+        excluded = [
+            peer
+            for peer, account in workload.accounts.items()
+            if account.fitness is Fitness.EXCLUDED
+        ]
         tasks_max = sending.count_trial_tasks(state, workload)
         return TaskAdvice(sending.wants_tasks(state, workload), items, tasks_max, serving, excluded)
 
@@ -252,7 +264,11 @@ class Scheduler:
             self.checking.note_votes(pack, answers)
             return
         pairs = list(zip(pack.items, answers, strict=True))
-        results = {item: x for item, x in pairs if x is not None and not isinstance(x, Failed)}
+        results = {
+            item: answer
+            for item, answer in pairs
+            if answer is not None and not isinstance(answer, Failed)
+        }
         for item, answer in reversed(pairs):
             if item not in results:
                 self._retry(pack, item, answer)
@@ -265,8 +281,11 @@ class Scheduler:
         limit_s = self.state.policy.seconds_max
         if event.allowance_s + 0.001 < limit_s or event.billed_s < 0.9 * limit_s:
             return answers
-        late = Failed(Fault.ITEM, f"the call took more than {limit_s:g} seconds")
-        return [late if isinstance(x, Failed) and x.fault is Fault.OVERRUN else x for x in answers]
+        timed_out = Failed(Fault.ITEM, f"the call took more than {limit_s:g} seconds")
+        return [
+            timed_out if isinstance(answer, Failed) and answer.fault is Fault.OVERRUN else answer
+            for answer in answers
+        ]
 
     def _retry(self, pack: Pack, item: Item, failed: Failed | None) -> None:
         state = self.state

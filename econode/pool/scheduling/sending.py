@@ -29,8 +29,8 @@ def count_spare(state: State, workload: Workload, worth_s: float) -> int:
         return count
     sending_s = 0.0
     if not workload.has_worked:
-        size = next(reversed(workload.waiting)).measure_bytes()[1]
-        sending_s = size / uplink.NODE_BYTES_PER_SECOND
+        _, file_bytes = next(reversed(workload.waiting)).measure_bytes()
+        sending_s = file_bytes / uplink.NODE_BYTES_PER_SECOND
     if state.now < (due_s := workload.first_s + ALONE_SECONDS + sending_s):
         state.wake_at(due_s)
         return 0
@@ -51,10 +51,14 @@ def list_direct(state: State, workload: Workload) -> list[Account]:
     if workload.runs_here and timing.own_s is None:
         has_run_long = state.now - workload.first_s > timings.LONG_SECONDS and not timing.call_s
         is_long = is_long or has_run_long or state.policy.must_outlive
-    able = state.list_able(workload)
+    eligible = state.list_able(workload)
     if is_long and state.is_trading and state.now >= workload.no_tasks_until_s:
-        able = [each for each in able if each.seller.keeps_runs and state.policy.checks != "all"]
-    return [] if state.policy.checks == "all" and len(able) < 2 else able
+        eligible = [
+            account
+            for account in eligible
+            if account.seller.keeps_runs and state.policy.checks != "all"
+        ]
+    return [] if state.policy.checks == "all" and len(eligible) < 2 else eligible
 
 
 def list_serving(state: State, workload: Workload) -> list[Account]:
@@ -88,11 +92,11 @@ def _count_slots(state: State, accounts: list[Account]) -> int:
 
 def send_pack(state: State, workload: Workload) -> Pack | None:
     """Send the workload's next pack, if items wait and a seller has room."""
-    spare = count_spare(state, workload, WORTH_SECONDS)
+    sendable = count_spare(state, workload, WORTH_SECONDS)
     # The first results may show that the workload must stay on this machine.
-    if not spare or (workload.being_read and not workload.has_worked):
+    if not sendable or (workload.being_read and not workload.has_worked):
         return None
-    if (plan := _plan_pack(state, workload, spare)) is None:
+    if (plan := _plan_pack(state, workload, sendable)) is None:
         return None
     account, count = plan
     pack = Pack(account, [], state.now)
@@ -101,27 +105,32 @@ def send_pack(state: State, workload: Workload) -> Pack | None:
         item = state.take_for_sellers(workload, Stage.IN_PACK)
         item.pack = pack
         pack.items.append(item)
-        size += item.measure_bytes()[0]
+        item_bytes, _ = item.measure_bytes()
+        size += item_bytes
     uplink.book(pack)
     state.send(pack)
     return pack
 
 
-def _plan_pack(state: State, workload: Workload, spare: int) -> tuple[Account, int] | None:
+def _plan_pack(state: State, workload: Workload, sendable: int) -> tuple[Account, int] | None:
     timing = workload.timing
-    able = [
+    eligible = [
         account
         for account in list_direct(state, workload)
         if account.seller.presence is Presence.ACTIVE and not is_too_slow(state, account)
     ]
-    if not able:
+    if not eligible:
         return None
-    slots = _count_slots(state, able)
-    free = sum(max(0, account.seller.slots - account.seller.packs) for account in able)
+    slots = _count_slots(state, eligible)
+    free_slots = sum(max(0, account.seller.slots - account.seller.packs) for account in eligible)
     # A second pack waits behind each running one while there is plenty of short work.
-    has_plenty = timing.calls_max > 1 and spare > timing.calls_max * slots
-    depth = 2 if has_plenty and not free else 1
-    if not (roomy := [each for each in able if each.seller.packs < depth * each.seller.slots]):
+    has_plenty = timing.calls_max > 1 and sendable > timing.calls_max * slots
+    depth = 2 if has_plenty and not free_slots else 1
+    if not (
+        with_capacity := [
+            account for account in eligible if account.seller.packs < depth * account.seller.slots
+        ]
+    ):
         return None
 
     def rank(account: Account) -> tuple[float, ...]:
@@ -131,9 +140,11 @@ def _plan_pack(state: State, workload: Workload, spare: int) -> tuple[Account, i
         waits = seller.busy_turns, whole_seconds
         return *waits, seller.rate > 0, is_cold, seller.rank, seller.rate, seller.packs
 
-    is_little = spare * (timing.call_s or 0) < timings.PACK_SECONDS and not workload.runs_here
-    share = ceil(spare / (max(1, free) if is_little else slots))
-    return min(roomy, key=rank), min(timing.calls_max, share)
+    is_little_work = (
+        sendable * (timing.call_s or 0) < timings.PACK_SECONDS and not workload.runs_here
+    )
+    share = ceil(sendable / (max(1, free_slots) if is_little_work else slots))
+    return min(with_capacity, key=rank), min(timing.calls_max, share)
 
 
 def is_too_slow(state: State, account: Account) -> bool:
@@ -143,22 +154,25 @@ def is_too_slow(state: State, account: Account) -> bool:
     own_s = workload.timing.own_s or 0.0
     if not workload.runs_here or not own_s:
         return False
-    away_s = uplink.estimate_next_wait(account, state.now)
+    remote_s = uplink.estimate_next_wait(account, state.now)
     if own_s >= ALONE_SECONDS:
-        away_s += account.item_s or 0.0
+        remote_s += account.item_s or 0.0
     # A brief wait proves nothing, since the waiting items may be far longer than the first ones.
-    return away_s > ALONE_SECONDS and away_s > own_s * (
-        1 + ceil(len(workload.waiting) / state.policy.workers)
-    )
+    if remote_s <= ALONE_SECONDS:
+        return False
+    local_rounds = 1 + ceil(len(workload.waiting) / state.policy.workers)
+    return remote_s > own_s * local_rounds
 
 
 def send_elsewhere(state: State, failed: Pack, item: Item) -> bool:
     """Send an item that has failed to a second seller, whose limits may be higher."""
-    others = [each for each in list_direct(state, item.workload) if each is not failed.account]
+    others = [
+        account for account in list_direct(state, item.workload) if account is not failed.account
+    ]
     if item.has_failed_once or item.workload.runs_here or not others:
         return False
     item.has_failed_once = True
-    account = min(others, key=lambda x: (x.seller.busy_turns, x.seller.packs / x.seller.slots))
+    account = min(others, key=lambda other: other.seller.load)
     item.pack = Pack(account, [item], state.now, is_retry=True)
     state.send(item.pack)
     return True

@@ -98,7 +98,7 @@ class State:
     def queue(self, item: Item) -> None:
         """Let an item wait for its first or for another run."""
         workload = item.workload
-        is_back = item.stage is not Stage.NEW
+        is_retry = item.stage is not Stage.NEW
         if item.check is not None:
             self.close_check(item.check)
         if item.stage is Stage.ENDED:
@@ -113,7 +113,7 @@ class State:
         else:
             self.move(item, Stage.WAITING)
             workload.waiting[item] = None
-            if is_back and not workload.runs_here:
+            if is_retry and not workload.runs_here:
                 workload.waiting.move_to_end(item, last=False)
 
     def take_for_sellers(self, workload: Workload, stage: Stage) -> Item:
@@ -135,8 +135,8 @@ class State:
                 self.fail(item, error)
                 return
             if item.run is None:
-                told = f"this machine repeats calls that failed on the network, such as: {error}"
-                self.actions.append(Warn(told, "rescue"))
+                warning = f"this machine repeats calls that failed on the network, such as: {error}"
+                self.actions.append(Warn(warning, "rescue"))
         needs_home = cause in (Cause.NEEDS_HOME, Cause.SUSPECT) or item.doubts >= DOUBTS_MAX
         item.stays_home |= workload.runs_here and (has_failed or needs_home)
         if cause is Cause.SUSPECT and workload.placement is Placement.ANYWHERE:
@@ -171,11 +171,13 @@ class State:
         self.packs[pack] = None
         seller.packs += 1
         # The wait doubles, so that a pack gets its turn at a seller with a queue of long tasks.
-        patience_s = min(_PATIENCE_SECONDS * 2 ** min(seller.busy_turns, 16), _PATIENCE_SECONDS_MAX)
+        queue_timeout_s = min(
+            _PATIENCE_SECONDS * 2 ** min(seller.busy_turns, 16), _PATIENCE_SECONDS_MAX
+        )
         if pack.checks or pack.is_retry:  # these are sent even if the seller has no free slot
-            patience_s = max(patience_s, timing.allowance_s)
+            queue_timeout_s = max(queue_timeout_s, timing.allowance_s)
         allowance_s = min(timing.allowance_s, self.policy.seconds_max)
-        self.actions.append(SendPack(pack, allowance_s, patience_s, timing.least_s))
+        self.actions.append(SendPack(pack, allowance_s, queue_timeout_s, timing.least_s))
 
     def close_check(self, check: Check) -> None:
         """Forget a check, so that no result waits for it."""
@@ -199,5 +201,5 @@ class State:
             for item in reversed(list(batch.results)):
                 self.queue(item)
         account.held.clear()
-        for check in [each for each in account.checks if each.batch]:
+        for check in [check for check in account.checks if check.batch]:
             self.close_check(check)

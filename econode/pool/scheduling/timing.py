@@ -51,8 +51,8 @@ class _Bills:
         The seller's most expensive packs are left out, because it may just have got a few long
         calls that no other seller has finished yet.
         """
-        credits = self.credits - sum(each[0] for each in self.dearest)
-        results = max(1, self.results - sum(each[1] for each in self.dearest))
+        credits = self.credits - sum(cost for cost, _ in self.dearest)
+        results = max(1, self.results - sum(count for _, count in self.dearest))
         return credits / results / usual, credits - usual * results
 
 
@@ -128,10 +128,14 @@ class Timing:
         if bills.cold < slots and results:
             bills.cold += 1
             return
-        bills.packs, bills.results = bills.packs + 1, bills.results + results
+        bills.packs += 1
+        bills.results += results
         bills.credits += credits
         is_full = len(bills.dearest) >= 2 * slots
-        (heappushpop if is_full else heappush)(bills.dearest, (credits, results))
+        if is_full:
+            heappushpop(bills.dearest, (credits, results))
+        else:
+            heappush(bills.dearest, (credits, results))
 
     def find_excess(
         self, seller: str, working: Collection[str], own_credits: float | None
@@ -145,13 +149,19 @@ class Timing:
         at this seller's rate.
         """
         bills = self._bills.get(seller)
-        known = (self._bills[each] for each in working if each != seller and each in self._bills)
-        paid = (each for each in known if each.credits)  # free work says nothing about prices
-        others = [x.credits / max(1, x.results) for x in paid if x.packs >= _PACKS_MIN]
-        usual, most = (median(others), DEAR_FACTOR) if others else (own_credits, LONE_DEAR_FACTOR)
+        other_bills = (
+            self._bills[peer] for peer in working if peer != seller and peer in self._bills
+        )
+        # Free work says nothing about prices.
+        paid = (other for other in other_bills if other.credits)
+        other_costs = [
+            other.credits / max(1, other.results) for other in paid if other.packs >= _PACKS_MIN
+        ]
+        usual = median(other_costs) if other_costs else own_credits
+        factor_max = DEAR_FACTOR if other_costs else LONE_DEAR_FACTOR
         if bills is None or bills.packs < _PACKS_MIN or not usual:
             return None
         factor, credits = bills.compute_excess(usual)
-        if factor > most and credits >= _EXCESS_CREDITS_MIN:
+        if factor > factor_max and credits >= _EXCESS_CREDITS_MIN:
             return factor
         return None

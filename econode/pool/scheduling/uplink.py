@@ -15,9 +15,12 @@ def _compute_seconds(seller: Seller, size: int) -> float:
 
 def count_own_bytes(workload: Workload, item: Item) -> int:
     """The bytes that travel for this item alone, judged by comparison with one other item."""
-    others = (x for items in (workload.waiting, workload.out) for x in items if x is not item)
+    others = (
+        other for items in (workload.waiting, workload.out) for other in items if other is not item
+    )
     other = next(others, item)
-    return item.measure_bytes()[0] + item.count_unshared_bytes(other)
+    item_bytes, _ = item.measure_bytes()
+    return item_bytes + item.count_unshared_bytes(other)
 
 
 def estimate_wait(seller: Seller, size: int, now_s: float) -> float:

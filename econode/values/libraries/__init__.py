@@ -65,7 +65,7 @@ _CLASSES_BY_LAST_NAME = _group_by_last_name(_KIND_OF_CLASS)
 _CONSTANTS_BY_LAST_NAME = _group_by_last_name(CONSTANTS)
 
 
-def split_object(value: Any, own: Collection[str]) -> tuple[Any, ...] | None:
+def split_object(value: Any, own_classes: Collection[str]) -> tuple[Any, ...] | None:
     """Return an object's kind, class name and parts, or None if no `Kind` covers its class.
 
     As a test, the object is rebuilt once from these parts, so that encoding already refuses
@@ -76,8 +76,8 @@ def split_object(value: Any, own: Collection[str]) -> tuple[Any, ...] | None:
     cls = type(value)
     name = _find_name(type(value), _CLASSES_BY_LAST_NAME)
     label = _KIND_OF_CLASS.get(name or "")
-    if label is None and (name := name_class(cls)) in own:
-        label = next((each for each, kind in KINDS.items() if kind.accepts_own(cls)), None)
+    if label is None and (name := name_class(cls)) in own_classes:
+        label = next((key for key, kind in KINDS.items() if kind.accepts_own(cls)), None)
     if label is None:
         return None
     try:
@@ -100,12 +100,12 @@ def _find_name(target: Any, names: Mapping[str, list[str]]) -> str | None:
     return None
 
 
-def build_object(kind: Kind, own: Mapping[str, type], name: str, *parts: Any) -> Any:
-    """Build an object from untrusted parts. `own` holds the buyer's classes by name."""
+def build_object(kind: Kind, own_classes: Mapping[str, type], name: str, *parts: Any) -> Any:
+    """Build an object from untrusted parts. `own_classes` holds the buyer's classes by name."""
     if name in kind.classes:
         return kind.build(_load(name), *parts)
-    if name in own and kind.accepts_own(own[name]):
-        return kind.build(own[name], *parts)
+    if name in own_classes and kind.accepts_own(own_classes[name]):
+        return kind.build(own_classes[name], *parts)
     raise TypeError(f"expected a class that is listed for its kind, got {name!r}")
 
 

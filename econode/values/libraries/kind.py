@@ -59,7 +59,7 @@ def expect_array(part: Any, kinds: str, shape: tuple[int | None, ...] | None = N
         raise TypeError(f"expected an array of a kind among {kinds!r}, got {part.dtype}")
     if shape is not None and (
         part.ndim != len(shape)
-        or any(size not in (None, found) for size, found in zip(shape, part.shape, strict=True))
+        or any(size not in (None, actual) for size, actual in zip(shape, part.shape, strict=True))
     ):
         raise ValueError(f"expected an array of the shape {shape}, got {part.shape}")
     return part

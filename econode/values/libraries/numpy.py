@@ -23,7 +23,7 @@ _SEED_WORDS_MAX = 256
 
 
 def _build_polynomial(cls: type, coefficients: Any, domain: Any, window: Any, symbol: str) -> Any:
-    rows = (expect_array(each, "fcO", (None,)) for each in (coefficients, domain, window))
+    rows = (expect_array(part, "fcO", (None,)) for part in (coefficients, domain, window))
     return cls(*rows, symbol=expect(symbol, str))
 
 
@@ -44,14 +44,15 @@ def _build_bit_generator(cls: type, seed: Any, state: dict[str, Any]) -> Any:
     indices, and some draws never end if all bits stay zero.
     """
     if seed is None:
-        bits = cls(0)
-        bits._legacy_seeding(0)  # as RandomState(number) does, which leaves no seed sequence
+        bit_generator = cls(0)
+        # Seed as RandomState(number) does, which leaves no seed sequence.
+        bit_generator._legacy_seeding(0)
     else:
-        bits = cls(expect(seed, import_module("numpy.random").SeedSequence))
+        bit_generator = cls(expect(seed, import_module("numpy.random").SeedSequence))
     for part in expect(expect(state, dict)["state"], dict).values():
         expect(part, int, import_module("numpy").ndarray)  # a huge range could fill the memory
-    bits.state = state
-    state = bits.state
+    bit_generator.state = state
+    state = bit_generator.state
     if cls.__name__ == "MT19937":
         expect_integer(state["state"]["pos"], 0, len(state["state"]["key"]))
         require(state["state"]["key"][1:].any(), "a key that is not zero")
@@ -59,11 +60,11 @@ def _build_bit_generator(cls: type, seed: Any, state: dict[str, Any]) -> Any:
         expect_integer(state["buffer_pos"], 0, len(state["buffer"]))
     if cls.__name__.startswith("PCG64"):
         require(state["state"]["inc"] % 2, "an odd increment")
-    return bits
+    return bit_generator
 
 
-def _build_generator(cls: type, bits: Any) -> Any:
-    return cls(expect(bits, import_module("numpy.random").BitGenerator))
+def _build_generator(cls: type, bit_generator: Any) -> Any:
+    return cls(expect(bit_generator, import_module("numpy.random").BitGenerator))
 
 
 def _split_random_state(random: Any) -> tuple[Any, ...]:
@@ -71,9 +72,9 @@ def _split_random_state(random: Any) -> tuple[Any, ...]:
     return random._bit_generator, state["has_gauss"], state["gauss"]
 
 
-def _build_random_state(cls: type, bits: Any, has_gauss: int, gauss: float) -> Any:
-    random = _build_generator(cls, bits)
-    random.set_state({**bits.state, "has_gauss": has_gauss, "gauss": gauss})
+def _build_random_state(cls: type, bit_generator: Any, has_gauss: int, gauss: float) -> Any:
+    random = _build_generator(cls, bit_generator)
+    random.set_state({**bit_generator.state, "has_gauss": has_gauss, "gauss": gauss})
     return random
 
 
@@ -86,22 +87,24 @@ KINDS = {
     "numpy_result": Kind(list_names(_RESULTS), split_named_tuple, build_named_tuple),
     "polynomial": Kind(
         list_names({"numpy.polynomial": "Chebyshev Hermite HermiteE Laguerre Legendre Polynomial"}),
-        lambda x: (x.coef, x.domain, x.window, x.symbol),
+        lambda value: (value.coef, value.domain, value.window, value.symbol),
         _build_polynomial,
     ),
     "poly1d": Kind(
         list_names({"numpy": "poly1d"}),
-        lambda x: (x.coeffs, x.variable),
+        lambda value: (value.coeffs, value.variable),
         lambda cls, row, name: cls(expect_array(row, "iufc", (None,)), variable=expect(name, str)),
     ),
     "seed": Kind(list_names({"numpy.random": "SeedSequence"}), _split_seed, _build_seed),
     "bit_generator": Kind(
         list_names({"numpy.random": "MT19937 PCG64 PCG64DXSM Philox SFC64"}),
-        lambda x: (x.seed_seq, x.state),
+        lambda value: (value.seed_seq, value.state),
         _build_bit_generator,
     ),
     "generator": Kind(
-        list_names({"numpy.random": "Generator"}), lambda x: (x.bit_generator,), _build_generator
+        list_names({"numpy.random": "Generator"}),
+        lambda value: (value.bit_generator,),
+        _build_generator,
     ),
     "random_state": Kind(
         list_names({"numpy.random": "RandomState"}), _split_random_state, _build_random_state

@@ -73,11 +73,11 @@ def _build_type(cls: type, *parts: Any) -> Any:
     base = _polars().DataType
     match cls.__name__, parts:
         case "Datetime" | "Duration", (str(), *zone):
-            require(all(isinstance(x, str | None) for x in zone), "the name of a time zone")
+            require(all(isinstance(name, str | None) for name in zone), "the name of a time zone")
         case "Decimal", (precision, scale):
             expect_integer(scale, 0, expect_integer(precision, 1, 38))
         case "Enum", (list(categories),):
-            require(all(type(x) is str for x in categories), "text as categories")
+            require(all(type(name) is str for name in categories), "text as categories")
         case "List", (inner,):
             expect(inner, base)
         case "Array", (inner, size):
@@ -85,7 +85,10 @@ def _build_type(cls: type, *parts: Any) -> Any:
             expect_integer(size, 1, 1 << 31)
         case "Struct", (dict(fields),):
             require(fields, "at least one field")
-            require(all(type(x) is str and isinstance(fields[x], base) for x in fields), "fields")
+            require(
+                all(type(name) is str and isinstance(fields[name], base) for name in fields),
+                "fields",
+            )
         case _:
             require(not parts, f"the options of {cls.__name__}")
     return cls(*parts)
@@ -122,7 +125,7 @@ def _build_series(_: type, name: str, dtype: Any, is_valid: bytes, *content: Any
         series = _build_content(expect(dtype, polars.DataType), *content)
         require(len(series) == len(expect(is_valid, bytes)), f"{len(is_valid)} rows")
         if 0 in is_valid:
-            mask = polars.Series([bool(each) for each in is_valid])
+            mask = polars.Series([bool(flag) for flag in is_valid])
             series = polars.select(polars.when(mask).then(series)).to_series()
     # Polars' panic is not a subclass of Exception.
     except polars.exceptions.PanicException as error:
@@ -154,7 +157,9 @@ def _build_lists(dtype: Any, sizes: list[int], items: Any) -> Any:
     """Rebuild a `List` or `Array` column. Even a null row of an `Array` holds all its items."""
     polars = _polars()
     require(expect(items, polars.Series).dtype == dtype.inner, f"items of {dtype.inner}")
-    require(sum(expect_integer(x, 0) for x in expect(sizes, list)) == len(items), "all items used")
+    require(
+        sum(expect_integer(size, 0) for size in expect(sizes, list)) == len(items), "all items used"
+    )
     if isinstance(dtype, polars.Array):
         require(set(sizes) <= {dtype.size}, f"rows of {dtype.size} items")
     if not sizes:
@@ -170,14 +175,16 @@ def _split_frame(frame: Any) -> tuple[Any, ...]:
 
 
 def _build_frame(cls: type, *columns: Any) -> Any:
-    named = {expect(column, _polars().Series).name: column for column in columns}
-    require(len(named) == len(columns), "distinct names of columns")
+    by_name = {expect(column, _polars().Series).name: column for column in columns}
+    require(len(by_name) == len(columns), "distinct names of columns")
     require(len(set(map(len, columns))) <= 1, "columns of one length")
-    return cls(named)
+    return cls(by_name)
 
 
 def _build_schema(cls: type, types: dict[str, Any]) -> Any:
-    return cls({expect(x, str): expect(types[x], _polars().DataType) for x in expect(types, dict)})
+    return cls(
+        {expect(name, str): expect(types[name], _polars().DataType) for name in expect(types, dict)}
+    )
 
 
 _TYPES = " ".join([*_PACKED, *_LISTED, *_STORED_AS, "Array", "List", "Struct"])
@@ -186,5 +193,7 @@ KINDS = {
     "polars_type": Kind(list_names({"polars": _TYPES}), _split_type, _build_type, is_mutable=False),
     "polars_series": Kind(list_names({"polars": "Series"}), _split_series, _build_series),
     "polars_frame": Kind(list_names({"polars": "DataFrame"}), _split_frame, _build_frame),
-    "polars_schema": Kind(list_names({"polars": "Schema"}), lambda x: (dict(x),), _build_schema),
+    "polars_schema": Kind(
+        list_names({"polars": "Schema"}), lambda schema: (dict(schema),), _build_schema
+    ),
 }

@@ -33,24 +33,26 @@ def _split_model(model: Any) -> tuple[Any, ...]:
     """Split a model into its fields, the names of those that were set, its extra fields and its
     private attributes. A `RootModel` keeps pydantic's own state among its fields; that is left out.
     """
-    fields = {name: x for name, x in vars(model).items() if not name.startswith("__pydantic_")}
+    fields = {
+        name: value for name, value in vars(model).items() if not name.startswith("__pydantic_")
+    }
     return fields, set(model.model_fields_set), model.model_extra, model.__pydantic_private__
 
 
-def _build_model(cls: Any, fields: Any, given: Any, extra: Any, private: Any) -> Any:
+def _build_model(cls: Any, fields: Any, fields_set: Any, extra: Any, private: Any) -> Any:
     for name in expect(fields, dict):
         is_allowed = name in cls.model_fields or may_set(cls, name)
         require(is_allowed, f"a field or an attribute that hides no method, got {name!r}")
     if extra is not None:
         require(cls.model_config.get("extra") == "allow", "no extra fields")
     for names in (
-        expect(given, set),
-        *(expect(x, dict) for x in (extra, private) if x is not None),
+        expect(fields_set, set),
+        *(expect(value, dict) for value in (extra, private) if value is not None),
     ):
         check_keys(expect(name, str) for name in names)
     model = object.__new__(cls)
     vars(model).update(fields)
-    object.__setattr__(model, "__pydantic_fields_set__", set(given))
+    object.__setattr__(model, "__pydantic_fields_set__", set(fields_set))
     for name, part in (("__pydantic_extra__", extra), ("__pydantic_private__", private)):
         if part is not None or not cls.__pydantic_root_model__:
             object.__setattr__(model, name, part)
@@ -61,13 +63,13 @@ KINDS = {
     "model": Kind(frozenset(), _split_model, _build_model, _is_model),
     "pydantic_zone": Kind(
         list_names({"pydantic_core": "TzInfo"}),
-        lambda x: (x.utcoffset(None).total_seconds(),),
+        lambda value: (value.utcoffset(None).total_seconds(),),
         lambda cls, seconds: cls(expect(seconds, float)),
         is_mutable=False,
     ),
     "pydantic_url": Kind(
         list_names({"pydantic.networks": _URLS}),
-        lambda x: (str(x),),
+        lambda value: (str(value),),
         lambda cls, text: cls(expect(text, str)),
         is_mutable=False,
     ),

@@ -127,9 +127,9 @@ def _build_spline(
 
 
 def _split_distribution(frozen: Any) -> tuple[Any, ...]:
-    usual: Any = getattr(import_module("scipy.stats"), frozen.dist.name, None)
-    require(type(frozen.dist) is type(usual), "one of scipy's distributions")
-    require(frozen.random_state is usual.random_state, "no generator of its own")
+    standard: Any = getattr(import_module("scipy.stats"), frozen.dist.name, None)
+    require(type(frozen.dist) is type(standard), "one of scipy's distributions")
+    require(frozen.random_state is standard.random_state, "no generator of its own")
     return frozen.dist.name, frozen.args, dict(frozen.kwds)
 
 
@@ -146,7 +146,7 @@ KINDS = {
     "scipy_object": Kind(list_names(_PLAIN), split_attributes, build_from_attributes),
     "inverse_hessian": Kind(
         list_names({"scipy.optimize": "LbfgsInvHessProduct"}),
-        lambda x: (x.sk, x.yk),
+        lambda value: (value.sk, value.yk),
         _build_inverse_hessian,
     ),
     "piecewise": Kind(
@@ -156,12 +156,12 @@ KINDS = {
                     PchipInterpolator PPoly"""
             }
         ),
-        lambda x: (x.c, x.x, x.extrapolate, x.axis),
+        lambda value: (value.c, value.x, value.extrapolate, value.axis),
         _build_piecewise,
     ),
     "spline": Kind(
         list_names({"scipy.interpolate": "BSpline"}),
-        lambda x: (x.t, x.c, x.k, x.extrapolate, x.axis),
+        lambda value: (value.t, value.c, value.k, value.extrapolate, value.axis),
         _build_spline,
     ),
     "distribution": Kind(

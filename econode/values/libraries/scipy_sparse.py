@@ -84,7 +84,7 @@ def _build_keys(cls: Any, *parts: Any) -> Any:
 
 
 def _list_formats(*formats: str) -> frozenset[str]:
-    return list_names({"scipy.sparse": " ".join(f"{x}_array {x}_matrix" for x in formats)})
+    return list_names({"scipy.sparse": " ".join(f"{name}_array {name}_matrix" for name in formats)})
 
 
 KINDS = {
@@ -93,10 +93,14 @@ KINDS = {
     ),
     "sparse_coordinates": Kind(_list_formats("coo"), _split_coordinates, _build_coordinates),
     "sparse_diagonals": Kind(
-        _list_formats("dia"), lambda x: (x.shape, x.data, x.offsets), _build_diagonals
+        _list_formats("dia"),
+        lambda matrix: (matrix.shape, matrix.data, matrix.offsets),
+        _build_diagonals,
     ),
     "sparse_lists": Kind(
-        _list_formats("lil"), lambda x: _split_compressed(x.tocsr()), _build_lists
+        _list_formats("lil"), lambda matrix: _split_compressed(matrix.tocsr()), _build_lists
     ),
-    "sparse_keys": Kind(_list_formats("dok"), lambda x: _split_coordinates(x.tocoo()), _build_keys),
+    "sparse_keys": Kind(
+        _list_formats("dok"), lambda matrix: _split_coordinates(matrix.tocoo()), _build_keys
+    ),
 }

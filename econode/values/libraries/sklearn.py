@@ -97,7 +97,9 @@ def _count_threads(_: Any) -> Any:
 
 
 def _interpolate(model: Any) -> Any:
-    thresholds = (expect_array(x, "f", (None,)) for x in (model.X_thresholds_, model.y_thresholds_))
+    thresholds = (
+        expect_array(part, "f", (None,)) for part in (model.X_thresholds_, model.y_thresholds_)
+    )
     type(model)._build_f(model, *thresholds)
     return model.f_
 
@@ -119,13 +121,18 @@ _PROCESS_LOCAL = frozenset({"_stop_words_id"})
 
 
 def _split(model: Any) -> tuple[dict[str, Any]]:
-    kept = (item for item in vars(model).items() if item[0] not in _PROCESS_LOCAL)
-    attributes = {name: None if name in _DERIVED else part for name, part in kept}
+    attributes = {
+        name: None if name in _DERIVED else part
+        for name, part in vars(model).items()
+        if name not in _PROCESS_LOCAL
+    }
     if type(attributes.get("tree_")).__name__ == "Tree":
         attributes["tree_"] = split_tree(model.tree_)
     if "_predictors" in attributes:
         stages = model._predictors
-        attributes["_predictors"] = [[split_nodes(x.nodes) for x in stage] for stage in stages]
+        attributes["_predictors"] = [
+            [split_nodes(tree.nodes) for tree in stage] for stage in stages
+        ]
     return (attributes,)
 
 
@@ -212,8 +219,10 @@ def _is_own_estimator(cls: type) -> bool:
     base = sys.modules.get("sklearn.base")
     if base is None or not issubclass(cls, base.BaseEstimator):
         return False
-    inherited = {x.__module__ for x in cls.__mro__ if x.__module__.startswith("sklearn.")}
-    has_slots = any(vars(each).get("__slots__") for each in cls.__mro__)
+    inherited = {
+        parent.__module__ for parent in cls.__mro__ if parent.__module__.startswith("sklearn.")
+    }
+    has_slots = any(vars(parent).get("__slots__") for parent in cls.__mro__)
     return inherited <= set(_BASE_MODULES) and not (has_slots or has_hooks(cls, _BASE_MODULES))
 
 
@@ -228,7 +237,7 @@ def _make_kind(check: Callable[[Any], None], marker: str, **by_module: str) -> K
 KINDS = {
     "estimator": Kind(_list(_PLAIN), _split, _build),
     "own_estimator": Kind(frozenset(), split_attributes, build_from_attributes, _is_own_estimator),
-    "bunch": Kind(_list({"utils": "Bunch"}), lambda x: (dict(x),), _build_bunch),
+    "bunch": Kind(_list({"utils": "Bunch"}), lambda bunch: (dict(bunch),), _build_bunch),
     "search": Kind(
         _list({"model_selection": "GridSearchCV RandomizedSearchCV"}), _split_search, _build_search
     ),

@@ -60,19 +60,19 @@ _OPTIONS: dict[str, Callable[[Any], bool]] = {
     "response_method": _are_responses,
     "_response_method": _are_responses,
     "pre_dispatch": _is_dispatch,
-    "verbose_feature_names_out": lambda x: type(x) is bool,
+    "verbose_feature_names_out": lambda value: type(value) is bool,
     # These options could pass an `out` array to a function, or start any number of processes.
     "kw_args": _is_among(None),
     "inv_kw_args": _is_among(None),
-    "n_jobs": lambda x: x is None or expect_integer(x, -_JOBS_MAX) <= _JOBS_MAX,
+    "n_jobs": lambda value: value is None or expect_integer(value, -_JOBS_MAX) <= _JOBS_MAX,
     # These options reach compiled code. A warm start would fit new data with arrays of the old
     # sizes.
-    "warm_start": lambda x: x is False,
+    "warm_start": lambda value: value is False,
     "metric": _is_among(*METRICS),
-    "metric_params": lambda x: x is None or (type(x) is dict and not x),
-    "interaction_only": lambda x: type(x) is bool,
-    "n_features": lambda x: expect_integer(x, 1) < 1 << 31,
-    "n_features_in_": lambda x: expect_integer(x, 0) == x,
+    "metric_params": lambda value: value is None or (type(value) is dict and not value),
+    "interaction_only": lambda value: type(value) is bool,
+    "n_features": lambda value: expect_integer(value, 1) < 1 << 31,
+    "n_features_in_": lambda value: expect_integer(value, 0) == value,
     "vocabulary_": _is_vocabulary,
 }
 """For each dangerous attribute, by name: a function that says whether its value is safe."""
@@ -119,8 +119,8 @@ def check_contents(part: Any) -> None:
     else:
         require(_may_hold(part), f"data or an estimator, got {cls.__name__}")
         inner = ()
-    for each in inner:
-        check_contents(each)
+    for item in inner:
+        check_contents(item)
 
 
 def _is_index(cls: type) -> bool:

@@ -48,20 +48,20 @@ def check_boosting(model: Any) -> None:
     match."""
     stages = expect_array(model.estimators_, "O", (None, model.n_trees_per_iteration_))
     columns = expect_integer(model.n_trees_per_iteration_, 1)
-    for each in stages.flat:
-        tree = _expect_class(each, "sklearn.tree", "DecisionTreeRegressor").tree_
+    for estimator in stages.flat:
+        tree = _expect_class(estimator, "sklearn.tree", "DecisionTreeRegressor").tree_
         require(tree.n_features == model.n_features_in_, "trees of the estimator's width")
     require(type(model._loss).__module__ == "sklearn._loss.loss", "a loss")
     if type(model.init_) is str:
         require(model.init_ == "zero", "the first guess 'zero'")
     elif type(model).__name__.endswith("Regressor"):
-        guess = _expect_class(model.init_, "sklearn.dummy", "DummyRegressor")
-        require(columns == expect_integer(guess.n_outputs_, 1) == 1, "one output")
+        initial = _expect_class(model.init_, "sklearn.dummy", "DummyRegressor")
+        require(columns == expect_integer(initial.n_outputs_, 1) == 1, "one output")
     else:
-        guess = _expect_class(model.init_, "sklearn.dummy", "DummyClassifier")
-        require(expect(guess._strategy, str) == "prior", "the prior as the first guess")
-        expect_integer(guess.n_outputs_, 1, 1)
-        classes = len(expect_array(guess.class_prior_, "f", (None,)))
+        initial = _expect_class(model.init_, "sklearn.dummy", "DummyClassifier")
+        require(expect(initial._strategy, str) == "prior", "the prior as the first guess")
+        expect_integer(initial.n_outputs_, 1, 1)
+        classes = len(expect_array(initial.class_prior_, "f", (None,)))
         require(columns == (classes if model._loss.is_multiclass else 1), "a tree for each class")
 
 
@@ -98,8 +98,8 @@ def check_svm(model: Any) -> None:
     has_probability = (
         getattr(model, "_effective_probability", model.probability) or model._probA.size
     )
-    for each in (model._probA, model._probB):
-        expect_array(each, "f", (pairs if has_probability else 0,))
+    for coefficients in (model._probA, model._probB):
+        expect_array(coefficients, "f", (pairs if has_probability else 0,))
     _expect_rows(model._dual_coef_, (classes - 1, vectors))
     if expect(model._sparse, bool):
         require(model.kernel != "precomputed", "dense input for a precomputed kernel")
@@ -179,10 +179,10 @@ def _count_categories(categories: Any) -> int:
     if categories.dtype.kind != "O":
         require(categories.searchsorted(categories).max() < count, "sorted categories")
         return count
-    numbers = [x for x in categories if not isinstance(x, str | None)]
-    require(all(isinstance(x, Real) for x in numbers), "text or numbers as categories")
+    numbers = [value for value in categories if not isinstance(value, str | None)]
+    require(all(isinstance(value, Real) for value in numbers), "text or numbers as categories")
     if isinstance(categories[-1], Real):
-        require(not any(categories[-1] < x for x in numbers), "sorted categories")
+        require(not any(categories[-1] < value for value in numbers), "sorted categories")
     return count
 
 

@@ -50,7 +50,7 @@ def _build_exception(
         require(0 <= error.start <= len(error.object), "a position within the text")
     if module is not None:
         expect(error, ImportError)
-        error.name, error.path = (expect(x, str, type(None)) for x in expect(module, tuple))
+        error.name, error.path = (expect(value, str, type(None)) for value in expect(module, tuple))
     for note in expect(notes, tuple):
         error.add_note(note)
     return set_attributes(error, attributes)
@@ -97,7 +97,7 @@ KINDS = {
     "stream": Kind(list_names({"io": "BytesIO StringIO"}), _split_stream, _build_stream),
     "address": Kind(
         list_names(_WRITTEN_AS_TEXT),
-        lambda x: (str(x),),
+        lambda value: (str(value),),
         lambda cls, text: cls(expect(text, str)),
         is_mutable=False,
     ),

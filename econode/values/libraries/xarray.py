@@ -51,12 +51,14 @@ def _split_coordinates(holder: Any) -> tuple[Any, ...]:
     for index, covered in holder.xindexes.group_by_index():
         require(type(index) in kinds, f"an index from pandas, got {type(index).__name__}")
         indexes.append((index.index, tuple(covered)))
-    return {name: x.to_base_variable() for name, x in holder.coords.variables.items()}, indexes
+    return {
+        name: variable.to_base_variable() for name, variable in holder.coords.variables.items()
+    }, indexes
 
 
 def _expect_variables(variables: Any) -> dict[Any, Any]:
     check_keys(expect(variables, dict))
-    return {name: expect(each, _xarray().Variable) for name, each in variables.items()}
+    return {name: expect(variable, _xarray().Variable) for name, variable in variables.items()}
 
 
 def _build_coordinates(variables: Any, indexes: Any) -> Any:
@@ -95,7 +97,9 @@ def _build_array(cls: type, name: Any, variable: Any, *coordinates: Any) -> Any:
 
 
 def _split_dataset(dataset: Any) -> tuple[Any, ...]:
-    variables = {name: x.to_base_variable() for name, x in dataset.data_vars.variables.items()}
+    variables = {
+        name: variable.to_base_variable() for name, variable in dataset.data_vars.variables.items()
+    }
     return variables, dict(dataset.attrs), dict(dataset.encoding), *_split_coordinates(dataset)
 
 
