@@ -230,9 +230,10 @@ class Agent(Woken):
         changes = self._offers.changes
         wanted = drop_struck(state.books, me, select_offerable(state, self._offers.list_offered()))
         offered = state.get_offer(me)
-        stated = (self._planner.list_quotes(), self._offers.resources, self._offers.buyers)
-        offer = make_offer(state, wanted, *stated)
-        if (offered == (wanted or None) and is_quoted(state, me, offer)) or state.is_banned(me):
+        quotes = self._planner.list_quotes()
+        offer = make_offer(state, wanted, quotes, self._offers.resources, self._offers.buyers)
+        is_current = offered == (wanted or None) and is_quoted(state, me, offer)
+        if is_current or state.is_banned(me):
             return
         is_early = trio.current_time() < self._began_at + LEASE_SECONDS
         if (
@@ -254,15 +255,16 @@ class Agent(Woken):
         """Start the runs that the duties ask for; returns the task and round of each new run."""
         state = self._place.chain.state
         me = self._node.key.public
-        for task, cause in list(self._causes.items()):
-            found = state.books.tasks.get(task)
-            has_failed = isinstance(self._outcomes[task], Failure)
-            if found is None or (has_failed and found.round != cause.round):
-                del self._outcomes[task], self._causes[task]
+        for task_id, cause in list(self._causes.items()):
+            open_task = state.books.tasks.get(task_id)
+            has_failed = isinstance(self._outcomes[task_id], Failure)
+            if open_task is None or (has_failed and open_task.round != cause.round):
+                del self._outcomes[task_id], self._causes[task_id]
         self._recall_sealed(nursery)
-        for duty in list_work(state, me, self._outcomes) if self._has_given_up else ():
-            if duty.kind == "work":
-                self._keep(duty, STOPPED)
+        if self._has_given_up:
+            for duty in list_work(state, me, self._outcomes):
+                if duty.kind == "work":
+                    self._keep(duty, STOPPED)
         duties = [
             duty
             for duty in list_work(state, me, self._outcomes)
@@ -306,10 +308,10 @@ class Agent(Woken):
 
         Ordering an operation costs the members more than a short run.
         """
-        latest = trio.current_time() + QUICK_RUNS_SECONDS
+        deadline = trio.current_time() + QUICK_RUNS_SECONDS
         while any(run in self._runs for run in runs):
             self._run_ended = trio.Event()
-            with trio.move_on_at(min(latest, trio.current_time() + NEXT_RUN_SECONDS)):
+            with trio.move_on_at(min(deadline, trio.current_time() + NEXT_RUN_SECONDS)):
                 await self._run_ended.wait()
                 continue
             return
@@ -319,23 +321,23 @@ class Agent(Woken):
         node = self._node
         if duty.commitment is not None:  # after a restart, search first: a rerun may take too long
             blobs = node.blobs.store.store.list_newest(BLOBS_SEARCHED_MAX)
-            if found := await recall_sealed(node.blobs.store, self._planner, duty, blobs):
-                return found, False
+            if recovered := await recall_sealed(node.blobs.store, self._planner, duty, blobs):
+                return recovered, False
         holders = [key for key in self._place.committee.members if key != node.key.public]
         try:
             blob = await node.blobs.fetch(duty.input, duty.input_bytes, holders)
             key, data = node.seals.open_given(duty.key, blob)
             began_s = trio.current_time()
             with self._outputs.expect():
-                ran = await self._run_input(duty, data, key, blob)
-            if isinstance(ran, Failed):
-                if ran.rejection is not None and duty.rules.paid_rejections:
-                    await self._outputs.keep(encode_rejection(ran.rejection))
-                return _report_failure(duty, ran)
+                result = await self._run_input(duty, data, key, blob)
+            if isinstance(result, Failed):
+                if result.rejection is not None and duty.rules.paid_rejections:
+                    await self._outputs.keep(encode_rejection(result.rejection))
+                return _report_failure(duty, result)
             wall_ms = round(1_000 * (trio.current_time() - began_s))
-            ended = about("capability_ended", task=duty.task, round=duty.round, wall_ms=wall_ms)
-            logger.info("", extra=ended)
-            output, outcome = ran
+            event = about("capability_ended", task=duty.task, round=duty.round, wall_ms=wall_ms)
+            logger.info("", extra=event)
+            output, outcome = result
             if len(output) > BLOB_BYTES_MAX:  # encryption adds some bytes
                 return Failure("output"), False
             await self._outputs.keep(output)
@@ -376,24 +378,24 @@ class Agent(Woken):
         me = self._node.key.public
         if not (books.list_todo(me) or books.list_overdue()):
             return
-        held = ((request.signer, request.operation) for request in pool.requests())
-        away = self._offers.list_away()
+        pooled_operations = ((request.signer, request.operation) for request in pool.requests())
+        unavailable = self._offers.list_away()
         invitations = books.list_invitations(me)
-        asked = {task.capability for task in invitations}
-        loads = {id_: self._node.executor.get_load(id_) for id_ in asked}
-        found = self._finder.get_findings()
+        capabilities = {task.capability for task in invitations}
+        loads = {id_: self._node.executor.get_load(id_) for id_ in capabilities}
+        findings = self._finder.get_findings()
         if self._has_given_up:
-            unjudged = list_judging(place.chain.state, me, found)
+            unjudged = list_judging(place.chain.state, me, findings)
             failed = {(duty.task, duty.round): STOPPED for duty in unjudged}
-            found = replace(found, scores={**failed, **found.scores})
-            unsent = {x.id for x in books.list_waiting(me) if x.delivers_files}
-            found = replace(found, undelivered=frozenset(unsent - found.receipts.keys()))
+            findings = replace(findings, scores={**failed, **findings.scores})
+            unsent = {task.id for task in books.list_waiting(me) if task.delivers_files}
+            findings = replace(findings, undelivered=frozenset(unsent - findings.receipts.keys()))
         for body in self._planner.plan_operations(
             place.chain.state,
             self._outcomes,
             account.get_pending(),
-            held,
-            replace(found, away=away, loads=loads, samples=self._checker.samples),
+            pooled_operations,
+            replace(findings, away=unavailable, loads=loads, samples=self._checker.samples),
         ):
             if only_reveals and not isinstance(body, REVEALS):
                 continue

@@ -100,27 +100,31 @@ class CardWriter:
         sold = [spec for spec in self._list_specs() if spec.id in self._costs]
         self._publish(SPECIFICATIONS, encode_specifications(sold))
 
-    def _publish(self, place: Place, wanted: bytes | None) -> None:
+    def _publish(self, entry_key: Place, wanted: bytes | None) -> None:
         me = self._node.key.public
         logs = self._node.logs
-        known = logs.directory.get_data(me, *place)
-        is_current = wanted == (None if known is None else known.value)
-        if not is_current and logs.directory.has_room(me, place, len(wanted or b"")):
-            logs.append([Data(*place, wanted)])
+        published = logs.directory.get_data(me, *entry_key)
+        is_current = wanted == (None if published is None else published.value)
+        if not is_current and logs.directory.has_room(me, entry_key, len(wanted or b"")):
+            logs.append([Data(*entry_key, wanted)])
 
     def _renew(self, now_ms: int) -> None:
         node = self._node
         addresses = node.list_own_addresses()
         offered = self._list_offered()
-        prices = [self._costs[each.id].base for each in offered if each.id in self._costs]
+        prices = [
+            self._costs[capability.id].base
+            for capability in offered
+            if capability.id in self._costs
+        ]
         price = min(prices, default=node.config.agent.price_base)
-        known = node.logs.directory.get_card(node.key.public)
+        published = node.logs.directory.get_card(node.key.public)
         wanted = Card(offered, addresses, price, now_ms + CARD_MS)
         if (
-            known is None
-            or known.expires_ms < now_ms + CARD_MS // 2
+            published is None
+            or published.expires_ms < now_ms + CARD_MS // 2
             or (
-                (known.capabilities, known.addresses, known.price_hint)
+                (published.capabilities, published.addresses, published.price_hint)
                 != (wanted.capabilities, wanted.addresses, wanted.price_hint)
             )
         ):

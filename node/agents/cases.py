@@ -41,26 +41,32 @@ async def list_cases(place: Place, account: bytes, capability: bytes) -> list[Ca
             continue
         struck = {strike.task for strike in place.chain.state.list_strikes(account)}
         cases = (schema.decode(item, Case, size_max=TOLD_BYTES_MAX) for item in items)
-        return sorted(cases, key=lambda x: (x.row.task not in struck, -(x.row.ended_ms or 0)))
+        return sorted(
+            cases, key=lambda case: (case.row.task not in struck, -(case.row.ended_ms or 0))
+        )
     ledger = place.node.ledger
     await ledger.flush()
-    given = (place.node.home.ledger_path, place.id, capability, CANDIDATES_MAX)
-    rows = await trio.to_thread.run_sync(read_checked_tasks, *given)
+    query = (place.node.home.ledger_path, place.id, capability, CANDIDATES_MAX)
+    rows = await trio.to_thread.run_sync(read_checked_tasks, *query)
     for strike in place.chain.state.list_strikes(account):
         row = await ledger.get_task(place.id, strike.task)
         if strike.capability == capability and row is not None and row.output is not None:
-            rows = [row, *(each for each in rows if each.task != row.task)]
+            rows = [row, *(other for other in rows if other.task != row.task)]
     return [case for row in rows if (case := await _make_case(place, row))]
 
 
 async def _make_case(place: Place, row: TaskRow) -> Case | None:
-    where = (place.node.ledger, place.id, row.task)
-    found = await read_task_facts(*where, TaskOpened)
-    if not found or found[0][1].terms.sealed is True or found[0][1].terms.needs:
+    query = (place.node.ledger, place.id, row.task)
+    openings = await read_task_facts(*query, TaskOpened)
+    if not openings:
+        return None
+    _, opened = openings[0]
+    if opened.terms.sealed is True or opened.terms.needs:
         return None  # encrypted, or with hardware needs that this machine may not meet
-    awards = await read_task_facts(*where, Awarded)
-    seals = await read_task_facts(*where, WorkCommitted)
-    ended_ms = next((ms for ms, seal in seals if seal.party == row.winner), None)
+    awards = await read_task_facts(*query, Awarded)
+    commits = await read_task_facts(*query, WorkCommitted)
+    ended_ms = next((ms for ms, commit in commits if commit.party == row.winner), None)
     if not awards or ended_ms is None:
         return None
-    return Case(row, found[0][1].terms.lease_ms, ended_ms - awards[0][0])
+    awarded_ms, _ = awards[0]
+    return Case(row, opened.terms.lease_ms, ended_ms - awarded_ms)

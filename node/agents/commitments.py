@@ -43,7 +43,7 @@ def count_commitments(place: Place, within_ms: float) -> int:
         for report in variable.reports
     )
     return (
-        sum(isinstance(each.body, _COMMITS) for each in place.account.get_pending())
+        sum(isinstance(pending.body, _COMMITS) for pending in place.account.get_pending())
         + sum(_has_committed(task, me) for task in state.books.tasks.values())
         + sum(bid.commitment is not None and bid.bundles is None for bid in bids)
         + sum(report.member == me and report.objective_ppm is None for report in reports)

@@ -37,7 +37,7 @@ _EMPTY = hashlib.sha256(b"").digest()
 
 
 def compare_results(
-    place: Place, box: bytes, claimed: bytes, found: bytes, tolerance: int
+    place: Place, box: bytes, claimed: bytes, recomputed: bytes, tolerance: int
 ) -> str | None:
     """Describe how a checker's result differs from the seller's; None if within the tolerance.
 
@@ -46,8 +46,8 @@ def compare_results(
     seals = place.node.seals
     try:
         first, second = (
-            seals.open_given(box, each)[1] if box else seals.open_own(each) or each
-            for each in (claimed, found)
+            seals.open_given(box, result)[1] if box else seals.open_own(result) or result
+            for result in (claimed, recomputed)
         )
     except InvalidSeal:
         return "one of the results cannot be decrypted"
@@ -112,33 +112,52 @@ class Comparer:
         if not numbers:
             return Finding()
         unequal = [
-            at for at, n in enumerate(numbers) if is_contradiction(leaves[at], claimed_leaves[n])
+            index
+            for index, number in enumerate(numbers)
+            if is_contradiction(leaves[index], claimed_leaves[number])
         ]
         differing = await trio.to_thread.run_sync(
-            lambda: [at for at in unequal if not self._is_close(claimed[numbers[at]], own[at])]
+            lambda: [
+                index
+                for index in unequal
+                if not self._is_close(claimed[numbers[index]], own[index])
+            ]
         )
-        at = choose_shown(self._task, salt, differing)
-        if at not in unequal or own[at][0] != OUTPUT:
-            return Finding(tuple(differing), at)
-        await self._show(own[at][1])
-        near = await self._find_near(numbers[at], own[at]) if differing else None
-        return Finding(tuple(differing), at, len(own[at][1]), near)
+        index = choose_shown(self._task, salt, differing)
+        if index not in unequal:
+            return Finding(tuple(differing), index)
+        kind, output = own[index]
+        if kind != OUTPUT:
+            return Finding(tuple(differing), index)
+        await self._show(output)
+        agreeing_checker = await self._find_near(numbers[index], own[index]) if differing else None
+        return Finding(tuple(differing), index, len(output), agreeing_checker)
 
     async def list_refused(self) -> tuple[bytes, ...]:
         """The checkers whose proven results are unavailable, or not close to the seller's."""
-        asked = list_asked(self._task)
+        checks = list_asked(self._task)
         claimed = await self.fetch_claimed()
         refused = set()
-        for check in asked:
-            found = await self._fetch(check)
-            is_close = claimed and found is not None
-            if not is_close or not await self._compare(claimed[check.item], (OUTPUT, found or b"")):
+        for check in checks:
+            proven = await self._fetch(check)
+            if (
+                not claimed
+                or proven is None
+                or not await self._compare(claimed[check.item], (OUTPUT, proven))
+            ):
                 refused.add(check.party)
         return tuple(sorted(refused))
 
     def _is_close(self, reference: ItemResult, other: ItemResult) -> bool:
-        given = (self._duty.key, reference[1], other[1], self._task.terms.tolerance or 0)
-        return reference[0] == other[0] == OUTPUT and compare_results(self._place, *given) is None
+        reference_kind, reference_data = reference
+        other_kind, other_data = other
+        if reference_kind != OUTPUT or other_kind != OUTPUT:
+            return False
+        tolerance = self._task.terms.tolerance or 0
+        difference = compare_results(
+            self._place, self._duty.key, reference_data, other_data, tolerance
+        )
+        return difference is None
 
     async def _compare(self, reference: ItemResult, other: ItemResult) -> bool:
         return await trio.to_thread.run_sync(self._is_close, reference, other)
@@ -147,8 +166,8 @@ class Comparer:
         """Find another checker that has disputed item `number` with a result close to `own`."""
         for check in list_dissents(self._task):
             if check.item == number and check.party != self._place.node.key.public:
-                found = await self._fetch(check)
-                if found is not None and await self._compare((OUTPUT, found), own):
+                proven = await self._fetch(check)
+                if proven is not None and await self._compare((OUTPUT, proven), own):
                     return check.party
         return None
 
@@ -158,9 +177,9 @@ class Comparer:
         committee = self._place.committee
         digest = await node.blobs.store.put(output)
         others = [key for key in committee.members if key != node.key.public]
-        wanted = committee.f + 1 - committee.is_member(node.key.public)
+        copies = committee.f + 1 - committee.is_member(node.key.public)
         with trio.move_on_after(self._compute_transfer_s()):
-            await node.blobs.push(digest, len(output), others if output else (), wanted)
+            await node.blobs.push(digest, len(output), others if output else (), copies)
 
     async def _fetch(self, check: Check) -> bytes | None:
         seconds = self._compute_transfer_s()

@@ -59,7 +59,8 @@ class _TaskFiles:
             path = await files.fetch(file, [self._place], parties, task.requester)
             if not task.terms.sealed:
                 return path
-            if (key := (await self._open())[2].get(file.root)) is None:
+            _, _, file_keys = await self._open()
+            if (key := file_keys.get(file.root)) is None:
                 raise InvalidSeal("the sealed input holds no key for it")
             return await files.open_sealed(file, key, task.id)
 
@@ -69,7 +70,8 @@ class _TaskFiles:
         make_head = None
         with _explain(f"cannot store the file {path.name}"):
             if task.terms.sealed:
-                make_head = partial(make_result_head, *(await self._open())[:2])
+                task_key, input_head, _ = await self._open()
+                make_head = partial(make_result_head, task_key, input_head)
             file = await services[Files].keep(path, task.requester, make_head)
         services[Files].used.setdefault(task.id, set()).add(file)
         if task.executor == self._place.node.key.public:
@@ -87,10 +89,10 @@ class _TaskFiles:
 
 
 @contextmanager
-def _explain(what: str) -> Iterator[None]:
+def _explain(message: str) -> Iterator[None]:
     try:
         yield
     except EconodeError as error:
-        raise RunFailed(NO_FILE, f"{what}: {error}") from None
+        raise RunFailed(NO_FILE, f"{message}: {error}") from None
     except OSError as error:
-        raise RunFailed(NO_FILE, f"{what}: {error.strerror}") from None
+        raise RunFailed(NO_FILE, f"{message}: {error.strerror}") from None

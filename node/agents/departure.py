@@ -42,15 +42,15 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
     unreachable is sent nothing, because it would execute the operations only after the node's next
     start.
     """
-    reached = [(place, agent) for place, agent in agents if _can_order(place)]
-    if not reached:
+    reachable = [(place, agent) for place, agent in agents if _can_order(place)]
+    if not reachable:
         return
-    places = [place for place, _ in reached]
+    places = [place for place, _ in reachable]
     began_s = trio.current_time()
     offers.close()
     with trio.move_on_after(FINISH_SECONDS):
         await _wait_released(places)
-    for _, agent in reached:
+    for _, agent in reachable:
         agent.give_up()
     with trio.move_on_at(began_s + DEPARTURE_SECONDS_MAX):
         await _wait_released(places)
@@ -109,6 +109,6 @@ def _is_needed(place: Place) -> bool:
 
 def _can_order(place: Place) -> bool:
     node = place.node
-    near = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
-    has_quorum = len(near.intersection(place.committee.members)) >= place.committee.q
+    connected = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
+    has_quorum = len(connected.intersection(place.committee.members)) >= place.committee.q
     return has_quorum and not place.seat.is_halted

@@ -80,15 +80,15 @@ class _Beat:
     def after(cls, state: EconomyState, duty: Duty) -> "_Beat":
         """Schedule the duty's next heartbeat, less the part of the pause that is over already."""
         pause_s = duty.beat_interval_ms / 2000
-        over_s = max(0, state.time_ms - duty.beat_ms) / 1000
-        return cls(trio.current_time() + pause_s - over_s, pause_s, duty.beat_ms)
+        elapsed_s = max(0, state.time_ms - duty.beat_ms) / 1000
+        return cls(trio.current_time() + pause_s - elapsed_s, pause_s, duty.beat_ms)
 
 
-def _warn_undelivered(task: bytes, why: str) -> None:
+def _warn_undelivered(task: bytes, reason: str) -> None:
     logger.warning(
         "cannot deliver the result of task %s: %s",
         task.hex()[:8],
-        why,
+        reason,
         extra=about("delivery_failed", task=task),
     )
 
@@ -134,15 +134,15 @@ class Finder:
             if (view := state.get_task(task)) is not None and view.round == round_
         }
         self._answers = {
-            (task, round_): found
-            for (task, round_), found in self._answers.items()
+            (task, round_): answers
+            for (task, round_), answers in self._answers.items()
             if state.get_task(task) is not None
         }
         epoch = self._place.committee.epoch
         self._receipts = {
-            (task, of): found
-            for (task, of), found in self._receipts.items()
-            if of == epoch and state.get_task(task)
+            (task, receipt_epoch): receipts
+            for (task, receipt_epoch), receipts in self._receipts.items()
+            if receipt_epoch == epoch and state.get_task(task)
         }
         self._end_deliveries({duty.task for duty in duties if duty.kind == "deliver"})
         for duty in duties:
@@ -168,11 +168,11 @@ class Finder:
             self._runs.start(nursery, duty, self._find_score, self._keep_score)
         for duty in answering:
             self._runs.start(nursery, duty, self._find_answers, self._keep_answers)
-        former = self._beats
+        previous_beats = self._beats
         self._beats = {}
         for duty in duties:
             if duty.kind == "beat":
-                beat = former.get((duty.task, duty.round))
+                beat = previous_beats.get((duty.task, duty.round))
                 if beat is None or beat.heard_ms != duty.beat_ms:
                     beat = _Beat.after(state, duty)
                 self._beats[duty.task, duty.round] = beat
@@ -186,7 +186,11 @@ class Finder:
             if now >= beat.due_s
         }
         epoch = self._place.committee.epoch
-        receipts = {task: found for (task, of), found in self._receipts.items() if of == epoch}
+        receipts = {
+            task: task_receipts
+            for (task, receipt_epoch), task_receipts in self._receipts.items()
+            if receipt_epoch == epoch
+        }
         return Findings(
             scores=self._scores,
             receipts=receipts,
@@ -204,14 +208,14 @@ class Finder:
     def get_wait_s(self, longest_s: float) -> float:
         """Seconds until the next heartbeat is due, at most `longest_s`."""
         now = trio.current_time()
-        dues = [beat.due_s - now for beat in self._beats.values()]
-        return max(RETRY_SECONDS, min([longest_s, *dues]))
+        waits_s = [beat.due_s - now for beat in self._beats.values()]
+        return max(RETRY_SECONDS, min([longest_s, *waits_s]))
 
     def _read_progress(self, task: bytes) -> int:
         """The progress that the run reports, in ppm; never less than in the last heartbeat."""
         view = self._place.chain.state.get_task(task)
-        said = view.progress_ppm if view is not None else 0
-        return max(said, self._place.node.executor.read_progress(task))
+        reported_ppm = view.progress_ppm if view is not None else 0
+        return max(reported_ppm, self._place.node.executor.read_progress(task))
 
     def _end_deliveries(self, due: set[bytes]) -> None:
         """Cancel the deliveries of tasks that are not in `due`, and give up those that are late.
@@ -239,11 +243,11 @@ class Finder:
                 digest = outcome.digest
                 size = outcome.size_bytes
                 if has_files:
-                    found = await place.services[Deliveries].deliver(digest, size, others)
+                    receipts = await place.services[Deliveries].deliver(digest, size, others)
                     place.services[Spreader].returned.pop(task, None)
                 else:
-                    found = await place.receipts.gather({digest: size}, others)
-                self._receipts[task, committee.epoch] = tuple(found)
+                    receipts = await place.receipts.gather({digest: size}, others)
+                self._receipts[task, committee.epoch] = tuple(receipts)
             self._wake()
         except (NotHeld, FileUnavailable) as error:
             # After NotHeld, the fetch is tried again for as long as this node needs the result.
@@ -267,7 +271,7 @@ class Finder:
         members = [key for key in self._place.committee.members if key != me]
         holders = [key for key in duty.holders if key != me]
         try:
-            given = await node.blobs.fetch(duty.input, duty.input_bytes, members)
+            input_data = await node.blobs.fetch(duty.input, duty.input_bytes, members)
             output = await node.blobs.fetch(duty.output, duty.output_bytes, holders)
         except (BlobUnavailable, StoreFull) as error:
             logger.warning(
@@ -278,7 +282,7 @@ class Finder:
             )
             return Failure("blob"), True
         try:
-            key, given = node.seals.open_given(duty.key, given)
+            key, input_data = node.seals.open_given(duty.key, input_data)
         except InvalidSeal as error:
             return refuse_unreadable(duty, error), False
         if key is not None:
@@ -288,7 +292,7 @@ class Finder:
                 return 0, False  # score 0: the buyer cannot decrypt the result either
         judge = self._judges.get(duty.capability)
         context = make_context(self._place, duty)
-        score = await run_judge(node.executor, duty.capability, judge, given, output, context)
+        score = await run_judge(node.executor, duty.capability, judge, input_data, output, context)
         if isinstance(score, Failed):
             logger.warning(
                 "the program that scores the result of task %s failed: %s: %s",
@@ -308,9 +312,11 @@ class Finder:
             return Failure("too_late"), False
         members = [key for key in self._place.committee.members if key != node.key.public]
         try:
-            given = await node.blobs.fetch(duty.input, duty.input_bytes, members)
+            input_data = await node.blobs.fetch(duty.input, duty.input_bytes, members)
             context = make_context(self._place, duty)
-            outcome = await node.executor.execute(duty.capability, given, duty.task, 0, context)
+            outcome = await node.executor.execute(
+                duty.capability, input_data, duty.task, 0, context
+            )
             if isinstance(outcome, Failed):
                 _warn(duty, f"{outcome.reason}: {outcome.detail}")
                 return Failure(outcome.reason.value), outcome.is_passing
@@ -323,10 +329,10 @@ class Finder:
             return Failure("blob"), True
 
 
-def _warn(duty: Duty, why: str) -> None:
+def _warn(duty: Duty, reason: str) -> None:
     extra = about("vote_failed", task=duty.task)
     logger.warning(
-        "cannot answer task %s, on which nodes vote: %s", duty.task.hex()[:8], why, extra=extra
+        "cannot answer task %s, on which nodes vote: %s", duty.task.hex()[:8], reason, extra=extra
     )
 
 

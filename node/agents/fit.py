@@ -42,17 +42,21 @@ def check_fit(place: Place, capability: bytes, terms: TaskTerms) -> None:
         return
     # A light node (one without the ledger) knows only the largest sellers of a large market, so a
     # suitable seller may exist that it cannot see.
-    is_cut = place.light and len(books.list_eligible(capability, b"", None)) >= SELLERS_MAX
-    if not is_cut:
+    is_list_truncated = (
+        place.light and len(books.list_eligible(capability, b"", None)) >= SELLERS_MAX
+    )
+    if not is_list_truncated:
         raise problem
 
 
 def _is_native(books: Books, capability: bytes) -> bool:
     """Whether the capability runs buyers' functions: `native`, or its unchecked variant."""
     sellers = books.list_eligible(capability, b"", None)
-    offered = (each for key in sellers[:1] for each in books.agents[key].capabilities)
-    ways = ((CAPABILITY, "tolerance"), (ACCEPTED_CAPABILITY, "accepted"))
-    return any(x.id == capability and (x.name, x.way) in ways for x in offered)
+    offered = (offer for key in sellers[:1] for offer in books.agents[key].capabilities)
+    native_variants = ((CAPABILITY, "tolerance"), (ACCEPTED_CAPABILITY, "accepted"))
+    return any(
+        offer.id == capability and (offer.name, offer.way) in native_variants for offer in offered
+    )
 
 
 def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms) -> Problem | None:
@@ -60,18 +64,20 @@ def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms)
 
     Sellers drop out by their `buyers` lists, by the task's needs, and by its avoided accounts.
     """
-    asked = (books, capability, buyer, terms)
-    way = terms.verification
-    offered = way
+    query = (books, capability, buyer, terms)
+    verification = terms.verification
+    offered_verification = verification
     is_narrowed = bool(terms.needs or terms.avoid)
-    if not is_narrowed and way != "exact" and count_eligible(*asked, 1):
+    if not is_narrowed and verification != "exact" and count_eligible(*query, 1):
         return None
     if read_checking(terms).admits_any_pair:
-        way = "accepted"
-    if way == "exact" and books.has_verifiers(capability, buyer, terms):
+        verification = "accepted"
+    if verification == "exact" and books.has_verifiers(capability, buyer, terms):
         return None
-    offering = [key for key in books.list_eligible(capability, b"", offered) if key != buyer]
-    serving = books.select_eligible(offering, capability, buyer, offered)
+    offering = [
+        key for key in books.list_eligible(capability, b"", offered_verification) if key != buyer
+    ]
+    serving = books.select_eligible(offering, capability, buyer, offered_verification)
     able = books.select_able(serving, capability, terms)
     if offering and not serving:
         return _refuse_unserved(f"none of the {len(offering)} agents that offer this work serves")
@@ -80,15 +86,20 @@ def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms)
     if not able:
         return None
     members = sum(map(books.committee.is_member, able))
-    is_strict = way == "exact" and not (terms.checks or terms.or_judged)
-    if (way == "exact" and is_for_members(*asked)) or (way == "judged" and not has_panel(*asked)):
-        least = books.count_checkers_min(capability, buyer, terms)
-        least = max(least, terms.panel + 1) if way == "judged" else least
-        return _refuse_few(f"{least} members of the committee", members)
+    is_strict = verification == "exact" and not (terms.checks or terms.or_judged)
+    if (verification == "exact" and is_for_members(*query)) or (
+        verification == "judged" and not has_panel(*query)
+    ):
+        required = books.count_checkers_min(capability, buyer, terms)
+        if verification == "judged":
+            required = max(required, terms.panel + 1)
+        return _refuse_few(f"{required} members of the committee", members)
     if is_strict and sum(map(books.committee.is_member, offering)) >= books.agreeing_min:
-        few = f"{books.agreeing_min} members must verify a result, and only {members} would serve"
-        return _refuse_unserved(few)
-    if terms.checks and is_narrowed and len(able) == 1 < len(serving):
+        shortage = (
+            f"{books.agreeing_min} members must verify a result, and only {members} would serve"
+        )
+        return _refuse_unserved(shortage)
+    if terms.checks and is_narrowed and len(able) == 1 and len(serving) > 1:
         return _refuse_few("2 agents", 1)
     return None
 
@@ -98,22 +109,22 @@ def _refuse_unserved(who: str) -> Problem:
     return Problem("not-served", f"{who} this account", remedy=remedy, status=409)
 
 
-def _refuse_few(wanted: str, found: int) -> Problem:
+def _refuse_few(required: str, available: int) -> Problem:
     detail = (
-        f"to check a result, {wanted} must meet the task's needs and not be avoided; there "
-        f"{'is' if found == 1 else 'are'} {found}"
+        f"to check a result, {required} must meet the task's needs and not be avoided; there "
+        f"{'is' if available == 1 else 'are'} {available}"
     )
     remedy = f"ask for less, or avoid fewer accounts; {_UNPAID}"
     return Problem("too-few-fit", detail, where="needs, avoid", remedy=remedy, status=409)
 
 
 def _explain_unmet(books: Books, serving: Sequence[bytes], terms: TaskTerms) -> Problem:
-    left = [key for key in serving if key not in (terms.avoid or ())]
-    if not left or not terms.needs:
+    not_avoided = [key for key in serving if key not in (terms.avoid or ())]
+    if not not_avoided or not terms.needs:
         detail = "every agent that could run this task is avoided"
         remedy = f"avoid fewer accounts; {_UNPAID}"
         return Problem("needs-not-met", detail, where="avoid", remedy=remedy, status=409)
-    machines = [books.agents[key].resources or Resources() for key in left]
+    machines = [books.agents[key].resources or Resources() for key in not_avoided]
     remedy = f"ask for less; `econode directory find` shows what agents have; {_UNPAID}"
     detail = _name_lack(terms.needs, machines)
     return Problem("needs-not-met", detail, where="needs", remedy=remedy, status=409)
@@ -121,17 +132,17 @@ def _explain_unmet(books: Books, serving: Sequence[bytes], terms: TaskTerms) -> 
 
 def _name_lack(needs: Needs, machines: Sequence[Resources]) -> str:
     nobody = "nobody who offers you this work has"
-    if (most := max(each.memory_bytes for each in machines)) < needs.memory_bytes:
+    if (most := max(machine.memory_bytes for machine in machines)) < needs.memory_bytes:
         wanted = tell_size(needs.memory_bytes)
-        found = tell_size(most, needs.memory_bytes)
-        return f"{nobody} {wanted} of memory for one run; the most is {found}"
-    if (most := max(each.cores for each in machines)) < needs.cores:
+        available = tell_size(most, needs.memory_bytes)
+        return f"{nobody} {wanted} of memory for one run; the most is {available}"
+    if (most := max(machine.cores for machine in machines)) < needs.cores:
         return f"{nobody} {tell_count(needs.cores, 'core')}; the most is {most}"
-    if (most := max(each.gpus for each in machines)) < needs.gpus:
+    if (most := max(machine.gpus for machine in machines)) < needs.gpus:
         return f"{nobody} {tell_count(needs.gpus, 'GPU')}; the most is {most}"
-    known = sorted({label for each in machines for label in each.labels})
+    labels = sorted({label for machine in machines for label in machine.labels})
     for label in needs.labels:
-        if label not in known:
-            shown = ", ".join(known[:_LABELS_SHOWN]) or "none"
+        if label not in labels:
+            shown = ", ".join(labels[:_LABELS_SHOWN]) or "none"
             return f"{nobody} the label {label}; their labels are: {shown}"
     return f"{nobody} all of this on one machine: {tell_amounts(needs)}"

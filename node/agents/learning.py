@@ -78,11 +78,13 @@ class Learning(Woken):
                 put_newest(self.earned, task.capability, earned, CAPABILITIES_MAX)
                 self._note(fact, task, earned)
         for paid in executed.find(*_PAYING) if self._paying else ():
-            if found := self._paying.get(paid.task):
-                mine = (
-                    x for x in paid.moves if x.target == self._me and x.source_bucket == "escrow"
+            if totals := self._paying.get(paid.task):
+                payouts = (
+                    move
+                    for move in paid.moves
+                    if move.target == self._me and move.source_bucket == "escrow"
                 )
-                found.credits += sum(move.amount for move in mine)
+                totals.credits += sum(move.amount for move in payouts)
             if isinstance(paid, TaskEnded):
                 self._paying.pop(paid.task, None)
         self._revise(executed.time_ms)
@@ -96,14 +98,17 @@ class Learning(Woken):
             case Awarded():
                 if learner:
                     learner.note_award(task.terms, fact)
-                for own in (bid for bid in fact.bids if bid.bidder == me):
-                    earned.bids, earned.won = earned.bids + 1, earned.won + (fact.winner == me)
+                for own_bid in (bid for bid in fact.bids if bid.bidder == me):
+                    earned.bids += 1
+                    if fact.winner == me:
+                        earned.won += 1
                     seconds = task.items * (task.terms.run_us or 0) / 1e6 if learner else 0
-                    what = f"for {seconds:.3g} stated seconds" if seconds else "as its flat price"
-                    end = f"won at {fact.price}" if fact.winner == me else f"lost to {fact.bid}"
-                    earned.last = f"it last bid {own.price} {what}, and {end}"
+                    basis = f"for {seconds:.3g} stated seconds" if seconds else "as its flat price"
+                    outcome = f"won at {fact.price}" if fact.winner == me else f"lost to {fact.bid}"
+                    earned.last = f"it last bid {own_bid.price} {basis}, and {outcome}"
             case VerifiersDrawn():
-                earned.checks += me in fact.verifiers
+                if me in fact.verifiers:
+                    earned.checks += 1
             case WorkCommitted() if fact.party == me:
                 earned.run_us += fact.run_us or 0
                 if learner and not task.is_metered:  # metered tasks are paid by actual run time
@@ -115,8 +120,8 @@ class Learning(Woken):
         self._revised_ms = now_ms
         place = self._place
         oldest = dict[bytes, int]()
-        for each in place.node.places.values() if self._offers.learners else ():
-            for task in each.chain.state.books.tasks.values():
+        for other_place in place.node.places.values() if self._offers.learners else ():
+            for task in other_place.chain.state.books.tasks.values():
                 oldest[task.capability] = min(task.opened_ms, oldest.get(task.capability, now_ms))
         fee = place.chain.state.parameters.operation_fee
         for id_, learner in self._offers.learners.items():

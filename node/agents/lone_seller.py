@@ -21,14 +21,17 @@ logger = logging.getLogger("econode.agent")
 
 def add_accepted_native(config: Config) -> Config:
     """Add a copy of `native` as `accepted` work to the config, with the same prices and buyers."""
-    named = {each.name: each for each in config.capability}
-    first = named.get(native.NAME)
-    if first is None or first.target != native.TARGET or ACCEPTED_CAPABILITY in named:
+    by_name = {entry.name: entry for entry in config.capability}
+    original = by_name.get(native.NAME)
+    if original is None or original.target != native.TARGET or ACCEPTED_CAPABILITY in by_name:
         return config
-    twin = replace(first, name=ACCEPTED_CAPABILITY, verification="accepted", tolerance=None)
+    twin = replace(original, name=ACCEPTED_CAPABILITY, verification="accepted", tolerance=None)
     entries = (*config.capability, twin)
-    if len(entries) > CAPABILITIES_MAX or sum(len(x.buyers or ()) for x in entries) > SERVED_MAX:
-        said = "capability %s is not offered: config.toml names too many capabilities or buyers"
-        logger.warning(said, twin.name, extra=about("capability_away"))
+    if (
+        len(entries) > CAPABILITIES_MAX
+        or sum(len(entry.buyers or ()) for entry in entries) > SERVED_MAX
+    ):
+        message = "capability %s is not offered: config.toml names too many capabilities or buyers"
+        logger.warning(message, twin.name, extra=about("capability_away"))
         return config
     return replace(config, capability=entries)

@@ -119,6 +119,7 @@ class Offers:
                 if item.on_demand:
                     self.on_demand[spec.id] = item
         self.unwished = set(self.on_demand)
+        """The ids of the on-demand capabilities that no buyer asks for now."""
 
     @property
     def costs(self) -> Mapping[bytes, Cost]:
@@ -211,8 +212,8 @@ class Offers:
         if buyer in self.own_machines and self.is_function(capability):
             return True
         return all(
-            buyer in named
-            for id_, named in self.buyers.items()
+            buyer in allowed_buyers
+            for id_, allowed_buyers in self.buyers.items()
             if capability in (id_, self._judges[id_])
         )
 
@@ -223,39 +224,41 @@ class Offers:
 
     def list_offered(self) -> tuple[OfferedCapability, ...]:
         """The capabilities to offer now."""
-        look = self._executor.health.is_offered
+        is_healthy = self._executor.health.is_offered
         return tuple(
             OfferedCapability(
-                s.id,
-                s.name,
-                s.version,
-                s.verification,
-                s.form or msgspec.UNSET,
-                packs=WAYS[s.verification].takes_packs or s.tolerance is not None or msgspec.UNSET,
-                tolerance=encode_tolerance(s.tolerance),
-                second_price=self._costs[s.id].second_price or msgspec.UNSET,
-                files=s.stages_files or msgspec.UNSET,
+                spec.id,
+                spec.name,
+                spec.version,
+                spec.verification,
+                spec.form or msgspec.UNSET,
+                packs=WAYS[spec.verification].takes_packs
+                or spec.tolerance is not None
+                or msgspec.UNSET,
+                tolerance=encode_tolerance(spec.tolerance),
+                second_price=self._costs[spec.id].second_price or msgspec.UNSET,
+                files=spec.stages_files or msgspec.UNSET,
             )
-            for s in self._specs.values()
-            if self._is_sound(s.id, look)
+            for spec in self._specs.values()
+            if self._is_sound(spec.id, is_healthy)
         )
 
     def list_away(self) -> frozenset[bytes]:
         """The ids of the capabilities not to bid for now."""
-        look = self._executor.health.can_run
-        return frozenset(id_ for id_ in self._specs if not self._is_sound(id_, look))
+        is_healthy = self._executor.health.can_run
+        return frozenset(id_ for id_ in self._specs if not self._is_sound(id_, is_healthy))
 
-    def _is_sound(self, capability: bytes, look: Callable[[bytes], bool]) -> bool:
-        """Whether the capability is available, and it and its judge pass the check `look`."""
+    def _is_sound(self, capability: bytes, is_healthy: Callable[[bytes], bool]) -> bool:
+        """Whether the capability is available, and it and its judge pass the check `is_healthy`."""
         loans = self.loans.values()
         if self.is_closed or self.absence or self._is_switched_off(capability):
             return False
         if capability in self.unwished or self.holds_back(capability):
             return False
-        if any(each.spec.id == capability and not self.is_running(each) for each in loans):
+        if any(loan.spec.id == capability and not self.is_running(loan) for loan in loans):
             return False
         judge = self._judges[capability]
-        return look(capability) and (judge is None or look(judge))
+        return is_healthy(capability) and (judge is None or is_healthy(judge))
 
     # --- loans --------------------------------------------------------------------------------
 
@@ -358,18 +361,20 @@ class Offers:
     def _forget(self, loan: Loan) -> None:
         self._stop(loan)
         del self.loans[loan.item.name]
-        for known in (self._specs, self._costs, self._strategies, self._judges, self.exact):
-            known.pop(loan.spec.id, None)
+        for table in (self._specs, self._costs, self._strategies, self._judges, self.exact):
+            table.pop(loan.spec.id, None)
         self.buyers.pop(loan.spec.id, None)
         self.learners.pop(loan.spec.id, None)
 
     def _restrict(self, item: config.Capability, spec: CapabilitySpec) -> None:
-        if (named := read_buyers(item.buyers)) is not None:
-            self.buyers[spec.id] = named
+        if (allowed_buyers := read_buyers(item.buyers)) is not None:
+            self.buyers[spec.id] = allowed_buyers
 
     def _learn(self, item: config.Capability, spec: CapabilitySpec) -> None:
-        self._specs[spec.id], self._costs[spec.id] = spec, make_cost(self._agent, item)
-        if rate := self._costs[spec.id].second_price:
+        cost = make_cost(self._agent, item)
+        self._specs[spec.id] = spec
+        self._costs[spec.id] = cost
+        if rate := cost.second_price:
             self.learners[spec.id] = Learner(self._me, rate)
             self.owner_rates[spec.id] = rate
         if WAYS[spec.verification].reruns:
@@ -397,8 +402,8 @@ def list_capabilities(settings: Config) -> list[CapabilitySpec]:
 def make_cost(agent: config.Agent, item: config.Capability) -> Cost:
     """A capability's prices: those of its own entry, with [agent] for the defaults."""
 
-    def choose(own: int | None, general: int) -> int:
-        return general if own is None else own
+    def with_default(own: int | None, default: int) -> int:
+        return default if own is None else own
 
     rate = item.price_per_run_second
     if rate is None:
@@ -406,11 +411,11 @@ def make_cost(agent: config.Agent, item: config.Capability) -> Cost:
     if (item.strategy or agent.strategy) == "underbid":
         rate = 0
     return Cost(
-        choose(item.price_base, agent.price_base),
-        choose(item.price_per_kib, agent.price_per_kib),
-        choose(item.margin_ppm, agent.margin_ppm),
+        with_default(item.price_base, agent.price_base),
+        with_default(item.price_per_kib, agent.price_per_kib),
+        with_default(item.margin_ppm, agent.margin_ppm),
         item.price_per_second or 0,
         sells_fuel=item.target in FUELLED,
-        per_mib=choose(item.price_per_mib, agent.price_per_mib),
+        per_mib=with_default(item.price_per_mib, agent.price_per_mib),
         second_price=max(1, round(rate * PPM)) if rate else 0,
     )

@@ -26,12 +26,16 @@ async def go_onward(place: Place) -> None:
     """Until cancelled, make the log grow whenever the committee is idle and this member is still
     barred from voting.
     """
-    seen = -1
+    last_position = -1
     while True:
         await trio.sleep(IDLE_SECONDS)
         position = place.chain.get_position()
-        has_others = place.committee.q < place.committee.n  # the others alone form a quorum
-        if position == seen and has_others and place.seat.core.memory.is_observing():
+        others_form_quorum = place.committee.q < place.committee.n  # the others alone form a quorum
+        if (
+            position == last_position
+            and others_form_quorum
+            and place.seat.core.memory.is_observing()
+        ):
             logger.info(
                 "%s is idle while this member observes there: it pays itself to get past its old "
                 "votes",
@@ -40,12 +44,12 @@ async def go_onward(place: Place) -> None:
             )
             await _order_on(place)
             position = place.chain.get_position()
-        seen = position
+        last_position = position
 
 
 async def _order_on(place: Place) -> None:
     me = place.node.key.public
-    with trio.move_on_after(ORDER_SECONDS_MAX) as patience:
+    with trio.move_on_after(ORDER_SECONDS_MAX) as timeout:
         while place.seat.core.memory.is_observing():
             try:
                 ordered = await place.account.submit(Transfer(me, 1))
@@ -58,4 +62,4 @@ async def _order_on(place: Place) -> None:
                     extra=about("observing_stuck", committee=place.name),
                 )
                 return
-            patience.deadline = trio.current_time() + ORDER_SECONDS_MAX
+            timeout.deadline = trio.current_time() + ORDER_SECONDS_MAX

@@ -53,15 +53,15 @@ class Outputs:
                 await self._gather(_Group([output]))
         await self._store.put(output)  # normally stored already; if not, this raises the error
 
-    async def _gather(self, group: _Group) -> None:
-        self._group = group
+    async def _gather(self, batch: _Group) -> None:
+        self._group = batch
         try:
             try:
                 with trio.move_on_after(GATHER_SECONDS_MAX):
-                    await group.is_whole.wait()
+                    await batch.is_whole.wait()
             finally:
                 self._group = None
             with suppress(StoreFull):
-                await self._store.put_all(group.outputs)
+                await self._store.put_all(batch.outputs)
         finally:
-            group.has_ended.set()
+            batch.has_ended.set()

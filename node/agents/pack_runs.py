@@ -41,19 +41,23 @@ async def run_pack(
         items = decode_items(data, duty.items)
     except InvalidPack as error:
         return Failed(Reason.REFUSED, str(error), rejection=NOT_A_PACK)
-    done = await executor.execute_items(duty.capability, items, duty.task, duty.lease_ms, context)
-    if isinstance(done, Failed):
-        return done
-    results = done.results
+    outcome = await executor.execute_items(
+        duty.capability, items, duty.task, duty.lease_ms, context
+    )
+    if isinstance(outcome, Failed):
+        return outcome
+    results = outcome.results
     if duty.check_fee is None:  # without checkers, rejected inputs are not paid: leave them out
-        results = [each if each[0] == OUTPUT else (LEFT_OUT, b"") for each in results]
+        results = [
+            (status, value) if status == OUTPUT else (LEFT_OUT, b"") for status, value in results
+        ]
     if all(status == LEFT_OUT for status, _ in results):
         too_large = Failed(Reason.OUTPUT, "the first item's result does not fit into a pack")
-        if done.failure is None:
+        if outcome.failure is None:
             return too_large
-        return convert_failure(done.failure)
+        return convert_failure(outcome.failure)
     blob, output = await trio.to_thread.run_sync(finish_pack, items, results)
-    return blob, replace(output, run_us=done.run_us)
+    return blob, replace(output, run_us=outcome.run_us)
 
 
 async def find_sealed_pack(

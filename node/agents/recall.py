@@ -33,10 +33,10 @@ async def recall_sealed(
     `blobs` are the digests and sizes of the stored blobs to search.
     """
     if duty.items > 1:
-        found = await find_sealed_pack(store, planner, duty, blobs)
+        output = await find_sealed_pack(store, planner, duty, blobs)
     else:
-        found = await trio.to_thread.run_sync(planner.find_sealed, duty, blobs)
-    return found or await _find_rejection(store, planner, duty, blobs)
+        output = await trio.to_thread.run_sync(planner.find_sealed, duty, blobs)
+    return output or await _find_rejection(store, planner, duty, blobs)
 
 
 async def _find_rejection(
@@ -46,10 +46,10 @@ async def _find_rejection(
 
     The commitment to a rejection is computed from its digest and a size of 0.
     """
-    short = [(digest, 0) for digest, size in blobs if size <= _REJECTION_BYTES]
-    if found := await trio.to_thread.run_sync(planner.find_sealed, duty, short):
+    candidates = [(digest, 0) for digest, size in blobs if size <= _REJECTION_BYTES]
+    if output := await trio.to_thread.run_sync(planner.find_sealed, duty, candidates):
         with suppress(BlobAbsent, InvalidBytes):
-            match cbor.decode(await store.get(found.digest), size_max=_REJECTION_BYTES):
+            match cbor.decode(await store.get(output.digest), size_max=_REJECTION_BYTES):
                 case [_, str(code)]:
                     return Rejection(code)
     return None

@@ -44,10 +44,10 @@ class Runs:
     """
 
     def __init__(
-        self, place: Place, tell_run: TellRun, wake: Callable[[], None], count_max: int
+        self, place: Place, report_run: TellRun, wake: Callable[[], None], count_max: int
     ) -> None:
         self._place = place
-        self._tell_run = tell_run
+        self._tell_run = report_run
         self._wake = wake
         self._count_max = count_max
         self._scopes: dict[tuple[bytes, int], trio.CancelScope] = {}
@@ -60,16 +60,16 @@ class Runs:
         nursery: trio.Nursery,
         duty: Duty,
         attempt: Attempt[T],
-        keep: Callable[[Duty, T | Failure], None],
+        record_outcome: Callable[[Duty, T | Failure], None],
     ) -> bool:
-        """Start a run for the duty; `keep` gets its outcome.
+        """Start a run for the duty; `record_outcome` gets its outcome.
 
         Returns False if the duty has a run already, or `count_max` runs are under way.
         """
         if (duty.task, duty.round) in self._scopes or len(self._scopes) >= self._count_max:
             return False
         scope = self._scopes[duty.task, duty.round] = trio.CancelScope()
-        nursery.start_soon(self._run, scope, duty, attempt, keep)
+        nursery.start_soon(self._run, scope, duty, attempt, record_outcome)
         return True
 
     def drop_others(self, duties: Collection[Duty]) -> None:
@@ -84,11 +84,11 @@ class Runs:
         scope: trio.CancelScope,
         duty: Duty,
         attempt: Attempt[T],
-        keep: Callable[[Duty, T | Failure], None],
+        record_outcome: Callable[[Duty, T | Failure], None],
     ) -> None:
         try:
             with scope:
-                await self._finish(duty, attempt, keep)
+                await self._finish(duty, attempt, record_outcome)
         except ExecutorClosed:
             return
         finally:
@@ -96,7 +96,7 @@ class Runs:
         self._wake()
 
     async def _finish(
-        self, duty: Duty, attempt: Attempt[T], keep: Callable[[Duty, T | Failure], None]
+        self, duty: Duty, attempt: Attempt[T], record_outcome: Callable[[Duty, T | Failure], None]
     ) -> None:
         """Run the duty, retrying transient failures, and keep its result or a failure.
 
@@ -113,17 +113,19 @@ class Runs:
             that result can be revealed, and after a restart the program that serves the capability
             may come back only later.
             """
-            outcome, is_passing = await attempt(duty)
-            return outcome, is_passing or (not can_fail(duty) and isinstance(outcome, Failure))
+            outcome, is_transient = await attempt(duty)
+            return outcome, is_transient or (not can_fail(duty) and isinstance(outcome, Failure))
 
-        tell = partial(self._tell_run, self._place, duty)
+        report = partial(self._tell_run, self._place, duty)
         async with move_on_when_due(get_left_s, may_move=state.books.rules.paused_deadlines):
             # Leaving the block yields to tasks that drop the data of runs without an outcome.
-            keep(duty, await repeat(run, get_left_s, tell, compute_patience_s(state, duty)))
+            record_outcome(
+                duty, await repeat(run, get_left_s, report, compute_patience_s(state, duty))
+            )
             return
         logger.warning(
             "task %s: the time that its requester allows is up",
             duty.task.hex()[:8],
             extra=about("capability_failed", task=duty.task, reason=OUT_OF_TIME),
         )
-        keep(duty, Failure(OUT_OF_TIME))
+        record_outcome(duty, Failure(OUT_OF_TIME))

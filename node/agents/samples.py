@@ -69,8 +69,8 @@ class Samples:
                 await await_beat(LOOK_SECONDS)
                 if not self._node.main.seat.catch_up.is_behind():
                     self._start_runs(nursery)
-                    lent = {each.spec.id: each.sample for each in self._offers.loans.values()}
-                    own = self._configured | {id_: each for id_, each in lent.items() if each}
+                    lent = {loan.spec.id: loan.sample for loan in self._offers.loans.values()}
+                    own = self._configured | {id_: sample for id_, sample in lent.items() if sample}
                     self._publish(own)
                     if own or self._unsampled:
                         with suppress(Problem):  # the next pass tries again
@@ -80,7 +80,7 @@ class Samples:
     def _start_runs(self, nursery: trio.Nursery) -> None:
         for id_, text in list(self._unsampled.items()):
             is_wanted = text is not None or any(
-                each.input == _USUAL for each in self._read_others(id_).values()
+                sample.input == _USUAL for sample in self._read_others(id_).values()
             )
             if is_wanted and id_ not in self._running and self._node.executor.health.can_run(id_):
                 self._running.add(id_)
@@ -88,25 +88,29 @@ class Samples:
 
     async def _run(self, capability: bytes, data: bytes) -> None:
         with trio.move_on_after(RUN_SECONDS_MAX), suppress(ExecutorClosed):
-            own = RunContext(self._node.key.public)  # the input is the owner's, never a stranger's
-            outcome = await self._node.executor.execute(capability, data, context=own)
+            context = RunContext(
+                self._node.key.public
+            )  # the input is the owner's, never a stranger's
+            outcome = await self._node.executor.execute(capability, data, context=context)
             if isinstance(outcome, Completed):
-                digests = (hashlib.sha256(each).digest() for each in (data, outcome.output))
+                digests = (hashlib.sha256(blob).digest() for blob in (data, outcome.output))
                 self._configured[capability] = Sample(capability, *digests)
         del self._unsampled[capability]
 
     def _publish(self, own: dict[bytes, Sample]) -> None:
         me = self._node.key.public
         logs = self._node.logs
-        known = logs.directory.get_data(me, *SAMPLES)
+        published = logs.directory.get_data(me, *SAMPLES)
         wanted = encode_samples(own) if own else None
-        is_current = wanted == (None if known is None else known.value)
+        is_current = wanted == (None if published is None else published.value)
         if not is_current and logs.directory.has_room(me, SAMPLES, len(wanted or b"")):
             logs.append([Data(*SAMPLES, wanted)])
 
     def _compare(self, own: dict[bytes, Sample]) -> None:
         before = self.warnings
-        self.warnings = {id_: text for id_, each in own.items() if (text := self._explain(each))}
+        self.warnings = {
+            id_: text for id_, sample in own.items() if (text := self._explain(sample))
+        }
         for id_ in self.warnings.keys() - before.keys():
             logger.warning("%s", self.warnings[id_], extra=about("sample_differs", capability=id_))
 
@@ -117,28 +121,36 @@ class Samples:
         alarm everybody.
         """
         others = self._read_others(own.capability)
-        tried = {agent: each.output for agent, each in others.items() if each.input == own.input}
-        differing = sorted(agent for agent, output in tried.items() if output != own.output)
-        if len(differing) < len(tried) + 1 - len(differing):
+        results = {
+            agent: sample.output for agent, sample in others.items() if sample.input == own.input
+        }
+        differing = sorted(agent for agent, output in results.items() if output != own.output)
+        agreeing = len(results) + 1 - len(differing)
+        if len(differing) < agreeing:
             return None
         return (
             f"capability {self._offers.get_name(own.capability)} gives another result for its "
-            f"sample than {len(differing)} of {len(tried)} other offers: {show_digest(own.output)} "
-            f"here, {show_digest(tried[differing[0]])} at {compute_peer_id(differing[0])}. An "
+            f"sample than {len(differing)} of {len(results)} other offers: "
+            f"{show_digest(own.output)} here, {show_digest(results[differing[0]])} at "
+            f"{compute_peer_id(differing[0])}. An "
             "outvoted result is fined: make the results equal, or offer it as `accepted`"
         )
 
     def _read_others(self, capability: bytes) -> dict[bytes, Sample]:
         """The samples of the other sellers that offer the capability now."""
         node = self._node
-        found = {}
+        samples = {}
         for place in node.places.values():
             for agent, offered in place.chain.state.offers():
-                told = node.logs.directory.get_data(agent, *SAMPLES)
-                sample = _decode(told.value).get(capability) if told else None
-                if sample and agent != node.key.public and any(c.id == capability for c in offered):
-                    found[agent] = sample
-        return found
+                published = node.logs.directory.get_data(agent, *SAMPLES)
+                sample = _decode(published.value).get(capability) if published else None
+                if (
+                    sample
+                    and agent != node.key.public
+                    and any(offer.id == capability for offer in offered)
+                ):
+                    samples[agent] = sample
+        return samples
 
 
 @lru_cache(LISTS_KEPT_MAX)

@@ -29,9 +29,9 @@ def encode_specifications(specs: Iterable[CapabilitySpec]) -> bytes | None:
     """
     texts: dict[str, str] = {}
     for spec in sorted(specs, key=lambda spec: (len(spec.specification), spec.id)):
-        more = {**texts, spec.id.hex(): spec.specification}
-        if spec.specification and len(msgspec.json.encode(more)) <= VALUE_BYTES_MAX:
-            texts = more
+        extended = {**texts, spec.id.hex(): spec.specification}
+        if spec.specification and len(msgspec.json.encode(extended)) <= VALUE_BYTES_MAX:
+            texts = extended
     return msgspec.json.encode(texts) if texts else None
 
 
@@ -43,10 +43,10 @@ def find_specification(
     """
     form = offered.answers or None
     for agent in agents:
-        found = directory.get_data(agent, *SPECIFICATIONS)
-        text = decode_specifications(found.value).get(offered.id.hex()) if found else None
-        promised = (offered.name, offered.version, text or "", offered.verification, form)
-        if compute_id(*promised, offered.tolerance) == offered.id:
+        published = directory.get_data(agent, *SPECIFICATIONS)
+        text = decode_specifications(published.value).get(offered.id.hex()) if published else None
+        hashed_fields = (offered.name, offered.version, text or "", offered.verification, form)
+        if compute_id(*hashed_fields, offered.tolerance) == offered.id:
             return text or ""
     return ""
 

@@ -56,64 +56,70 @@ class SpotChecker:
     """Runs this node's spot checks in one committee. `wake` is called when `samples` changes."""
 
     def __init__(
-        self, place: Place, planner: Planner, wake: Callable[[], None], tell_run: TellRun
+        self, place: Place, planner: Planner, wake: Callable[[], None], report_run: TellRun
     ) -> None:
         self.samples: dict[RunName, Sample | Failure] = {}
         self._results: dict[RunName, list[ItemResult]] = {}
         """The results of samples with a tolerance, kept until they are compared."""
         self._place = place
         self.planner = planner
-        self._runs = Runs(place, tell_run, wake, SAMPLES_MAX)
+        self._runs = Runs(place, report_run, wake, SAMPLES_MAX)
 
-    def start(self, nursery: trio.Nursery, given_up: Failure | None = None) -> None:
+    def start(self, nursery: trio.Nursery, stop_failure: Failure | None = None) -> None:
         """Start the runs that the duties ask for, and forget finished tasks.
 
-        A stopping node reports `given_up` for each sample that it has not committed to.
+        A stopping node reports `stop_failure` for each sample that it has not committed to.
         """
         state = self._place.chain.state
         tasks = state.books.tasks
+
+        def is_current_round(name: RunName) -> bool:
+            task_id, round_, _ = name
+            return task_id in tasks and tasks[task_id].round == round_
+
         self.samples = {
-            name: found
-            for name, found in self.samples.items()
-            if name[0] in tasks and tasks[name[0]].round == name[1]
+            name: sample for name, sample in self.samples.items() if is_current_round(name)
         }
         self._results = {
             name: results
             for name, results in self._results.items()
-            if isinstance(found := self.samples.get(name), Sample) and found.claimed is None
+            if isinstance(sample := self.samples.get(name), Sample) and sample.claimed is None
         }
         duties = list(filter(self._is_unfinished, state.duties(self.planner.me)))
         self._runs.drop_others(duties)
         for duty in duties:
             task = tasks[duty.task]
-            keep = partial(self._keep, name_run(task))
-            if given_up is not None and duty.kind == "sample":
-                keep(duty, given_up)
+            record = partial(self._keep, name_run(task))
+            if stop_failure is not None and duty.kind == "sample":
+                record(duty, stop_failure)
             elif task.checking.compares_values:  # check a copy: the task may change
-                seen = replace(task, spot=copy(task.spot), works=dict(task.works))
-                self._runs.start(nursery, duty, partial(self._check_within_tolerance, seen), keep)
+                snapshot = replace(task, spot=copy(task.spot), works=dict(task.works))
+                self._runs.start(
+                    nursery, duty, partial(self._check_within_tolerance, snapshot), record
+                )
             else:
-                self._runs.start(nursery, duty, partial(self._check, task), keep)
+                self._runs.start(nursery, duty, partial(self._check, task), record)
 
     def _is_unfinished(self, duty: Duty) -> bool:
         state = self._place.chain.state
         task = state.books.tasks[duty.task]
         if not task.checking.reruns or duty.kind not in ("sample", "open_sample", "accept"):
             return False
-        found = self.samples.get(name_run(task))
-        if found is None:
+        sample = self.samples.get(name_run(task))
+        if sample is None:
             return duty.kind != "sample" or not self.planner.find_refusal(state, duty)
-        return isinstance(found, Sample) and found.claimed is None and _compares(task, duty)
+        return isinstance(sample, Sample) and sample.claimed is None and _compares(task, duty)
 
-    def _keep(self, name: RunName, duty: Duty, found: Sample | Failure) -> None:
-        self.samples[name] = found
+    def _keep(self, name: RunName, duty: Duty, sample: Sample | Failure) -> None:
+        self.samples[name] = sample
 
     async def _check(self, task: Task, duty: Duty) -> tuple[Sample | Failure, bool]:
         """Run the duty's sample. Returns it or a failure, and whether that is transient."""
         numbers = self.planner.list_sampled(self._place.chain.state, duty)
-        known = self.samples.get(name_run(task))
-        has_form = task.items in numbers
-        reads_output = has_form or _compares(task, duty)
+        earlier = self.samples.get(name_run(task))
+        # The number after the last item stands for the output as a whole.
+        checks_whole_output = task.items in numbers
+        reads_output = checks_whole_output or _compares(task, duty)
         if not numbers and not reads_output:
             return Sample(()), False
         try:
@@ -122,9 +128,9 @@ class SpotChecker:
         except (BlobUnavailable, StoreFull) as error:
             _warn(duty, str(error))
             return Failure("blob"), True
-        if isinstance(known, Sample):
-            return Sample(known.leaves, claimed), False
-        form = [find_form_leaf(task, claimed or ())] if has_form else []
+        if isinstance(earlier, Sample):
+            return Sample(earlier.leaves, claimed), False
+        whole_output_leaves = [find_form_leaf(task, claimed or ())] if checks_whole_output else []
         chosen = [items[number] if items else b"" for number in numbers if number < task.items]
         results, run_us = await self._run(duty, chosen) if items and chosen else _skip(chosen)
         if isinstance(results, Failed):
@@ -133,7 +139,7 @@ class SpotChecker:
                 return Failure(results.reason.value), results.is_passing
             results = [_NO_RESULT] * len(chosen)  # the buyer may be unable to run it
         leaves = await trio.to_thread.run_sync(list_leaves, chosen, results)
-        return Sample((*leaves, *form), claimed, run_us=run_us), False
+        return Sample((*leaves, *whole_output_leaves), claimed, run_us=run_us), False
 
     async def _check_within_tolerance(
         self, task: Task, duty: Duty
@@ -147,8 +153,8 @@ class SpotChecker:
         try:
             if duty.kind == "accept":
                 return Sample((), refused=await comparer.list_refused()), False
-            if isinstance(known := self.samples.get(name), Sample):
-                return await self._compare(task, duty, known, self._results[name]), False
+            if isinstance(earlier := self.samples.get(name), Sample):
+                return await self._compare(task, duty, earlier, self._results[name]), False
             numbers = task.checking.list_run(task, self.planner.derive_spot_salt(task))
             items = await self._fetch_items(duty) if numbers else []
             chosen = [items[number] if items else b"" for number in numbers]
@@ -166,24 +172,24 @@ class SpotChecker:
         return Sample(tuple(leaves), run_us=run_us), False
 
     async def _compare(
-        self, task: Task, duty: Duty, known: Sample, own: Sequence[ItemResult]
+        self, task: Task, duty: Duty, earlier: Sample, own: Sequence[ItemResult]
     ) -> Sample:
-        """Compare the sample `known` with the seller's results, and return it with the seller's
+        """Compare the sample `earlier` with the seller's results, and return it with the seller's
         leaves and a verdict added. Raises BlobUnavailable or StoreFull.
         """
         leaves = [make_claimed_leaf(task)]
         comparer = Comparer(self._place, task, duty)
-        if duty.items == 1 and known.leaves in ((), tuple(leaves)):
-            return Sample(known.leaves, leaves, Finding())
+        if duty.items == 1 and earlier.leaves in ((), tuple(leaves)):
+            return Sample(earlier.leaves, leaves, Finding())
         claimed = await comparer.fetch_claimed()
         if duty.items > 1:
             items = await self._fetch_items(duty) if claimed else []
             leaves = await trio.to_thread.run_sync(list_leaves, items, claimed) if items else []
         if not leaves:  # malformed output: revealing the sample will dispute it
-            return Sample(known.leaves, leaves)
+            return Sample(earlier.leaves, leaves)
         salt = self.planner.derive_spot_salt(task)
-        finding = await comparer.judge(salt, own, known.leaves, claimed, leaves)
-        return Sample(known.leaves, leaves, finding)
+        finding = await comparer.judge(salt, own, earlier.leaves, claimed, leaves)
+        return Sample(earlier.leaves, leaves, finding)
 
     async def _fetch_items(self, duty: Duty) -> list[bytes]:
         """The task's inputs; none if it is no valid pack. Raises BlobUnavailable or StoreFull."""
@@ -212,18 +218,20 @@ class SpotChecker:
     async def _run(self, duty: Duty, items: list[bytes]) -> tuple[list[ItemResult] | Failed, int]:
         """The items' results, and their run time in microseconds if that is known."""
         executor = self._place.node.executor
-        of_task = (duty.task, duty.lease_ms, make_context(self._place, duty))
+        run_args = (duty.task, duty.lease_ms, make_context(self._place, duty))
         if duty.items > 1:
-            done = await executor.execute_items(duty.capability, items, *of_task)
-            if isinstance(done, Failed):
-                return (done, 0)
-            return (done.results, done.run_us)
+            pack_outcome = await executor.execute_items(duty.capability, items, *run_args)
+            if isinstance(pack_outcome, Failed):
+                return (pack_outcome, 0)
+            return (pack_outcome.results, pack_outcome.run_us)
         key, data = self._place.node.seals.open_given(duty.key, items[0])
-        outcome = await executor.execute(duty.capability, data, *of_task)
+        outcome = await executor.execute(duty.capability, data, *run_args)
         if not isinstance(outcome, Failed):
             output = seal_result(key, items[0], outcome.output) if key else outcome.output
             return [(OUTPUT, output)], outcome.run_us
-        return outcome if outcome.rejection is None else [(REJECTED, outcome.rejection.encode())], 0
+        if outcome.rejection is None:
+            return outcome, 0
+        return [(REJECTED, outcome.rejection.encode())], 0
 
 
 def _skip(items: Sequence[bytes]) -> tuple[list[ItemResult] | Failed, int]:
@@ -237,8 +245,11 @@ def _compares(task: Task, duty: Duty) -> bool:
     return duty.kind == "open_sample" and is_needed
 
 
-def _warn(duty: Duty, why: str) -> None:
+def _warn(duty: Duty, reason: str) -> None:
     extra = about("work_failed_here", task=duty.task)
     logger.warning(
-        "cannot check a sample of the inputs of task %s: %s", duty.task.hex()[:8], why, extra=extra
+        "cannot check a sample of the inputs of task %s: %s",
+        duty.task.hex()[:8],
+        reason,
+        extra=extra,
     )

@@ -54,14 +54,14 @@ async def gather_supply(
     """
     directory = place.node.logs.directory
     me = place.node.key.public
-    until = trio.current_time() + PRICES_SECONDS_MAX
+    deadline = trio.current_time() + PRICES_SECONDS_MAX
     while True:
         await place.look_at_market()
         state = place.chain.state
         supply = read_supply(state, directory, me, capability, verification, terms)
-        coming = [each for each in supply.sellers if each.cost is None and not each.hint]
-        known = supply.list_asks(0, only_members=WAYS[verification].reruns)
-        if not coming or len(known) >= state.books.agreeing_min or trio.current_time() >= until:
+        unpriced = [seller for seller in supply.sellers if seller.cost is None and not seller.hint]
+        asks = supply.list_asks(0, only_members=WAYS[verification].reruns)
+        if not unpriced or len(asks) >= state.books.agreeing_min or trio.current_time() >= deadline:
             break
         await trio.sleep(LOOK_SECONDS)
     if only_to_quote and supply.is_priced():
@@ -85,11 +85,11 @@ def read_supply(
     eligible = state.books.list_eligible(capability, buyer, verification)
     if terms is not None:
         eligible = state.books.select_able(eligible, capability, terms)
-    present = [key for key in eligible if not state.books.agents[key].paused] or eligible
+    active = [key for key in eligible if not state.books.agents[key].paused] or eligible
     offered = (item for key in eligible for item in state.get_offer(key) or ())
     names = [item.name for item in offered if item.id == capability]
     is_fuelled = 2 * sum(name in RATES for name in names) > len(names)
-    sellers = [_read_seller(state, directory, key, capability) for key in present]
+    sellers = [_read_seller(state, directory, key, capability) for key in active]
     return Supply(sellers, (), is_fuelled)
 
 
@@ -102,34 +102,35 @@ def quote_task(place: Place, supply: Supply, wanted: Wanted, *, is_own: bool = T
     quote = cut_budget(place.chain.state, payer, supply, wanted)
     try:
         check_ceiling(place.chain.state, place.node.key.public, wanted, quote)
-    except TooDear as dear:
-        remedy = f"to accept that price, set a budget of {dear.asked}; nothing was paid"
-        raise Problem("too-dear", str(dear), where="budget", remedy=remedy, status=409) from None
+    except TooDear as error:
+        remedy = f"to accept that price, set a budget of {error.asked}; nothing was paid"
+        raise Problem("too-dear", str(error), where="budget", remedy=remedy, status=409) from None
     return quote
 
 
 def _read_seller(
     state: EconomyState, directory: Directory, key: bytes, capability: bytes
 ) -> Seller:
-    listed = directory.get_data(key, *PRICES)
+    price_list = directory.get_data(key, *PRICES)
     card = directory.get_card(key)
-    cost = None if listed is None else _decode(listed.value).get(capability)
-    offered = (each for each in state.books.agents[key].capabilities if each.id == capability)
-    if rate := next((each.second_price for each in offered), None):
+    cost = None if price_list is None else _decode(price_list.value).get(capability)
+    offered = (offer for offer in state.books.agents[key].capabilities if offer.id == capability)
+    if rate := next((offer.second_price for offer in offered), None):
         # A price list may come later than the offer. A buyer that missed the price by time would
         # state no run time, and pay the far higher flat price.
         cost = cost or _read_quote(state, key, capability)
-        cost = cost and replace(cost, second_price=rate)
+        if cost is not None:
+            cost = replace(cost, second_price=rate)
     is_on_card = card is not None and any(item.id == capability for item in card.capabilities)
     hint = max(card.price_hint, 1) if card is not None and is_on_card else 0
     return Seller(key, state.committee.is_member(key), cost, hint)
 
 
 def _read_quote(state: EconomyState, key: bytes, capability: bytes) -> Cost | None:
-    for each in state.books.agents[key].quotes:
-        if each.capability == capability:
+    for quote in state.books.agents[key].quotes:
+        if quote.capability == capability:
             return Cost(
-                each.base, each.per_kib, each.margin_ppm, each.per_second, per_mib=each.per_mib
+                quote.base, quote.per_kib, quote.margin_ppm, quote.per_second, per_mib=quote.per_mib
             )
     return None
 

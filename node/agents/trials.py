@@ -74,7 +74,8 @@ class Trials:
 
     def is_pending(self, capability: bytes) -> bool:
         item = self._offers.exact.get(capability)
-        return item is not None and self._verdicts.get(capability, (None, ""))[0] is not item
+        tried_item, _ = self._verdicts.get(capability, (None, ""))
+        return item is not None and tried_item is not item
 
     def get_difference(self, capability: bytes) -> str:
         """Why the capability failed its trial; "" if it has not."""
@@ -91,7 +92,7 @@ class Trials:
         me = self._node.key.public
         places = self._node.places.values()
         agents = filter(None, (place.chain.state.get_agent(me) for place in places))
-        return not any(each.id == capability for agent in agents for each in agent.capabilities)
+        return not any(offer.id == capability for agent in agents for offer in agent.capabilities)
 
     def list_alarms(self) -> list[str]:
         return list(filter(None, map(self.get_difference, self._verdicts)))
@@ -106,10 +107,11 @@ class Trials:
                 await trio.sleep(_POLL_SECONDS)
         async with trio.open_nursery() as nursery:
             while True:
-                self._news, exact = trio.Event(), self._offers.exact
-                for known in (self._begun, self._verdicts):
-                    for id_ in known.keys() - exact.keys():
-                        del known[id_]
+                self._news = trio.Event()
+                exact = self._offers.exact
+                for table in (self._begun, self._verdicts):
+                    for id_ in table.keys() - exact.keys():
+                        del table[id_]
                 for id_, item in exact.items():
                     if self._begun.get(id_) is not item and self._node.executor.health.can_run(id_):
                         self._begun[id_] = item
@@ -160,7 +162,7 @@ class Trials:
             for case in await list_cases(place, me, capability)
             if self._offers.serves(capability, case.row.requester)
         ]
-        strikes = (each for place in places for each in place.chain.state.list_strikes(me))
+        strikes = (strike for place in places for strike in place.chain.state.list_strikes(me))
         has_strike = any(strike.capability == capability for strike in strikes)
         is_proven = any(me in _split(case.row.holders) for case in cases)
         return cases, is_proven and not has_strike
@@ -182,8 +184,8 @@ class Trials:
             return None
         if row.items > 1:
             return await self._repeat_pack(case, data, others)
-        of_task = (row.task, case.lease_ms, RunContext(row.requester))
-        outcome = await node.executor.execute(row.capability, data, *of_task)
+        run_args = (row.task, case.lease_ms, RunContext(row.requester))
+        outcome = await node.executor.execute(row.capability, data, *run_args)
         if isinstance(outcome, Completed):
             return outcome.output
         return f"no result ({outcome.detail})" if outcome.rejection else None
@@ -203,12 +205,15 @@ class Trials:
             theirs = decode_results(accepted, row.items)
         except (BlobUnavailable, StoreFull, InvalidPack):
             return None
-        of_task = (row.task, case.lease_ms, RunContext(row.requester))
-        done = await node.executor.execute_items(row.capability, items, *of_task)
-        if isinstance(done, Failed):
+        run_args = (row.task, case.lease_ms, RunContext(row.requester))
+        outcome = await node.executor.execute_items(row.capability, items, *run_args)
+        if isinstance(outcome, Failed):
             return None
-        pairs = zip(done.results, theirs, strict=True)
-        return encode_results([b if LEFT_OUT in (a[0], b[0]) else a for a, b in pairs])
+        merged = []
+        for own_result, accepted_result in zip(outcome.results, theirs, strict=True):
+            statuses = (own_result[0], accepted_result[0])
+            merged.append(accepted_result if LEFT_OUT in statuses else own_result)
+        return encode_results(merged)
 
     async def _explain(self, case: _Case, own: bytes | str) -> str:
         row = case.row

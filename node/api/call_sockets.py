@@ -72,23 +72,25 @@ class CallSockets:
         headers = [*request["headers"], (_KEY, key), (b"content-length", b"%d" % len(body))]
         unread = [body]
         parts = list[bytes]()
-        has_left = False
+        has_disconnected = False
 
         async def receive_request() -> Message:
-            nonlocal has_left
+            nonlocal has_disconnected
             if unread:
                 return {"type": "http.request", "body": unread.pop()}
-            if not has_left:
+            if not has_disconnected:
                 await receive()
-                has_left = True
+                has_disconnected = True
             return {"type": "http.disconnect"}
 
         async def collect(message: Message) -> None:
             if message["type"] == "http.response.start":
-                told = {name.decode(): value.decode() for name, value in message["headers"]}
-                parts.append(json.dumps([message["status"], told]).encode() + b"\n")
+                response_headers = {
+                    name.decode(): value.decode() for name, value in message["headers"]
+                }
+                parts.append(json.dumps([message["status"], response_headers]).encode() + b"\n")
             else:
                 parts.append(message.get("body", b""))
 
         await self._app({**request, "headers": headers}, receive_request, collect)
-        return None if has_left else b"".join(parts)
+        return None if has_disconnected else b"".join(parts)

@@ -92,7 +92,9 @@ class CommitteeService(TaskService):
         self.crossings = CrossingService(place, funder)
         self.upgrades = UpgradeService(place)
         self.votes = VoteService(place)
-        self.place, self.waits, self.proofs = place, self._waits, proofs
+        self.place = place
+        self.waits = self._waits
+        self.proofs = proofs
         for feature in load_features():
             for make in feature.committee_api:
                 self.services.share(make(self))
@@ -107,7 +109,9 @@ class CommitteeService(TaskService):
         node = self._node
         place = self._place
         core = place.seat.core
-        roles = ["member" if core.is_member else "observer", *(["light"] if place.light else ())]
+        roles = ["member" if core.is_member else "observer"]
+        if place.light:
+            roles.append("light")
         if applicant := place.chain.state.books.seating.applicants.get(core.me):
             roles.append("candidate" if applicant.is_admitted else "applicant")
         if place.chain.state.get_offer(core.me) is not None:
@@ -139,7 +143,9 @@ class CommitteeService(TaskService):
             faults=node.transport.faults.total,
             rss_bytes=read_rss_bytes(),
             uptime_s=(read_timer_ms() - node.started_ms) / 1000,
-            frozen_borders=tuple(b.committee for b in list_borders(place) if b.frozen),
+            frozen_borders=tuple(
+                border.committee for border in list_borders(place) if border.frozen
+            ),
             roles=tuple(roles),
             alarms=list_alarms(node),
             warnings=list_warnings(node),
@@ -166,7 +172,7 @@ class CommitteeService(TaskService):
             free=state.stake.get(me, "free"),
             bonded=state.stake.get(me, "bonded"),
             held=state.stake.get(me, "locked") + state.stake.get(me, "escrow"),
-            offers=tuple(dict.fromkeys(each.name for each in state.get_offer(me) or ())),
+            offers=tuple(dict.fromkeys(offer.name for offer in state.get_offer(me) or ())),
             selling=sum(task.executor == me for task in tasks),
             checking=sum(me in task.verifiers for task in tasks),
             buying=sum(task.requester == me for task in tasks),
@@ -195,8 +201,8 @@ class CommitteeService(TaskService):
             return await self._ask_stake(self._place.light, account)
         view = self._place.chain.state.stake
         totals = self._place.chain.state.stake.totals()
-        known = list(view.accounts()) if account is None else [parse_peer_id(account)]
-        keys, following = cut_page(known, bytes.hex, limit, cursor)
+        accounts = list(view.accounts()) if account is None else [parse_peer_id(account)]
+        keys, next_cursor = cut_page(accounts, bytes.hex, limit, cursor)
         return service.Stake(
             position=self._place.chain.get_position(),
             accounts=tuple(
@@ -207,8 +213,8 @@ class CommitteeService(TaskService):
                     locked=view.get(key, "locked"),
                     escrow=view.get(key, "escrow"),
                     unbondings=tuple(
-                        service.Unbonding(amount=each.amount, due_ms=each.due_ms)
-                        for each in self._place.chain.state.unbondings(key)
+                        service.Unbonding(amount=unbonding.amount, due_ms=unbonding.due_ms)
+                        for unbonding in self._place.chain.state.unbondings(key)
                     ),
                 )
                 for key in keys
@@ -218,7 +224,7 @@ class CommitteeService(TaskService):
             burned=totals["burned"],
             minted=totals["minted"],
             conserved=view.is_conserved(),
-            next=following,
+            next=next_cursor,
         )
 
     async def _ask_stake(self, light: Following, account: str | None) -> service.Stake:
@@ -227,19 +233,22 @@ class CommitteeService(TaskService):
         books = self._place.chain.state.books
         row = cut_account(books, me) if key == me else await light.read_account(key)
         free, bonded, locked, escrow = row.balances if row else (0, 0, 0, 0)
-        leaving = row.unbondings if row else ()
-        found = service.Account(
+        unbondings = row.unbondings if row else ()
+        balances = service.Account(
             peer_id=compute_peer_id(key),
             free=free,
             bonded=bonded,
             locked=locked,
             escrow=escrow,
-            unbondings=tuple(service.Unbonding(amount=x.amount, due_ms=x.due_ms) for x in leaving),
+            unbondings=tuple(
+                service.Unbonding(amount=unbonding.amount, due_ms=unbonding.due_ms)
+                for unbonding in unbondings
+            ),
         )
         transit, treasury, burned, minted = map(books.stake.get_total, TOTAL_BUCKETS)
         return service.Stake(
             position=books.position,
-            accounts=(found,),
+            accounts=(balances,),
             transit=transit,
             treasury=treasury,
             burned=burned,
@@ -258,7 +267,9 @@ class CommitteeService(TaskService):
         """
         require_rules(self._place, SINCE.pay_all, "an account can pay several at once")
         me = self._node.key.public
-        body = PayAll(tuple(Payment(parse_peer_id(each.to), each.amount) for each in payments))
+        body = PayAll(
+            tuple(Payment(parse_peer_id(payment.to), payment.amount) for payment in payments)
+        )
         return await order_fact(
             self._place, body, lambda fact: isinstance(fact, facts.PaidAll) and fact.account == me
         )
@@ -267,18 +278,18 @@ class CommitteeService(TaskService):
         await trio.lowlevel.checkpoint()
         node = self._node
         state = self._place.chain.state
-        now = self._place.committee
+        committee = self._place.committee
         connected = {link.peer for link in node.transport.links() if link.connected}
         addresses = {peer.public_key: peer.multiaddr for peer in reversed(node.list_peers())}
         votes = sorted(state.votes().items())
         is_main = self._place is node.main
         gatekeeper = self.services[SeatBook].find_gatekeeper() if is_main else None
         return service.Members(
-            epoch=now.epoch,
-            start=now.start,
-            n=now.n,
-            f=now.f,
-            q=now.q,
+            epoch=committee.epoch,
+            start=committee.start,
+            n=committee.n,
+            f=committee.f,
+            q=committee.q,
             members=tuple(
                 service.CommitteeMember(
                     peer_id=compute_peer_id(key),
@@ -295,16 +306,18 @@ class CommitteeService(TaskService):
                         if member == key
                     ),
                 )
-                for key in now.members
+                for key in committee.members
             ),
             gatekeeper=None if gatekeeper is None else compute_peer_id(gatekeeper),
             applicants=list_applicants(self._place),
             seats_by_consent=state.books.has_seats_by_consent,
             replacements=tuple(
                 service.Replacement(
-                    compute_peer_id(x.account), compute_peer_id(x.successor), x.due_ms
+                    compute_peer_id(succession.account),
+                    compute_peer_id(succession.successor),
+                    succession.due_ms,
                 )
-                for x in state.books.seating.successions.values()
+                for succession in state.books.seating.successions.values()
             ),
         )
 
@@ -327,9 +340,11 @@ class CommitteeService(TaskService):
         is_withdrawn = self.services[Application].withdraw(place)
         if me in place.chain.state.books.seating.applicants:
             ordered = await order(place, LeaveCommittee())
-            if any(isinstance(x, facts.MemberLeft) and x.account == me for x in ordered.facts):
+            if any(
+                isinstance(fact, facts.MemberLeft) and fact.account == me for fact in ordered.facts
+            ):
                 # seated just before
-                return tell_fact(ordered, lambda x: isinstance(x, facts.MemberLeft))
+                return tell_fact(ordered, lambda fact: isinstance(fact, facts.MemberLeft))
             is_withdrawn = True
         if is_withdrawn:
             detail = "this node was no member yet; its request for a seat is withdrawn"
@@ -346,8 +361,8 @@ class CommitteeService(TaskService):
 
     async def _require_quorum_of_others(self) -> None:
         me = compute_peer_id(self._node.key.public)
-        others = [each for each in (await self.members()).members if each.peer_id != me]
-        absent = [each.peer_id for each in others if not each.connected]
+        others = [member for member in (await self.members()).members if member.peer_id != me]
+        absent = [member.peer_id for member in others if not member.connected]
         if absent and len(others) - len(absent) < compute_quorum(len(others)):
             raise Problem(
                 "quorum-needed",
@@ -399,30 +414,32 @@ class CommitteeService(TaskService):
             not_held=service.choose_gaps(gaps, position, entries, limit),
         )
 
-    def _describe_entry(self, entry: Entry, held: Iterable[Fact]) -> service.LogEntry:
+    def _describe_entry(self, entry: Entry, entry_facts: Iterable[Fact]) -> service.LogEntry:
         header = entry.header
         return service.LogEntry(
             position=header.position,
             time_ms=header.time_ms,
             hash=header.hash().hex(),
             certified=header.position <= self._place.seat.core.heads.certified,
-            facts=tuple(map(service.describe_fact, held)),
+            facts=tuple(map(service.describe_fact, entry_facts)),
         )
 
     async def wait_facts(self, position: int, limit: int) -> service.LogPage:
         """Wait until the committee's log has an entry at `position`, then return up to `limit`
         entries from there on."""
         while True:
-            more = self.news.get_next()
+            log_grew = self.news.get_next()
             if recent := self.news.list_recent(position, limit):
-                entries = tuple(self._describe_entry(each.entry, each.facts) for each in recent)
+                entries = tuple(
+                    self._describe_entry(executed.entry, executed.facts) for executed in recent
+                )
                 return service.LogPage(entries=entries, next=recent[-1].position + 1, not_held=())
             if position <= self._place.chain.get_position():
                 await self._node.ledger.flush()
                 page = await self.facts(position, limit)
                 if page.entries:  # else `position` is in a gap of the log, with no later entry yet
                     return page
-            await more.wait()
+            await log_grew.wait()
 
     async def submit_operation(self, statement: bytes) -> service.Accepted:
         """Forward an already signed request to the committee, without waiting for its execution.
@@ -433,11 +450,11 @@ class CommitteeService(TaskService):
         await trio.lowlevel.checkpoint()
         node = self._node
         self._check_operation(statement)
-        hop = Submit(committee=self._committee, operations=(statement,))
+        message = Submit(committee=self._committee, operations=(statement,))
 
         def submit(now_ms: int) -> Step:
-            step = node.driver.router.handle(node.key.public, hop, now_ms)
-            step.sends.append(Send(None, hop))
+            step = node.driver.router.handle(node.key.public, message, now_ms)
+            step.sends.append(Send(None, message))
             return step
 
         node.driver.post(submit)

@@ -79,20 +79,20 @@ class _Route:
     handler: Callable[..., Any]
     right: Right
 
-    def list_problems(self, more: Sequence[int]) -> list[int]:
-        """The error statuses that this route can return as problem+json, including `more`."""
-        found = {*_EVERYWHERE, *more}
+    def list_problems(self, extra: Sequence[int]) -> list[int]:
+        """The error statuses that this route can return as problem+json, including `extra`."""
+        statuses = {*_EVERYWHERE, *extra}
         if {"proof", "cursor"} & inspect.signature(self.handler).parameters.keys():
-            found.add(409)
+            statuses.add(409)
         if self.right != "anyone":
-            found.add(401)
+            statuses.add(401)
         if self.right not in ("anyone", "read"):
-            found.add(403)
+            statuses.add(403)
         if "{" in self.path or "committee" in inspect.signature(self.handler).parameters:
-            found.add(404)
+            statuses.add(404)
         if self.method in CHANGES:
-            found |= {404, 409, 422}
-        return sorted(found)
+            statuses |= {404, 409, 422}
+        return sorted(statuses)
 
 
 class Contract:
@@ -141,7 +141,7 @@ class Contract:
             extra["parameters"] = [_KEY_PARAMETER]
         if route.right == "anyone":
             extra["security"] = []
-        late = LateRoute(
+        lazy_route = LateRoute(
             method,
             path,
             handler,
@@ -151,12 +151,12 @@ class Contract:
             responses=responses,
             openapi_extra=extra,
         )
-        self._app.router.routes.append(late)
+        self._app.router.routes.append(lazy_route)
 
     def _describe(self) -> dict[str, Any]:
         if self._app.openapi_schema is None:
             routes = self._app.router.routes
-            routes[:] = [each.built if isinstance(each, LateRoute) else each for each in routes]
+            routes[:] = [route.built if isinstance(route, LateRoute) else route for route in routes]
             document = FastAPI.openapi(self._app)
             structs = [*Answer.__subclasses__(), VariableTerms, Graph]
             _, schemas = msgspec.json.schema_components(structs, ref_template=TEMPLATE)
@@ -201,14 +201,15 @@ def _describe_answer(kind: type, media: str) -> dict[str, Any]:
         text = " ".join((kind.__doc__ or "").split())
         return {"description": text, "content": {JSON: {"schema": _refer(kind)}}}
     schema = {"type": "string"} if media.startswith("text/") else _BINARY
-    schema = _OBJECT if media == JSON else schema
+    if media == JSON:
+        schema = _OBJECT
     return {"description": "See the route's description.", "content": {media: {"schema": schema}}}
 
 
 def _add_proof(content: dict[str, Any]) -> None:
-    found = content.setdefault(JSON, {"schema": {"anyOf": []}})
-    kinds = found["schema"].get("anyOf", [found["schema"]])
-    found["schema"] = {"anyOf": [*kinds, _refer(Proven)]}
+    json_content = content.setdefault(JSON, {"schema": {"anyOf": []}})
+    alternatives = json_content["schema"].get("anyOf", [json_content["schema"]])
+    json_content["schema"] = {"anyOf": [*alternatives, _refer(Proven)]}
 
 
 def _refer(kind: type) -> dict[str, str]:
@@ -217,6 +218,6 @@ def _refer(kind: type) -> dict[str, str]:
 
 def _drop_framework_answer(operation: dict[str, Any]) -> None:
     """Remove FastAPI's default 422 response for a bad query: this API returns 400 instead."""
-    answer = operation["responses"].get("422")
-    if answer is not None and PROBLEM not in answer["content"]:
+    response = operation["responses"].get("422")
+    if response is not None and PROBLEM not in response["content"]:
         del operation["responses"]["422"]

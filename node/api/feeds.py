@@ -70,16 +70,16 @@ async def _read_first(sources: Sequence[ReadEvents]) -> bytes:
     """Return the events of the first source that has any. The cancelled sources lose no events."""
     if len(sources) == 1:
         return await sources[0]()
-    found: list[bytes] = []
+    events: list[bytes] = []
     async with trio.open_nursery() as nursery:
 
         async def run(source: ReadEvents) -> None:
-            found.append(await source())
+            events.append(await source())
             nursery.cancel_scope.cancel()
 
         for source in sources:
             nursery.start_soon(run, source)
-    return b"".join(found)
+    return b"".join(events)
 
 
 class LedgerSource:
@@ -119,13 +119,13 @@ class PeersSource:
         while self._told is not None:
             await trio.sleep(PEERS_EVERY_S)
             peers = (await self._service.peers()).peers
-            news = [peer for peer in peers if self._told.get(peer.peer_id) != _get_state(peer)]
-            if news:
-                self._told.update({peer.peer_id: _get_state(peer) for peer in news})
-                return b"".join(_make_event("peer", peer) for peer in news)
-        found = await self._service.peers()
-        self._told = {peer.peer_id: _get_state(peer) for peer in found.peers}
-        return _make_event("peers", found)
+            changed = [peer for peer in peers if self._told.get(peer.peer_id) != _get_state(peer)]
+            if changed:
+                self._told.update({peer.peer_id: _get_state(peer) for peer in changed})
+                return b"".join(_make_event("peer", peer) for peer in changed)
+        snapshot = await self._service.peers()
+        self._told = {peer.peer_id: _get_state(peer) for peer in snapshot.peers}
+        return _make_event("peers", snapshot)
 
 
 def _get_state(peer: Peer) -> tuple[object, ...]:

@@ -84,8 +84,10 @@ class Hosts:
     names: frozenset[str] = frozenset()
 
     def has(self, name: str | None) -> bool:
-        if name is None or name in _LOCAL_HOSTS:
-            return name is not None
+        if name is None:
+            return False
+        if name in _LOCAL_HOSTS:
+            return True
         return self.remote and (name in self.names or _is_ip(name))
 
     def describe(self) -> str:
@@ -117,9 +119,9 @@ class Lane:
         slots is reserved for reads, which can show why it is stalled.
         """
         limits = self._limits
-        places = max(1, limits.in_flight * 3 // 4) if method in CHANGES else limits.in_flight
-        if self.in_flight >= places:
-            detail = f"the API is busy: {places} requests are in progress"
+        slots = max(1, limits.in_flight * 3 // 4) if method in CHANGES else limits.in_flight
+        if self.in_flight >= slots:
+            detail = f"the API is busy: {slots} requests are in progress"
         elif not self._bucket.take(trio.current_time()):
             detail = (
                 f"the API's rate limit is exceeded: more than {limits.requests_per_s:g} requests a"
@@ -150,7 +152,9 @@ class Tokens:
         values = [value for name, value in headers if name == b"authorization"]
         if not values and scope["path"].startswith(MODEL_APIS):
             values = [b"Bearer " + value for name, value in headers if name == b"x-api-key"]
-        scheme, _, token = values[0].partition(b" ") if len(values) == 1 else (b"", b"", b"")
+        if len(values) != 1:
+            raise unauthorised()
+        scheme, _, token = values[0].partition(b" ")
         if scheme.lower() != b"bearer":
             raise unauthorised()
         grant = None if hmac.compare_digest(token, self._owner) else self.book.find(token)
@@ -218,7 +222,7 @@ class Guard:
         except Problem as problem:
             await send_problem(send, problem)
             return
-        asker = ASKER.set(None if grant is None else Asker(self._tokens.book, grant))
+        context_token = ASKER.set(None if grant is None else Asker(self._tokens.book, grant))
         lane.in_flight += 1
         try:
             await self._pass(scope, receive, send, lane)
@@ -226,7 +230,7 @@ class Guard:
             await send_problem(send, raised)
         finally:
             lane.in_flight -= 1
-            ASKER.reset(asker)
+            ASKER.reset(context_token)
 
     async def pass_socket(
         self, method: str, serve: ASGIApp, scope: Scope, receive: Receive, send: Send
@@ -240,7 +244,7 @@ class Guard:
         except Problem as problem:
             await send_problem(_make_send(send), problem)
             return
-        asker = ASKER.set(None if grant is None else Asker(self._tokens.book, grant))
+        context_token = ASKER.set(None if grant is None else Asker(self._tokens.book, grant))
         lane.in_flight += 1
         try:
             await serve(scope, receive, send)
@@ -248,7 +252,7 @@ class Guard:
             await send_problem(_make_send(send), raised)
         finally:
             lane.in_flight -= 1
-            ASKER.reset(asker)
+            ASKER.reset(context_token)
 
     def admit(self, scope: Scope) -> tuple[Grant | None, Lane]:
         """Return a request's grant and lane. Raises Problem if the request is not allowed."""
@@ -258,7 +262,13 @@ class Guard:
         return grant, lane
 
     def _get_lane(self, scope: Scope, grant: Grant | None) -> Lane:
-        name = grant.id if grant else "nobody" if _is_free(scope) else "owner"
+        name: str | int
+        if grant:
+            name = grant.id
+        elif _is_free(scope):
+            name = "nobody"
+        else:
+            name = "owner"
         if scope["path"] == MCP_PATH:  # MCP tools call this API again, and need free slots for that
             name = f"{name} by MCP"
         elif scope["method"] == "GET" and b"changed_from=" in scope["query_string"]:
@@ -275,14 +285,14 @@ class Guard:
 
     async def _pass(self, scope: Scope, receive: Receive, send: Send, lane: Lane) -> None:
         limit = self._body_bytes_max(scope["method"], scope["path"])
-        seen = 0
+        received_bytes = 0
 
         async def receive_bounded() -> Message:
-            nonlocal seen
+            nonlocal received_bytes
             message = await receive()
             if message["type"] == "http.request":
-                seen += len(message.get("body", b""))
-                if seen > limit:
+                received_bytes += len(message.get("body", b""))
+                if received_bytes > limit:
                     raise _too_large(limit)
             return message
 
@@ -352,10 +362,10 @@ def _make_receive(receive: Receive) -> Receive:
 
 def _make_send(send: Send) -> Send:
     async def send_as_http(message: Message) -> None:
-        told = {**message, "type": f"websocket.{message['type']}"}
+        converted = {**message, "type": f"websocket.{message['type']}"}
         if "headers" in message:  # the server cannot reuse this connection
-            told["headers"] = [*message["headers"], (b"connection", b"close")]
-        await send(told)
+            converted["headers"] = [*message["headers"], (b"connection", b"close")]
+        await send(converted)
 
     return send_as_http
 

@@ -67,7 +67,7 @@ class HttpRules:
                 await send(message)
                 await send({"type": "http.response.body", "body": b""})
 
-        async def send_completed(message: Message) -> None:
+        async def send_with_headers(message: Message) -> None:
             if message["type"] == "http.response.start":
                 headers = _complete(message)
                 if not await body.finish():
@@ -77,7 +77,7 @@ class HttpRules:
 
         if is_head:
             scope = {**scope, "method": "GET"}
-        await self._app(scope, body.receive, send_completed)
+        await self._app(scope, body.receive, send_with_headers)
 
 
 def _complete(message: Message) -> list[tuple[bytes, bytes]]:

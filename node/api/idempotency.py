@@ -83,9 +83,9 @@ class OwnKeys:
 
 
 async def _note(
-    store: AnswerStore, key: str, make: Callable[..., KeptAnswer], begun: Begun
+    store: AnswerStore, key: str, make_record: Callable[..., KeptAnswer], begun: Begun
 ) -> None:
-    await store.write(key, make(media=BEGUN, body=msgspec.msgpack.encode(begun)))
+    await store.write(key, make_record(media=BEGUN, body=msgspec.msgpack.encode(begun)))
 
 
 class Idempotent:
@@ -119,7 +119,7 @@ class Idempotent:
     async def _carry_out(
         self,
         scope: Scope,
-        answer: "_Answer",
+        exchange: "_Answer",
         send: Send,
         keyed: Keyed,
         earlier: KeptAnswer | None,
@@ -130,46 +130,47 @@ class Idempotent:
         """
         key, request = keyed
         replay = _find_replay(scope)
-        make = partial(KeptAnswer, request, is_routine=replay == "routine")
+        make_record = partial(KeptAnswer, request, is_routine=replay == "routine")
         begun = None if earlier is None else _read_begun(earlier)
         if earlier is None:  # if a crash loses this record, the repeat starts afresh anyway
-            await self._store.queue(key, make(media=NOTHING_BEGUN))
-        asked = Asked(begun, partial(_note, self._store, key, make), key)
-        token = ASKED.set(None if replay == "resumed" else asked)
+            await self._store.queue(key, make_record(media=NOTHING_BEGUN))
+        attempt = Asked(begun, partial(_note, self._store, key, make_record), key)
+        token = ASKED.set(None if replay == "resumed" else attempt)
         try:
-            await self._app(scope, answer.receive, answer.send)
+            await self._app(scope, exchange.receive, exchange.send)
         finally:  # also after an exception: FastAPI responds with 500, and then re-raises it
             ASKED.reset(token)
-            if answer.has_begun:  # else the request was interrupted, and its record stays
-                kept = make(*answer.finish())
-                if kept.status not in TEMPORARY and kept.status != UNFINISHED:
-                    if not asked.is_known and kept.status >= 400:
+            if exchange.has_begun:  # else the request was interrupted, and its record stays
+                response = make_record(*exchange.finish())
+                if response.status not in TEMPORARY and response.status != UNFINISHED:
+                    if not attempt.is_known and response.status >= 400:
                         raise explain_unknown("the node stopped while processing it")
-                    await self._keep(key, self._hide(key, kept) if replay == "secret" else kept)
-                elif asked.begun is None:
+                    record = self._hide(key, response) if replay == "secret" else response
+                    await self._keep(key, record)
+                elif attempt.begun is None:
                     await self._keep(key, None)
-                await _send(send, kept)
+                await _send(send, response)
 
-    def _hide(self, key: str, kept: KeptAnswer) -> KeptAnswer:
+    def _hide(self, key: str, response: KeptAnswer) -> KeptAnswer:
         """Keep a response that may hold a secret in memory; return a stand-in for the disk."""
-        if kept.status >= 400:
-            return kept
-        put_newest(self._secrets, key, kept, SECRETS_KEPT_MAX)
+        if response.status >= 400:
+            return response
+        put_newest(self._secrets, key, response, SECRETS_KEPT_MAX)
         remedy = "remove the token or hook, and make another one"
-        return make_done(kept.request, "its secret is not kept", remedy)
+        return make_done(response.request, "its secret is not kept", remedy)
 
-    async def _keep(self, key: str, kept: KeptAnswer | None) -> None:
+    async def _keep(self, key: str, record: KeptAnswer | None) -> None:
         with trio.CancelScope(shield=True):  # the request is done, so its record must be written
-            await self._store.write(key, kept)
+            await self._store.write(key, record)
 
 
-def _read_begun(kept: KeptAnswer) -> Begun | None:
+def _read_begun(record: KeptAnswer) -> Begun | None:
     """The progress of an interrupted attempt, or None. Raises Problem if it was not recorded."""
-    if kept.media == NOTHING_BEGUN:
+    if record.media == NOTHING_BEGUN:
         return None
-    if kept.media != BEGUN:
+    if record.media != BEGUN:
         raise explain_unknown("the node stopped while processing it")
-    return msgspec.msgpack.decode(kept.body, type=Begun)
+    return msgspec.msgpack.decode(record.body, type=Begun)
 
 
 class _Answer:
@@ -219,15 +220,15 @@ def read_key(scope: Scope) -> str | None:
     values = [bytes(value) for key, value in scope["headers"] if bytes(key).lower() == name]
     if not values:
         return None
-    found = _KEY.fullmatch(values[0].decode("latin-1")) if len(values) == 1 else None
-    if found is None:
+    matched = _KEY.fullmatch(values[0].decode("latin-1")) if len(values) == 1 else None
+    if matched is None:
         raise Problem(
             "invalid-request",
             f"{KEY_HEADER} must be 1 to {KEY_CHARS_MAX} of A-Z a-z 0-9 . _ : -, given once",
             where=KEY_HEADER,
         )
     asker = ASKER.get()  # each token has its own keys; the owner's keys contain no /
-    return found[1] if asker is None else f"{asker.grant.id}/{found[1]}"
+    return matched[1] if asker is None else f"{asker.grant.id}/{matched[1]}"
 
 
 async def _read_body(receive: Receive) -> bytes | None:
@@ -247,9 +248,9 @@ def _digest(scope: Scope, body: bytes) -> bytes:
     return hashlib.sha256(head + body).digest()
 
 
-def check_same(noted: bytes, request: bytes) -> None:
-    """Raise Problem unless the digest `request` equals `noted`, the one stored for the same key."""
-    if noted != request:
+def check_same(stored: bytes, request: bytes) -> None:
+    """Raise Problem unless the digest `request` equals `stored`, the one recorded for its key."""
+    if stored != request:
         raise Problem(
             "key-reused",
             "this Idempotency-Key was used for another request",
@@ -259,13 +260,13 @@ def check_same(noted: bytes, request: bytes) -> None:
         )
 
 
-async def _send(send: Send, kept: KeptAnswer) -> None:
+async def _send(send: Send, response: KeptAnswer) -> None:
     headers = [
-        (b"content-type", kept.media.encode()),
-        (b"content-length", b"%d" % len(kept.body)),
+        (b"content-type", response.media.encode()),
+        (b"content-length", b"%d" % len(response.body)),
     ]
-    await send({"type": "http.response.start", "status": kept.status, "headers": headers})
-    await send({"type": "http.response.body", "body": kept.body})
+    await send({"type": "http.response.start", "status": response.status, "headers": headers})
+    await send({"type": "http.response.body", "body": response.body})
 
 
 if not TYPE_CHECKING:

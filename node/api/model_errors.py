@@ -27,24 +27,28 @@ class ModelErrors:
         if scope["type"] != "http" or not scope["path"].startswith(MODEL_APIS):
             await self._app(scope, receive, send)
             return
-        held: Message | None = None
+        error_start: Message | None = None
 
         async def rewrite(message: Message) -> None:
-            nonlocal held
+            nonlocal error_start
             if message["type"] == "http.response.start" and _PROBLEM in message["headers"]:
-                held = message
-            elif held is None:
+                error_start = message
+            elif error_start is None:
                 await send(message)
             else:
-                problem = Problem.from_document(json.loads(message["body"]), held["status"])
+                problem = Problem.from_document(json.loads(message["body"]), error_start["status"])
                 status, error = describe_error(problem)
-                headers = [each for each in held["headers"] if not each[0].startswith(b"content-")]
+                headers = [
+                    (name, value)
+                    for name, value in error_start["headers"]
+                    if not name.startswith(b"content-")
+                ]
                 body = json.dumps(wrap_error(scope["path"], status, error)).encode()
                 headers.append((b"content-type", b"application/json"))
                 headers.append((b"content-length", b"%d" % len(body)))
                 if error["code"] == "insufficient_quota":
                     headers.append((b"x-should-retry", b"false"))
-                await send({**held, "status": status, "headers": headers})
+                await send({**error_start, "status": status, "headers": headers})
                 await send({**message, "body": body})
 
         await self._app(scope, receive, rewrite)

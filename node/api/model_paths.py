@@ -16,12 +16,14 @@ _MODEL_PATHS = frozenset(path for _, path in ROUTES if path.startswith(MODEL_API
 
 def find_model_path(scope: Scope) -> str | None:
     """The full path of the model route that an HTTP request means, or None if it means none."""
-    if (found := _PATH.fullmatch(scope["path"])) is None:
+    if (matched := _PATH.fullmatch(scope["path"])) is None:
         return None
-    prefix, rest = found.groups()
+    prefix, rest = matched.groups()
     apis = (OPENAI, ANTHROPIC) if prefix == "/" else (prefix,)
     paths = [f"{api}v1/{rest}" for api in apis]
-    known = [x for x in paths if x in _MODEL_PATHS or x.startswith(f"{OPENAI}v1/models/")]
+    known = [
+        path for path in paths if path in _MODEL_PATHS or path.startswith(f"{OPENAI}v1/models/")
+    ]
     # POST /v1/models is the node's own route, by which its owner offers models.
     if not known or (prefix == "/" and find_route(scope["method"], scope["path"])):
         return None

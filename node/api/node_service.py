@@ -70,7 +70,7 @@ class NodeService:
         self.offers = OfferService(node)
         """Manages the capabilities that the owner's other programs offer through this node."""
         self.kept_answers = AnswerStore(
-            node.ledger, lambda: (x.id for x in node.services[GrantBook].list())
+            node.ledger, lambda: (grant.id for grant in node.services[GrantBook].list())
         )
         """The stored responses to requests that had an idempotency key."""
         self.grants = node.services[GrantBook]
@@ -161,16 +161,16 @@ class NodeService:
         """List the reasons why the node is not ready to take part in its committees, as readable
         text. The list is empty if it is ready."""
         await trio.lowlevel.checkpoint()
-        linked = {link.peer for link in self._node.transport.links() if link.connected}
-        linked.add(self._node.key.public)
+        connected = {link.peer for link in self._node.transport.links() if link.connected}
+        connected.add(self._node.key.public)
         missing = []
         for place in self._node.places.values():
             committee = place.committee
             seat = place.seat
-            up = len(linked.intersection(committee.members))
-            if up < committee.q:
+            online = len(connected.intersection(committee.members))
+            if online < committee.q:
                 missing.append(
-                    f"{place.name}: {up} members connected, a quorum needs {committee.q}"
+                    f"{place.name}: {online} members connected, a quorum needs {committee.q}"
                 )
             elif not seat.catch_up.has_heard():
                 missing.append(f"{place.name}: asking the other members for their log positions")
@@ -217,14 +217,18 @@ class NodeService:
 
     async def committees(self) -> service.Committees:
         await trio.lowlevel.checkpoint()
-        found: list[service.Committee] = []
+        committees: list[service.Committee] = []
         for place in self._node.places.values():
             state = place.chain.state
             if place is self._node.main:
-                found.append(self._describe_main(place))
-            found += [self._describe_formed(place, formed) for formed in state.formed()]
-            found += [self._describe_proposal(place, proposal) for proposal in state.proposals()]
-        return service.Committees(committees=tuple(add_load(self._node, each) for each in found))
+                committees.append(self._describe_main(place))
+            committees += [self._describe_formed(place, formed) for formed in state.formed()]
+            committees += [
+                self._describe_proposal(place, proposal) for proposal in state.proposals()
+            ]
+        return service.Committees(
+            committees=tuple(add_load(self._node, committee) for committee in committees)
+        )
 
     async def form_committee(self, parent: str, terms: service.FormRequest) -> service.Executed:
         """Propose a new committee to the existing committee called `parent`.
@@ -264,8 +268,8 @@ class NodeService:
             parent=None,
             state="standing",
             members=tuple(map(compute_peer_id, main.committee.members)),
-            bond=None if len({m.bond for m in members}) > 1 else members[0].bond,
-            free=None if len({m.free for m in members}) > 1 else members[0].free,
+            bond=None if len({member.bond for member in members}) > 1 else members[0].bond,
+            free=None if len({member.free for member in members}) > 1 else members[0].free,
             created_ms=self._node.genesis.created_ms,
             role=_get_role(main, main.committee.is_member(self._node.key.public)),
         )
@@ -307,12 +311,14 @@ def _get_role(place: Place | None, is_member: bool) -> service.CommitteeRole:
 
 
 def _describe(
-    operation: bytes, position: int, found: tuple[Fact, ...], committee: bytes
+    operation: bytes, position: int, logged: tuple[Fact, ...], committee: bytes
 ) -> service.Executed:
     """Build the API response to proposing or consenting to a committee, from the last of the logged
     events that is about forming it."""
     kinds = facts.CommitteeProposed | facts.CommitteeConsented | facts.CommitteeFormed
-    fact = [f for f in found if isinstance(f, kinds) and f.committee == committee][-1]
+    fact = [event for event in logged if isinstance(event, kinds) and event.committee == committee][
+        -1
+    ]
     return service.Executed(
         operation=operation.hex(), position=position, fact=service.describe_fact(fact)
     )

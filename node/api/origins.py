@@ -34,25 +34,25 @@ class Origins:
         if (origin := headers.get(b"origin")) is None:
             await self._app(scope, receive, send)
             return
-        is_named = self._book.names_origin(origin.decode("latin-1"))
+        is_allowed = self._book.names_origin(origin.decode("latin-1"))
 
         async def send_allowed(message: Message) -> None:
             if message["type"] == "http.response.start":
-                allowing = [
+                cors_headers = [
                     (b"access-control-allow-origin", origin),
                     (b"access-control-expose-headers", b"*"),
                     (b"vary", b"origin"),
                 ]
-                message = {**message, "headers": [*message["headers"], *allowing]}
+                message = {**message, "headers": [*message["headers"], *cors_headers]}
             await send(message)
 
         if scope["method"] != "OPTIONS":
-            await self._app(scope, receive, send_allowed if is_named else send)
-        elif is_named:
-            asked = headers.get(b"access-control-request-headers", b"")
+            await self._app(scope, receive, send_allowed if is_allowed else send)
+        elif is_allowed:
+            requested_headers = headers.get(b"access-control-request-headers", b"")
             allowed = (
                 b"access-control-allow-headers",
-                asked if _HEADER_NAMES.fullmatch(asked) else b"",
+                requested_headers if _HEADER_NAMES.fullmatch(requested_headers) else b"",
             )
             start = {
                 "type": "http.response.start",

@@ -46,9 +46,9 @@ async def _answer_hang_up(_request: Request, _error: Exception) -> Response:
 async def _answer_http_error(request: Request, error: Exception) -> Response:
     """Respond to a request that FastAPI itself rejects: unknown path, wrong method, bad query."""
     assert isinstance(error, HTTPException)
-    nearby = find_nearby(request) if error.status_code == 404 else None
-    if nearby is not None:
-        return Response(status_code=307, headers={"location": nearby})
+    redirect = find_nearby(request) if error.status_code == 404 else None
+    if redirect is not None:
+        return Response(status_code=307, headers={"location": redirect})
     kind = {404: "not-found", 405: "wrong-method"}.get(error.status_code, "invalid-request")
     response = _to_response(
         Problem(
@@ -69,8 +69,8 @@ async def _answer_invalid(_: Request, error: Exception) -> Response:
     assert isinstance(error, RequestValidationError)
     first = error.errors()[0]
     field = str(first["loc"][-1])
-    if is_id := _ID_PATTERN.match(first.get("ctx", {}).get("pattern", "")):
-        detail = f"expected {is_id[1]} to 64 hex digits of an id, got {first['input']!r:.80}"
+    if id_match := _ID_PATTERN.match(first.get("ctx", {}).get("pattern", "")):
+        detail = f"expected {id_match[1]} to 64 hex digits of an id, got {first['input']!r:.80}"
         remedy = "copy the id, or its beginning, from the list that shows it"
         return _to_response(Problem("invalid-request", detail, where=field, remedy=remedy))
     return _to_response(

@@ -13,11 +13,11 @@ _PAGE = {"/dashboard": "./", "/dashboard/": "../"}
 def find_methods(request: Request, path: str) -> set[str]:
     """The HTTP methods that the routes at `path` accept."""
     scope = {**request.scope, "path": path}
-    found: set[str] = set()
+    methods: set[str] = set()
     for route in request.app.routes:
         if route.matches(scope)[0] != Match.NONE:
-            found |= route.methods
-    return found | ({"HEAD"} if "GET" in found else set())
+            methods |= route.methods
+    return methods | ({"HEAD"} if "GET" in methods else set())
 
 
 def find_nearby(request: Request) -> str | None:
@@ -25,10 +25,10 @@ def find_nearby(request: Request) -> str | None:
     path = request.scope["path"]
     if path in _PAGE:
         return _PAGE[path]
-    meant = path.rstrip("/")
-    if meant == path or not find_methods(request, meant):
+    stripped = path.rstrip("/")
+    if stripped == path or not find_methods(request, stripped):
         return None
-    depth = len(path) - len(meant)
+    depth = len(path) - len(stripped)
     name = request.scope["raw_path"].decode("ascii").rstrip("/").rpartition("/")[2]
     query = request.scope["query_string"].decode("latin-1")
     return "../" * depth + name + (f"?{query}" if query else "")

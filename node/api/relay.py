@@ -38,20 +38,20 @@ class Outlet:
 
 
 class Relay(Response):
-    """A response that `make` writes to an `Outlet`. The request's body must have been read.
+    """A response that `produce` writes to an `Outlet`. The request's body must have been read.
 
-    If `make` raises Problem, that becomes the response. If sending has already begun, the
+    If `produce` raises Problem, that becomes the response. If sending has already begun, the
     connection ends without the last chunk instead, which HTTP clients report as an error.
     """
 
     def __init__(
         self,
-        make: Callable[[Outlet], Awaitable[None]],
+        produce: Callable[[Outlet], Awaitable[None]],
         media: str,
         headers: Mapping[str, str] | None = None,
     ) -> None:
         super().__init__()
-        self._make = make
+        self._make = produce
         self._told = {"content-type": media, **(headers or {})}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

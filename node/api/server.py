@@ -129,15 +129,15 @@ def make_app(
         handlers.add(add, "own" if is_light else None)
     for feature in load_features():
         if feature.handlers:
-            usual = "own" if feature.works_light else "refused"
-            feature.handlers(node, open_stream).add(add, usual if is_light else None)
+            light_mode = "own" if feature.works_light else "refused"
+            feature.handlers(node, open_stream).add(add, light_mode if is_light else None)
     return app
 
 
 def describe_api() -> dict[str, Any]:
     """The OpenAPI document of this release. It needs no node, since no handler is called."""
-    absent = cast(NodeService, None)
-    return make_app(absent, cast(OpenStream, None), lambda _: None).openapi()
+    no_node = cast(NodeService, None)
+    return make_app(no_node, cast(OpenStream, None), lambda _: None).openapi()
 
 
 class Api:
@@ -161,12 +161,16 @@ class Api:
         # most.
         self.app.routes.sort(key=lambda route: not getattr(route, "path", "").startswith(CALLS))
         self._watching = HttpRules(Watching(self.app))
-        keyed = Idempotent(self.app, node.kept_answers)
+        idempotent = Idempotent(self.app, node.kept_answers)
         tokens = Tokens(token, node.grants, Gate(self.app.routes))
-        guard = Guard(keyed, tokens, compute_body_bytes_max, hosts, limits)
+        guard = Guard(idempotent, tokens, compute_body_bytes_max, hosts, limits)
         self._guard = guard
         self._node = node
-        self._sockets = {x.route.path: x for feature in load_features() for x in feature.sockets}
+        self._sockets = {
+            endpoint.route.path: endpoint
+            for feature in load_features()
+            for endpoint in feature.sockets
+        }
         guarded = Origins(ModelErrors(guard), node.grants)
         self._models = HttpRules(ModelPort(guarded))
         requests = HttpRules(ModelPaths(guarded))
@@ -174,12 +178,12 @@ class Api:
 
     async def _guarded(self, scope: Scope, receive: Receive, send: Send) -> None:
         """The top-level ASGI application: serves features' WebSockets, and passes on all else."""
-        found = self._sockets.get(scope["path"]) if scope["type"] == "websocket" else None
-        if found is None or found.subprotocol not in scope["subprotocols"]:
+        endpoint = self._sockets.get(scope["path"]) if scope["type"] == "websocket" else None
+        if endpoint is None or endpoint.subprotocol not in scope["subprotocols"]:
             await self._requests(scope, receive, send)
         else:
-            serve_socket = partial(found.serve, self._node.services)
-            await self._guard.pass_socket(found.route.method, serve_socket, scope, receive, send)
+            serve_socket = partial(endpoint.serve, self._node.services)
+            await self._guard.pass_socket(endpoint.route.method, serve_socket, scope, receive, send)
 
     async def serve(
         self,
@@ -250,7 +254,7 @@ class Api:
         if asker is not None:
             asker.book.check(asker.grant, read_clock_ms())  # it may have been revoked meanwhile
         token = 0 if grant is None else grant.id
-        if sum(each == token for each in self._streams.values()) >= STREAMS_MAX:
+        if sum(stream_token == token for stream_token in self._streams.values()) >= STREAMS_MAX:
             raise Problem(
                 "too-many-streams",
                 f"{STREAMS_MAX} event streams are open already, which is the API's limit",

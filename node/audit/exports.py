@@ -75,29 +75,31 @@ def export_logs(
     By default all logs are written. `committee` selects that committee's and its ancestors', which
     prove it; `author` selects one peer's.
     """
-    done = Exported()
+    counts = Exported()
     with open_readonly(ledger) as connection:
         connection.execute("BEGIN")  # one snapshot for all queries
         check_whole(connection, ledger)
         try:
             source = _Source(connection, ledger, network)
             header = source.make_header(committee, author)
-            done.committees = len(header.committees)
+            counts.committees = len(header.committees)
             with open_output(target) as file:
                 writer = RecordWriter()
-                done.bytes += file.write(writer.encode(header))
+                counts.bytes += file.write(writer.encode(header))
                 for record in source.list_records(header):
-                    done.bytes += file.write(writer.encode(record))
-                    done.count(record)
-                done.bytes += file.write(writer.encode_end())
+                    counts.bytes += file.write(writer.encode(record))
+                    counts.count(record)
+                counts.bytes += file.write(writer.encode_end())
         except (EconodeError, TypeError) as error:
             if isinstance(error, Problem):
                 raise
             raise damaged(ledger, str(error)) from None
-    return done
+    return counts
 
 
 class _Source:
+    """Reads a ledger's rows as the records of an export."""
+
     def __init__(self, connection: sqlite3.Connection, path: Path, network: bytes) -> None:
         self._connection = connection
         self._path = path
@@ -142,13 +144,13 @@ class _Source:
     def _list_committees(self, wanted: bytes | None) -> tuple[bytes, ...]:
         """The ledger's committees, parents first; or only `wanted` and its ancestors."""
         main = compute_committee_id(self._network, MAIN_COMMITTEE)
-        held = {row[0] for row in self._read("SELECT DISTINCT committee FROM batches")}
+        stored = {row[0] for row in self._read("SELECT DISTINCT committee FROM batches")}
         parents: dict[bytes, bytes | None] = {main: None}
         for formed in walk_formed(self._connection, self._path, main):
-            if formed.committee in held and formed.parent in parents:
+            if formed.committee in stored and formed.parent in parents:
                 parents[formed.committee] = formed.parent
         if wanted is None:
-            return (*parents, *sorted(held - parents.keys()))
+            return (*parents, *sorted(stored - parents.keys()))
         if wanted not in parents:
             raise Problem(
                 "formation-not-held",
@@ -156,15 +158,15 @@ class _Source:
                 " the export could not be verified",
                 remedy="export everything, or from a node that holds the whole log",
             )
-        line = [wanted]
-        while (above := parents[line[0]]) is not None:
-            line.insert(0, above)
-        return tuple(line)
+        lineage = [wanted]
+        while (parent := parents[lineage[0]]) is not None:
+            lineage.insert(0, parent)
+        return tuple(lineage)
 
     def _list_committee(self, committee: bytes) -> Iterator[AnyRecord]:
         for end in list_ends(self._connection, committee):
             yield EpochEndRecord(committee, end)
-        begins = self._read(
+        snapshots = self._read(
             "SELECT position, certificate, size, root, leaves FROM snapshots "
             "WHERE committee = ? AND kind = 'begin' ORDER BY position",
             committee,
@@ -175,10 +177,13 @@ class _Source:
             "WHERE b.committee = ? ORDER BY b.position",
             (committee,),
         )
-        for position, digest, time_ms, operations, proof, *rest in rows:
-            while begins and begins[0][0] < position:
-                yield from self._list_state(committee, begins.pop(0))
-            header = log.Header(committee, position, *rest)
+        for position, digest, time_ms, operations, proof, *header_fields in rows:
+            while snapshots:
+                snapshot_position, *_ = snapshots[0]
+                if snapshot_position >= position:
+                    break
+                yield from self._list_state(committee, snapshots.pop(0))
+            header = log.Header(committee, position, *header_fields)
             items = tuple(
                 row[0]
                 for row in self._read(
@@ -187,11 +192,16 @@ class _Source:
                     position,
                 )
             )
-            lists = (decode_list(operations), decode_list(proof))
-            yield BatchRecord(digest, time_ms, *lists, log.Entry(header, items))
+            yield BatchRecord(
+                digest,
+                time_ms,
+                decode_list(operations),
+                decode_list(proof),
+                log.Entry(header, items),
+            )
             yield from self._list_certificates(committee, position)
-        for begin in begins:
-            yield from self._list_state(committee, begin)
+        for snapshot in snapshots:
+            yield from self._list_state(committee, snapshot)
 
     def _list_state(self, committee: bytes, row: Any) -> Iterator[AnyRecord]:
         yield StateRecord(committee, *row)

@@ -57,29 +57,31 @@ def prove_formed(
         raise _refuse("only tasks and their results can be proven outside `main`")
     # This node verified the logs itself, so its anchor need not be checked for age.
     root = trust.anchor
-    then_ms = trust.anchor.time_ms
+    anchor_ms = trust.anchor.time_ms
     facts = prove_about(path, root.network, committee, about, id_)
     best: Proven | None = None
-    known_ms = 0
+    members_ms = 0
     failures = []
-    for show in (_show_formation, _show_state):
+    for prove_members in (_show_formation, _show_state):
         try:
-            members = show(path, root, committee)
-            _, anchor = read_members(members, committee, trust, then_ms)
-            made = proven.make_document(about, id_, facts, Trust(trust.genesis, anchor), 0, item)
+            members = prove_members(path, root, committee)
+            _, anchor = read_members(members, committee, trust, anchor_ms)
+            document = proven.make_document(
+                about, id_, facts, Trust(trust.genesis, anchor), 0, item
+            )
         except EconodeError as error:
             failures.append(error.detail if isinstance(error, Problem) else str(error))
             continue
-        if best is None or anchor.time_ms > known_ms:
-            whole = encode_formed_proof(FormedProof(members, facts))
-            best = replace(made, proof=_spell(whole))
-            known_ms = anchor.time_ms
-        if now_ms - known_ms < root.unbonding_ms // 2:
+        if best is None or anchor.time_ms > members_ms:
+            combined = encode_formed_proof(FormedProof(members, facts))
+            best = replace(document, proof=_spell(combined))
+            members_ms = anchor.time_ms
+        if now_ms - members_ms < root.unbonding_ms // 2:
             break
     if best is None:
         raise _refuse(f"`main` does not show the committee's members: {'; '.join(failures)}")
-    if now_ms - known_ms > root.unbonding_ms:
-        raise _refuse(_tell_age(now_ms - known_ms))
+    if now_ms - members_ms > root.unbonding_ms:
+        raise _refuse(_tell_age(now_ms - members_ms))
     return best
 
 
@@ -89,10 +91,10 @@ def check_document(data: bytes, trust: Trust, now_ms: int, trusted: Collection[s
     `trusted` has the names or ids of the formed committees that the reader trusts. Raises Problem
     for a valid proof from any other formed committee.
     """
-    whole = _find_formed_proof(data)
-    if whole is None:
+    combined = _find_formed_proof(data)
+    if combined is None:
         return proven.check_document(data, trust, now_ms)
-    members, facts = decode_formed_proof(whole)
+    members, facts = decode_formed_proof(combined)
     name, anchor = read_members(members, decode_bundle(facts).committee, trust, now_ms)
     if now_ms - anchor.time_ms > anchor.unbonding_ms:
         raise InvalidSchema(_tell_age(now_ms - anchor.time_ms))
@@ -100,27 +102,27 @@ def check_document(data: bytes, trust: Trust, now_ms: int, trusted: Collection[s
         inner = json.dumps({**parse_json(data.decode()), "proof": _spell(facts)})
     except ValueError as error:
         raise InvalidSchema(f"the file is not a saved API response with a proof: {error}") from None
-    made = proven.check_document(inner.encode(), Trust(trust.genesis, anchor), now_ms)
-    if made.about not in _SUBJECTS:
-        raise InvalidSchema(f"a formed committee proves tasks and results, got {made.about}")
-    if name not in trusted and made.committee not in trusted:
+    document = proven.check_document(inner.encode(), Trust(trust.genesis, anchor), now_ms)
+    if document.about not in _SUBJECTS:
+        raise InvalidSchema(f"a formed committee proves tasks and results, got {document.about}")
+    if name not in trusted and document.committee not in trusted:
         raise Problem(
             "untrusted-committee",
             f"the proof is from committee {name}, which `trust` does not name, and any four"
-            f" accounts can form a committee; its members are {', '.join(made.members)}",
+            f" accounts can form a committee; its members are {', '.join(document.members)}",
             remedy=f"if you trust them, add --trust {name}",
         )
-    return replace(made, proof=_spell(whole))
+    return replace(document, proof=_spell(combined))
 
 
 def _find_formed_proof(document: bytes) -> bytes | None:
     """The proof in a saved API response, if it is from a formed committee; else None."""
     try:
-        told = msgspec.json.decode(document, type=Proven).proof
-        proof = base64.b64decode(told, validate=True)
+        encoded = msgspec.json.decode(document, type=Proven).proof
+        proof = base64.b64decode(encoded, validate=True)
     except (msgspec.DecodeError, ValueError, RecursionError):
         return None
-    if is_formed_proof(proof) and _spell(proof) == told:
+    if is_formed_proof(proof) and _spell(proof) == encoded:
         return proof
     return None
 
@@ -130,12 +132,12 @@ def read_members(proof: bytes, committee: bytes, trust: Trust, now_ms: int) -> t
 
     Raises EconodeError.
     """
-    blank = replace(trust.anchor, committee=committee, epoch=0, start=0, semantics=1)
+    template = replace(trust.anchor, committee=committee, epoch=0, start=0, semantics=1)
     if not is_state(proof):
         match verify_bundle(decode_bundle(proof), trust.anchor, now_ms).facts:
             case [CommitteeFormed() as fact] if fact.committee == committee:
-                known = replace(blank, members=fact.members, time_ms=fact.created_ms)
-                return fact.name, replace(known, semantics=fact.semantics)
+                at_formation = replace(template, members=fact.members, time_ms=fact.created_ms)
+                return fact.name, replace(at_formation, semantics=fact.semantics)
         raise InvalidSchema("the proof does not show the formation of its committee")
     bundle = decode_state(proof)
     state = verify_state(bundle, trust.anchor, now_ms)
@@ -147,9 +149,13 @@ def read_members(proof: bytes, committee: bytes, trust: Trust, now_ms: int) -> t
         raise InvalidSchema("the state of `main` in the proof does not list the task's committee")
     if border.frozen:
         raise InvalidSchema(f"committee {formed.name} was caught signing two conflicting logs")
-    now = border.epochs[-1]
+    latest_epoch = border.epochs[-1]
     return formed.name, replace(
-        blank, epoch=now.epoch, start=now.start, members=now.members, time_ms=border.time_ms
+        template,
+        epoch=latest_epoch.epoch,
+        start=latest_epoch.start,
+        members=latest_epoch.members,
+        time_ms=border.time_ms,
     )
 
 

@@ -75,8 +75,8 @@ def import_archive(
     The caller must hold the lock of the node's home. `now_ms` is the wall clock. Raises Problem if
     the file fails verification or contradicts the ledger; data merged before that stays.
     """
-    for left in target.parent.glob(f"{_FOLDER}*"):
-        shutil.rmtree(left)  # left by an import that was killed
+    for leftover in target.parent.glob(f"{_FOLDER}*"):
+        shutil.rmtree(leftover)  # left by an import that was killed
     with tempfile.TemporaryDirectory(dir=target.parent, prefix=_FOLDER) as folder:
         tell("checking the file")
         header, report = load_and_check(source, Path(folder), genesis)
@@ -104,25 +104,31 @@ def load_and_check(
     source: Path, folder: Path, genesis: Genesis
 ) -> tuple[LogsHeader | None, Report]:
     """Load an exported file into a new ledger in `folder`, and verify that ledger."""
-    made = folder / _NAME
+    ledger_path = folder / _NAME
     try:
-        header = load_archive(source, made, genesis)
+        header = load_archive(source, ledger_path, genesis)
     except InvalidArchive as error:
         report = Report()
         report.add("file", f"record {error.record}", error.reason)
         return None, report
-    report = _check_peers(made, genesis) if not header.committees else verify_ledger(made, genesis)
+    report = (
+        _check_peers(ledger_path, genesis)
+        if not header.committees
+        else verify_ledger(ledger_path, genesis)
+    )
     missing = set(header.committees) - {part.id for part in report.parts}
     for committee in sorted(missing):
         report.add("file", committee.hex(), "a committee that the header names is not proven")
     return header, report
 
 
-def _check_peers(made: Path, genesis: Genesis) -> Report:
+def _check_peers(ledger_path: Path, genesis: Genesis) -> Report:
     """Verify an export that holds only peers' logs, and so has no credits to count."""
     report = Report(without_committees=True)
     prover = Prover(genesis.compute_network_id(), {})
-    with closing(sqlite3.connect(f"{made.absolute().as_uri()}?mode=ro", uri=True)) as connection:
+    with closing(
+        sqlite3.connect(f"{ledger_path.absolute().as_uri()}?mode=ro", uri=True)
+    ) as connection:
         check_logs(connection, prover, report)
     return report
 
@@ -139,37 +145,38 @@ class _Merger:
 
     async def run(self, source: Path, target: Path) -> None:
         async with (
-            Ledger.open(source, self._network) as told,
-            Ledger.open(target, self._network) as held,
+            Ledger.open(source, self._network) as imported,
+            Ledger.open(target, self._network) as local,
         ):
             for committee in self._header.committees:
-                await self._check_agreement(committee, told, held)
+                await self._check_agreement(committee, imported, local)
             for committee in self._header.committees:
-                await held.change([build_ends(committee, await read_kept(told, committee))])
-                await self._merge_committee(committee, told, held)
-                await held.flush()
-                await self._merge_certificates(committee, told, held)
-            await self._merge_peers(told, held)
-            await held.flush()
+                await local.change([build_ends(committee, await read_kept(imported, committee))])
+                await self._merge_committee(committee, imported, local)
+                await local.flush()
+                await self._merge_certificates(committee, imported, local)
+            await self._merge_peers(imported, local)
+            await local.flush()
 
     # --- committees ---------------------------------------------------------------------------
 
-    async def _check_agreement(self, committee: bytes, told: Ledger, held: Ledger) -> None:
+    async def _check_agreement(self, committee: bytes, imported: Ledger, local: Ledger) -> None:
         """Raise Problem if the two ledgers have different entries at one position.
 
-        `told` is the imported ledger and `held` the node's. Entries are hash-linked, so comparing
-        the newest common position is enough.
+        Entries are hash-linked, so comparing the newest common position is enough.
         """
-        last = [await each.get_last(committee) for each in (told, held)]
-        gaps = [*await told.read_gaps(committee), *await held.read_gaps(committee)]
-        position = min(-1 if each is None else each[0] for each in last)
+        heads = [await ledger.get_last(committee) for ledger in (imported, local)]
+        gaps = [*await imported.read_gaps(committee), *await local.read_gaps(committee)]
+        position = min(-1 if head is None else head[0] for head in heads)
         while any(first <= position <= end for first, end in gaps):
             position = min(first for first, end in gaps if first <= position <= end) - 1
-        one, other = [await each.get_entry_hash(committee, position) for each in (told, held)]
-        if one == other:
+        imported_hash, local_hash = [
+            await ledger.get_entry_hash(committee, position) for ledger in (imported, local)
+        ]
+        if imported_hash == local_hash:
             return
-        found = await self._find_two_heads(committee, told, held)
-        if found is None:
+        conflict = await self._find_two_heads(committee, imported, local)
+        if conflict is None:
             raise Problem(
                 "conflicting-logs",
                 f"the file and this ledger disagree on the log of committee {committee.hex()} at"
@@ -178,9 +185,9 @@ class _Merger:
                 remedy="ask members of that committee which of the two logs they hold",
                 status=409,
             )
-        claim = evidence.read_claim(found, self._network)
-        held.put_evidence(claim.id, schema.encode(found), self._now_ms)
-        await held.flush()
+        claim = evidence.read_claim(conflict, self._network)
+        local.put_evidence(claim.id, schema.encode(conflict), self._now_ms)
+        await local.flush()
         raise Problem(
             "forked-committee",
             f"committee {committee.hex()} was caught cheating: its members certified two"
@@ -192,100 +199,105 @@ class _Merger:
         )
 
     async def _find_two_heads(
-        self, committee: bytes, told: Ledger, held: Ledger
+        self, committee: bytes, imported: Ledger, local: Ledger
     ) -> Evidence | None:
         start = 0
-        while rows := await told.read_certificates(committee, start, count_max=READ_COUNT):
+        while rows := await imported.read_certificates(committee, start, count_max=READ_COUNT):
             for position, data in rows:
-                other = await held.get_certificate(committee, position)
+                other = await local.get_certificate(committee, position)
                 if other is not None:
-                    found = Evidence("committee", committee, min(data, other), max(data, other))
+                    conflict = Evidence("committee", committee, min(data, other), max(data, other))
                     try:
-                        evidence.read_claim(found, self._network)
+                        evidence.read_claim(conflict, self._network)
                     except InvalidBytes:
                         continue  # both certify the same head
-                    return found
+                    return conflict
             start = rows[-1][0] + 1
         return None
 
-    async def _merge_committee(self, committee: bytes, told: Ledger, held: Ledger) -> None:
-        last = await held.get_last(committee)
+    async def _merge_committee(self, committee: bytes, imported: Ledger, local: Ledger) -> None:
+        last = await local.get_last(committee)
         position = -1 if last is None else last[0]
-        begins = [s for s in await told.read_begins(committee) if s.position > position]
+        snapshots = [s for s in await imported.read_begins(committee) if s.position > position]
         while True:
-            batches = await told.read_batches(
+            batches = await imported.read_batches(
                 committee, position + 1, count_max=READ_BATCHES, bytes_max=READ_BYTES
             )
             first = batches[0].position if batches else None
             if first != position + 1:
-                if not begins:
+                if not snapshots:
                     return
-                state = begins.pop(0)
-                await self._begin(state, told, held)
+                state = snapshots.pop(0)
+                await self._begin(state, imported, local)
                 position = state.position
                 continue
             for batch in batches:
                 if batch.position != position + 1:
                     break
-                await held.append_wait(batch)
+                await local.append_wait(batch)
                 position = batch.position
                 self.done.batches += 1
-            begins = [state for state in begins if state.position > position]
+            snapshots = [state for state in snapshots if state.position > position]
 
-    async def _begin(self, state: StoredState, told: Ledger, held: Ledger) -> None:
+    async def _begin(self, state: StoredState, imported: Ledger, local: Ledger) -> None:
         slot = (state.committee, state.position)
-        chunks = await told.read_chunks(*slot)
-        await held.keep_state(TransferBegun(*slot, state.certificate, state.size, state.root))
+        chunks = await imported.read_chunks(*slot)
+        await local.keep_state(TransferBegun(*slot, state.certificate, state.size, state.root))
         for index, data in sorted(chunks.items()):
-            await held.keep_state(ChunkFetched(*slot, index, data))
-        await held.begin(make_transferred(self._genesis, state, chunks))
+            await local.keep_state(ChunkFetched(*slot, index, data))
+        await local.begin(make_transferred(self._genesis, state, chunks))
         self.done.states += 1
 
-    async def _merge_certificates(self, committee: bytes, told: Ledger, held: Ledger) -> None:
+    async def _merge_certificates(self, committee: bytes, imported: Ledger, local: Ledger) -> None:
         start = 0
-        while found := await told.read_certificates(committee, start, count_max=READ_COUNT):
-            for position, data in found:
-                is_known = await held.get_certificate(committee, position) is not None
-                if not is_known and await _get_head(held, committee, position) is not None:
-                    await held.wait_room(len(data))
-                    held.put_certificate(committee, position, data)
+        while certificates := await imported.read_certificates(
+            committee, start, count_max=READ_COUNT
+        ):
+            for position, data in certificates:
+                is_known = await local.get_certificate(committee, position) is not None
+                if not is_known and await _get_head(local, committee, position) is not None:
+                    await local.wait_room(len(data))
+                    local.put_certificate(committee, position, data)
                     self.done.certificates += 1
-            start = found[-1][0] + 1
+            start = certificates[-1][0] + 1
 
     # --- peers --------------------------------------------------------------------------------
 
-    async def _merge_peers(self, told: Ledger, held: Ledger) -> None:
-        forks = [await _read_forks(each) for each in (told, held)]
-        authors = {author for author, _ in await told.read_log_authors()} | forks[0].keys()
+    async def _merge_peers(self, imported: Ledger, local: Ledger) -> None:
+        imported_forks = await _read_forks(imported)
+        local_forks = await _read_forks(local)
+        authors = {
+            author for author, _ in await imported.read_log_authors()
+        } | imported_forks.keys()
         for author in sorted(authors):
-            if not await held.has_account(author):
+            if not await local.has_account(author):
                 self.done.skipped_authors += 1
                 continue
             replica = Replica(Prover(self._network, {}))
-            async for _ in _fold(author, held, forks[1].get(author, []), replica):
+            async for _ in _fold(author, local, local_forks.get(author, []), replica):
                 pass
-            async for change in _fold(author, told, forks[0].get(author, []), replica):
-                await self._keep(author, change, held)
+            async for change in _fold(author, imported, imported_forks.get(author, []), replica):
+                await self._keep(author, change, local)
 
-    async def _keep(self, author: bytes, change: Change, held: Ledger) -> None:
+    async def _keep(self, author: bytes, change: Change, local: Ledger) -> None:
         if change.begun is not None:
-            held.append_log_entry(change.begun.entry, change.begun.proof)
+            local.append_log_entry(change.begun.entry, change.begun.proof)
         for proven in change.entries:
-            await held.wait_room(proven.count_bytes())
-            held.append_log_entry(proven.entry, proven.proof)
+            await local.wait_room(proven.count_bytes())
+            local.append_log_entry(proven.entry, proven.proof)
             self.done.entries += 1
         if change.fork is not None:
             data = change.fork.encode()
-            await held.wait_room(len(data))
-            held.put_fork(author, change.fork.position, data)
+            await local.wait_room(len(data))
+            local.put_fork(author, change.fork.position, data)
             self.done.forks += 1
 
 
 async def _read_forks(ledger: Ledger) -> dict[bytes, list[bytes]]:
-    found: dict[bytes, list[bytes]] = {}
+    forks: dict[bytes, list[bytes]] = {}
     for author, _, proof in await ledger.read_forks():
-        found.setdefault(author, []).append(proof)
-    return found
+        forks.setdefault(author, []).append(proof)
+    return forks
 
 
 async def _fold(
@@ -303,9 +315,9 @@ async def _fold(
 
 async def _get_head(ledger: Ledger, committee: bytes, position: int) -> bytes | None:
     """The log's hash at `position`: of the entry, or of the snapshot that follows a gap."""
-    found = await ledger.get_entry_hash(committee, position)
-    if found is None:
+    entry_hash = await ledger.get_entry_hash(committee, position)
+    if entry_hash is None:
         state = await ledger.get_snapshot(committee, position)
         if state is not None and state.kind == "begin":
             return read_checkpoint(state.certificate).head
-    return found
+    return entry_hash

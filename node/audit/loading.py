@@ -69,8 +69,8 @@ def run_with_loop(function: Callable[..., Awaitable[None]], *arguments: object) 
     try:
         trio.run(function, *arguments)
     except BaseExceptionGroup as group:
-        meant, _ = group.split(EconodeError)
-        raise _find_leaf(meant or group) from group
+        expected_errors, _ = group.split(EconodeError)
+        raise _find_leaf(expected_errors or group) from group
 
 
 def _find_leaf(error: BaseException) -> BaseException:
@@ -183,8 +183,8 @@ class _Loader:
 
 
 def to_stored(record: StateRecord) -> StoredState:
-    begun = (record.committee, record.position, "begin", record.certificate)
-    return StoredState(*begun, record.size, record.root, record.leaves)
+    leading_fields = (record.committee, record.position, "begin", record.certificate)
+    return StoredState(*leading_fields, record.size, record.root, record.leaves)
 
 
 def make_transferred(genesis: Genesis, state: StoredState, chunks: dict[int, bytes]) -> Transferred:

@@ -30,14 +30,16 @@ def check_result(path: Path, proven: Proven) -> None:
     """Raise Problem unless the file at `path` is the result that `proven` names."""
     data = read_bounded(path, BLOB_BYTES_MAX)
     outputs = {fact.get("output") for fact in proven.facts}
-    proven_ones = {proven.item.output} if proven.item else outputs
-    if hashlib.sha256(data).hexdigest() not in proven_ones:
-        saved = _undo_saving(data)
+    proven_digests = {proven.item.output} if proven.item else outputs
+    if hashlib.sha256(data).hexdigest() not in proven_digests:
+        originals = _undo_saving(data)
         raise Problem(
             "another-result",
             "the file differs from the proven result only in its byte order mark or line endings;"
             " an editor may have saved it"
-            if any(hashlib.sha256(each).hexdigest() in proven_ones for each in saved)
+            if any(
+                hashlib.sha256(candidate).hexdigest() in proven_digests for candidate in originals
+            )
             else explain_binary(data, "the file is not the proven result"),
             where=str(path),
             remedy="fetch it again: econode task result TASK --out FILE",
@@ -52,5 +54,6 @@ def _undo_saving(data: bytes) -> list[bytes]:
         text = decode_text(data, "", len(data))
     except Problem:
         return []
-    plain = [text, f"{text}\n", text.removesuffix("\n")]
-    return [each.encode() for each in (*plain, *(one.replace("\n", "\r\n") for one in plain))]
+    with_lf = [text, f"{text}\n", text.removesuffix("\n")]
+    with_crlf = [candidate.replace("\n", "\r\n") for candidate in with_lf]
+    return [candidate.encode() for candidate in with_lf + with_crlf]

@@ -119,11 +119,11 @@ class ProofReader:
         The proof covers one log entry, the last with such a fact. If `kinds` is given, only facts
         of those kinds count. Raises Problem (not-found).
         """
-        marks = ", ".join("?" * len(kinds)) if kinds else "kind"
+        placeholders = ", ".join("?" * len(kinds)) if kinds else "kind"
         row = self._connection.execute(
             "SELECT max(position) FROM records INDEXED BY records_by_task "
             "WHERE committee = ? AND task = ? "
-            f"AND kind IN ({marks})",
+            f"AND kind IN ({placeholders})",
             (self._committee, subject, *kinds),
         ).fetchone()
         if row[0] is None:
@@ -153,20 +153,26 @@ class ProofReader:
 
         Raises Problem (not-found).
         """
-        begin = find_begin(self._connection, self._committee)
-        last = (0, 0)
+        snapshot_position = find_begin(self._connection, self._committee)
+        last_change = (0, 0)
         for kind in ("cell_written", "cell_ended"):
+            last_position, _ = last_change
+            start = last_position if last_position else (snapshot_position or 0) + 1
             rows = self._connection.execute(
                 "SELECT position, item, data FROM records INDEXED BY records_by_kind "
                 "WHERE committee = ? AND kind = ? AND position >= ? "
                 "AND instr(data, ?) AND instr(data, ?) ORDER BY position DESC, item DESC",
-                (self._committee, kind, last[0] or (begin or 0) + 1, owner, name.encode()),
+                (self._committee, kind, start, owner, name.encode()),
             )
-            places = (row[:2] for row in rows if is_about_cell(decode_fact(row[2]), owner, name))
-            last = max(last, next(places, last))
-        if last[0]:
-            return encode_bundle(self.prove_item(network, *last))
-        if begin is None:
+            changes = (
+                (position, item)
+                for position, item, data in rows
+                if is_about_cell(decode_fact(data), owner, name)
+            )
+            last_change = max(last_change, next(changes, last_change))
+        if last_change[0]:
+            return encode_bundle(self.prove_item(network, *last_change))
+        if snapshot_position is None:
             raise self._not_held("cell", name, "`econode cell list` shows this node's cells")
         return encode_state(self.prove_state(network))
 
@@ -202,8 +208,8 @@ class ProofReader:
             "SELECT data FROM chunks WHERE committee = ? AND position = ? ORDER BY item",
             (self._committee, position),
         )
-        epoch = Certificate.decode(certificate, network, size_max=CERTIFICATE_BYTES_MAX)
-        epochs = self._prove_epochs(position + 1, epoch.context.epoch)
+        decoded = Certificate.decode(certificate, network, size_max=CERTIFICATE_BYTES_MAX)
+        epochs = self._prove_epochs(position + 1, decoded.context.epoch)
         state = b"".join(data for (data,) in chunks)
         return StateBundle(network, self._committee, epochs, certificate, state)
 
@@ -218,25 +224,26 @@ class ProofReader:
     def find_last(self, prefix: str, kinds: Sequence[str]) -> tuple[int, int]:
         """Position and item of the last fact of one of `kinds` about the one task or auction whose
         id begins with these hex digits."""
-        marks = ", ".join("?" * len(kinds))
+        placeholders = ", ".join("?" * len(kinds))
         rows = self._connection.execute(
             "SELECT task, position, item FROM records INDEXED BY records_by_task "
-            f"WHERE committee = ? AND kind IN ({marks}) AND task BETWEEN ? AND ? "
+            f"WHERE committee = ? AND kind IN ({placeholders}) AND task BETWEEN ? AND ? "
             "ORDER BY position DESC, item DESC",
             (self._committee, *kinds, *compute_id_range(prefix)),
         )
-        found = rows.fetchone()
-        if found is None:
+        newest = rows.fetchone()
+        if newest is None:
             raise self._not_held(
                 "result", prefix, "`econode auction list` shows the auctions that ended"
             )
-        if any(row[0] != found[0] for row in rows):
+        subject, position, item = newest
+        if any(other != subject for other, _, _ in rows):
             raise Problem(
                 "ambiguous",
                 f"the ids of several auctions begin with {prefix}: give more digits of the id",
                 status=409,
             )
-        return found[1], found[2]
+        return position, item
 
     def _bundle(self, network: bytes, entry: ProvenEntry) -> Bundle:
         position = entry.header.position
@@ -244,8 +251,8 @@ class ProofReader:
         if certified - position > HEADERS_MAX:
             raise _not_certified(position)
         headers = self.read_headers(position + 1, certified)
-        epoch = Certificate.decode(certificate, network, size_max=CERTIFICATE_BYTES_MAX)
-        epochs = self._prove_epochs(certified, epoch.context.epoch)
+        decoded = Certificate.decode(certificate, network, size_max=CERTIFICATE_BYTES_MAX)
+        epochs = self._prove_epochs(certified, decoded.context.epoch)
         return Bundle(network, self._committee, epochs, entry, tuple(headers), certificate)
 
     def _prove_epochs(self, certified: int, epoch: int) -> tuple[EpochEnd, ...]:
@@ -266,15 +273,16 @@ class ProofReader:
             (self._committee, *compute_id_range(prefix)),
         ).fetchall()
         if not rows:
-            known = "`econode task list` shows those that are known here"
-            raise self._not_held("task", prefix, known)
+            hint = "`econode task list` shows those that are known here"
+            raise self._not_held("task", prefix, hint)
         if len(rows) > 1:
             raise Problem(
                 "ambiguous",
                 f"the ids of several tasks begin with {prefix}: give more digits of the id",
                 status=409,
             )
-        return rows[0][0], rows[0][1]
+        task, position = rows[0]
+        return task, position
 
     def _prove_entry(self, position: int, task: bytes | None) -> ProvenEntry:
         facts = enumerate(decode_fact(item) for item in self._read_items(position))
@@ -319,8 +327,8 @@ class ProofReader:
             "ORDER BY position LIMIT ?",
             (self._committee, after, before, count),
         )
-        kept = {position for position in self._ends if after < position < before}
-        return sorted(kept | {row[0] for row in rows})[:count]
+        stored_ends = {position for position in self._ends if after < position < before}
+        return sorted(stored_ends | {row[0] for row in rows})[:count]
 
     def find_certificate(self, position: int) -> tuple[int, bytes]:
         """The first certified position from here on, with its certificate."""
@@ -340,12 +348,12 @@ class ProofReader:
             (self._committee, first, last),
         ).fetchall()
         if len(rows) != max(0, last - first + 1):
-            known = "`econode ledger log` shows what there is"
-            raise self._not_held("position", str(first), known)
+            hint = "`econode ledger log` shows what there is"
+            raise self._not_held("position", str(first), hint)
         return [log.Header(self._committee, *row) for row in rows]
 
-    def _not_held(self, kind: str, name: str, known: str = "") -> Problem:
-        return not_held(self._connection, self._committee, kind, name, known)
+    def _not_held(self, kind: str, name: str, hint: str = "") -> Problem:
+        return not_held(self._connection, self._committee, kind, name, hint)
 
     def _read_items(self, position: int) -> list[bytes]:
         rows = self._connection.execute(

@@ -127,17 +127,17 @@ def check_document(data: bytes, trust: Trust, now_ms: int) -> Proven:
     Raises StaleAnchor, or InvalidBytes if anything in it does not follow from its proof.
     """
     try:
-        told = msgspec.json.decode(data, type=Proven)
-        proof = base64.b64decode(told.proof, validate=True)
+        claimed = msgspec.json.decode(data, type=Proven)
+        proof = base64.b64decode(claimed.proof, validate=True)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         reason = explain_json(data.decode(errors="replace"), str(error))
         raise InvalidSchema(
             f"the file is not a saved API response with a proof: {reason}"
         ) from None
-    made = make_document(told.about, told.id, proof, trust, now_ms, told.item or None)
-    if _sort(data) != _sort(msgspec.json.encode(made)):
+    rebuilt = make_document(claimed.about, claimed.id, proof, trust, now_ms, claimed.item or None)
+    if _sort(data) != _sort(msgspec.json.encode(rebuilt)):
         raise InvalidSchema("the document's content does not match its proof")
-    return made
+    return rebuilt
 
 
 def _sort(data: bytes) -> str:
@@ -224,22 +224,22 @@ def _load(genesis: Genesis, state: bytes, position: int, head: bytes) -> Chain:
 def _check_about(about: About, id_: str, facts: Sequence[AnyFact]) -> None:
     """Raise InvalidSchema unless the facts are about the subject `id_`, and all fit `about`."""
     if about == "members":
-        is_right = not facts and id_ == ""
+        matches = not facts and id_ == ""
     elif about == "cell":
-        is_right = len(facts) == 1 and is_about_cell(facts[0], *split_cell(id_))
+        matches = len(facts) == 1 and is_about_cell(facts[0], *split_cell(id_))
     elif about == "evidence":
-        is_right = len(facts) == 1 and all(
+        matches = len(facts) == 1 and all(
             isinstance(fact, Slashed) and fact.offence.hex() == id_ for fact in facts
         )
     else:
-        is_right = bool(facts) and all((get_subject(fact) or b"").hex() == id_ for fact in facts)
+        matches = bool(facts) and all((get_subject(fact) or b"").hex() == id_ for fact in facts)
     if about == "result":
-        is_right &= any(isinstance(fact, TaskEnded) and fact.output for fact in facts)
+        matches &= any(isinstance(fact, TaskEnded) and fact.output for fact in facts)
     if about == "poll":
-        is_right &= all(isinstance(fact, PollEnded) for fact in facts)
+        matches &= all(isinstance(fact, PollEnded) for fact in facts)
     if about == "halt":
-        is_right &= all(isinstance(fact, MarketHalted) for fact in facts)
-    if not is_right:
+        matches &= all(isinstance(fact, MarketHalted) for fact in facts)
+    if not matches:
         raise InvalidSchema(f"the log records in the proof are not those about {about} {id_}")
 
 
@@ -247,15 +247,15 @@ def _check_item(about: About, id_: str, item: ProvenItem, facts: Sequence[AnyFac
     """Raise InvalidSchema unless the pack's accepted result contains `item` at the index that
     `id_`, of the form TASK.INDEX, names.
     """
-    named = re.fullmatch(r"[0-9a-f]{64}\.(0|[1-9][0-9]{0,4})", id_)
+    id_match = re.fullmatch(r"[0-9a-f]{64}\.(0|[1-9][0-9]{0,4})", id_)
     leaf = OUTPUT.to_bytes() + bytes.fromhex(item.input + item.output)
-    path = [bytes.fromhex(each) for each in item.path]
+    path = [bytes.fromhex(digest) for digest in item.path]
     accepted = next((fact for fact in facts if isinstance(fact, Accepted)), None)
     if not (
         about == "result"
-        and named
+        and id_match
         and accepted
         and accepted.pack
-        and verify_path(leaf, int(named[1]), accepted.items or 1, path, accepted.pack.root)
+        and verify_path(leaf, int(id_match[1]), accepted.items or 1, path, accepted.pack.root)
     ):
         raise InvalidSchema(f"the pack's certified result does not hold this output for {id_}")

@@ -82,12 +82,12 @@ async def open_chains(ledger: Ledger, path: Path, genesis: Genesis) -> dict[byte
     """The state machine (chain) of every committee in the ledger, each replayed to the end of its
     log. Raises EconodeError.
     """
-    held = set(await ledger.read_committees())
+    stored = set(await ledger.read_committees())
     todo: list[tuple[Founding, Committee]] = [(genesis, genesis.make_committee())]
     chains: dict[bytes, Chain] = {}
     while todo:
         founding, committee = todo.pop()
-        if committee.id not in held or committee.id in chains:
+        if committee.id not in stored or committee.id in chains:
             continue
         chain = make_chain(founding, committee)
         await replay(ledger, path, chain)
@@ -136,13 +136,13 @@ async def find_hindrance(
     the states of all committees that this node knows.
     """
     for target, state in states.items():
-        border = state.get_border(committee)
-        if border is None or border.frozen:
+        incoming = state.get_border(committee)
+        if incoming is None or incoming.frozen:
             continue  # it accepts no transfers from this committee
-        sent = states[committee].get_border(target)
-        if sent is not None and sent.exported > border.imported:
+        outgoing = states[committee].get_border(target)
+        if outgoing is not None and outgoing.exported > incoming.imported:
             last = await _find_last_export(ledger, committee, target, position)
-            if last > border.imported:
+            if last > incoming.imported:
                 return f"transfers to committee {target.hex()[:12]} wait to be carried from there"
     return ""
 
@@ -220,28 +220,28 @@ def _build_begin(committee: bytes, position: int, record_hash: bytes) -> Stateme
 def _build_slice(committee: bytes, low: int, high: int, position: int) -> Statements:
     """Statements that delete positions in (`low`, `high`], except the snapshot at `position`."""
     where = "committee = ?1 AND position > ?2 AND position <= ?3"
-    marks = ", ".join(f"'{state}'" for state in ENDED_STATES)
+    ended_task_states = ", ".join(f"'{state}'" for state in ENDED_STATES)
     bounds = (committee, low, high)
-    ended = (
-        f"DELETE FROM tasks WHERE committee = ?1 AND state IN ({marks}) AND task IN "
+    delete_tasks = (
+        f"DELETE FROM tasks WHERE committee = ?1 AND state IN ({ended_task_states}) AND task IN "
         f"(SELECT task FROM records WHERE {where} AND kind = 'task_ended')"
     )
-    sold = ", ".join(f"'{state}'" for state in auctions.ENDED_STATES)
-    ending = ", ".join(f"'{kind}'" for kind in _AUCTION_ENDING)
-    auctioned = (
-        f"DELETE FROM auctions WHERE committee = ?1 AND state IN ({sold}) AND auction IN "
-        f"(SELECT task FROM records WHERE {where} AND kind IN ({ending})) "
+    auction_states = ", ".join(f"'{state}'" for state in auctions.ENDED_STATES)
+    ending_kinds = ", ".join(f"'{kind}'" for kind in _AUCTION_ENDING)
+    delete_auctions = (
+        f"DELETE FROM auctions WHERE committee = ?1 AND state IN ({auction_states}) AND auction IN "
+        f"(SELECT task FROM records WHERE {where} AND kind IN ({ending_kinds})) "
         "AND NOT EXISTS (SELECT 1 FROM records r WHERE r.committee = ?1 "
-        f"AND r.task = auctions.auction AND r.position > ?3 AND r.kind IN ({ending}))"
+        f"AND r.task = auctions.auction AND r.position > ?3 AND r.kind IN ({ending_kinds}))"
     )
-    kept = f"{where} AND position <> ?4"
+    where_except_snapshot = f"{where} AND position <> ?4"
     return [
-        (ended, [bounds]),
-        (auctioned, [bounds]),
+        (delete_tasks, [bounds]),
+        (delete_auctions, [bounds]),
         (f"DELETE FROM record_accounts WHERE {where} AND account IN ({_ACCOUNTS})", [bounds]),
         *((f"DELETE FROM {table} WHERE {where}", [bounds]) for table in _LOG_TABLES),
         *(
-            (f"DELETE FROM {table} WHERE {kept}", [(*bounds, position)])
+            (f"DELETE FROM {table} WHERE {where_except_snapshot}", [(*bounds, position)])
             for table in ("certificates", "chunks", "snapshots", "chain_starts")
         ),
     ]

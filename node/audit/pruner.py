@@ -66,26 +66,26 @@ class Pruner:
         if target is None:
             return
         states = {id_: place.chain.state for id_, place in node.places.items()}
-        hindrance = await find_hindrance(node.ledger, states, committee, target.position)
-        if hindrance:
+        obstacle = await find_hindrance(node.ledger, states, committee, target.position)
+        if obstacle:
             target = await self._find(committee, HELD_RETENTIONS)
             logger.log(
                 logging.INFO if target is None else logging.WARNING,
                 "committee %s is not pruned up to its retention: %s%s",
                 committee.hex()[:8],
-                hindrance,
+                obstacle,
                 "" if target is None else f"; what is {HELD_RETENTIONS} times as old goes",
                 extra=about("prune_hindered"),
             )
         if target is None:
             return
-        done = await prune(node.ledger, target)
+        pruned = await prune(node.ledger, target)
         logger.info(
             "committee %s: %d batches up to position %d were older than the retention",
             committee.hex()[:8],
-            done.batches,
-            done.position,
-            extra=about("ledger_pruned", position=done.position),
+            pruned.batches,
+            pruned.position,
+            extra=about("ledger_pruned", position=pruned.position),
         )
 
     async def _find(self, committee: bytes, retentions: int) -> StoredState | None:

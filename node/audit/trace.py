@@ -62,26 +62,26 @@ def trace(
 
     The ledger with the most facts about the task is the reference. Raises Problem.
     """
-    found: dict[str, list[_Row]] = {}
-    id_ = b""
+    rows_by_ledger: dict[str, list[_Row]] = {}
+    task_id = b""
     for name, path in ledgers:
         task, rows = _read(path, find_committee(path, network, committee), prefix)
-        if rows and id_ and task != id_:
+        if rows and task_id and task != task_id:
             raise Problem(
                 "ambiguous",
                 f"the ids of several tasks begin with {prefix}: give more digits of the id",
                 status=409,
             )
-        id_ = task or id_
-        found[name] = rows
-    if not id_:
-        path = ledgers[0][1]
+        task_id = task or task_id
+        rows_by_ledger[name] = rows
+    if not task_id:
+        _, path = ledgers[0]
         with open_readonly(path) as connection:
-            id_ = find_committee(path, network, committee)
-            known = "`econode task list` shows all tasks"
-            raise not_held(connection, id_, "task", prefix, known)
-    story = max(found.values(), key=len)
-    start_ms = story[0].time_ms
+            committee_id = find_committee(path, network, committee)
+            hint = "`econode task list` shows all tasks"
+            raise not_held(connection, committee_id, "task", prefix, hint)
+    reference = max(rows_by_ledger.values(), key=len)
+    start_ms = reference[0].time_ms
     facts = tuple(
         TracedFact(
             position=row.position,
@@ -89,16 +89,18 @@ def trace(
             time_ms=row.time_ms,
             elapsed_ms=row.time_ms - start_ms,
             fact=describe_fact(decode_fact(row.data)),
-            held_by=tuple(name for name, rows in found.items() if row in rows),
+            held_by=tuple(name for name, rows in rows_by_ledger.items() if row in rows),
         )
-        for row in story
+        for row in reference
     )
     return Trace(
-        task=id_.hex(),
-        ledgers=tuple(found),
+        task=task_id.hex(),
+        ledgers=tuple(rows_by_ledger),
         facts=facts,
-        behind=tuple(name for name, rows in found.items() if len(rows) < len(story)),
-        differing=tuple(name for name, rows in found.items() if set(rows) - set(story)),
+        behind=tuple(name for name, rows in rows_by_ledger.items() if len(rows) < len(reference)),
+        differing=tuple(
+            name for name, rows in rows_by_ledger.items() if set(rows) - set(reference)
+        ),
     )
 
 

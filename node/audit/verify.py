@@ -104,10 +104,12 @@ class Part:
 
     def note_held(self, position: int) -> None:
         """Record that the entry at `position` is stored. Call it with ascending positions."""
-        if self.held and self.held[-1][1] >= position - 1:
-            self.held[-1] = (self.held[-1][0], position)
-        else:
-            self.held.append((position, position))
+        if self.held:
+            first, last = self.held[-1]
+            if last >= position - 1:
+                self.held[-1] = (first, position)
+                return
+        self.held.append((position, position))
 
     def add(self, table: str, row: str, problem: str) -> None:
         self.report.add(table, row, problem)
@@ -307,8 +309,8 @@ class _Walk:
 
     def find_committee(self, committee: bytes, epoch: int) -> Committee | None:
         """The members of a committee that was checked."""
-        known = self._committees.get(committee, ())
-        return next((each for each in known if each.epoch == epoch), None)
+        epochs = self._committees.get(committee, ())
+        return next((members for members in epochs if members.epoch == epoch), None)
 
     def _holds(self, committee: bytes) -> bool:
         rows = self._connection.execute(
@@ -320,15 +322,15 @@ class _Walk:
 def _report_strangers(
     connection: sqlite3.Connection, known: Collection[bytes], report: Report
 ) -> None:
-    marks = ", ".join("?" * len(known))
+    placeholders = ", ".join("?" * len(known))
     for table, key in _list_tables(connection):
         rows = connection.execute(
             f"SELECT committee, {key} FROM {table} "
-            f"WHERE committee IS NULL OR committee NOT IN ({marks})",
+            f"WHERE committee IS NULL OR committee NOT IN ({placeholders})",
             tuple(known),
         )
-        for stranger, value in rows:
-            report.add(table, f"{_show(stranger)}/{_show(value)}", "of an unknown committee")
+        for committee, value in rows:
+            report.add(table, f"{_show(committee)}/{_show(value)}", "of an unknown committee")
 
 
 def _list_tables(connection: sqlite3.Connection) -> Iterator[tuple[str, str]]:
@@ -358,6 +360,6 @@ def _finish(part: Part, check: CommitteeCheck) -> None:
 
 def _is_paid(formed: CommitteeFormed) -> bool:
     """Whether the parent paid all starting credits of a new committee into its transit account."""
-    there = compute_transit_account(formed.committee)
-    paid = sum(move.amount for move in formed.moves if move.target == there)
+    transit_account = compute_transit_account(formed.committee)
+    paid = sum(move.amount for move in formed.moves if move.target == transit_account)
     return paid == len(formed.members) * (formed.bond + formed.free)

@@ -98,18 +98,22 @@ class CommitteeCheck:
         """
         self._read_ends()
         with (
-            closing(self._read("batches", "position, digest, time_ms, operations, proof")) as b,
-            closing(self._read("entries", "position, previous, time_ms, root, hash")) as e,
+            closing(
+                self._read("batches", "position, digest, time_ms, operations, proof")
+            ) as batches,
+            closing(self._read("entries", "position, previous, time_ms, root, hash")) as entries,
             closing(
                 self._read("records", "position, item, kind, task, data, hash", "item")
             ) as records,
         ):
-            expected, previous = self._check_positions(application, _join(b, e, _group(records)))
-        last = self._states.find_begin(expected)
-        begun = None if last is None else self._begin(last, application)
-        if last is not None and begun is not None:
-            expected = last + 1
-            previous = begun
+            expected, previous = self._check_positions(
+                application, _join(batches, entries, _group(records))
+            )
+        last_snapshot = self._states.find_begin(expected)
+        snapshot_head = None if last_snapshot is None else self._begin(last_snapshot, application)
+        if last_snapshot is not None and snapshot_head is not None:
+            expected = last_snapshot + 1
+            previous = snapshot_head
         self._states.finish()
         self._check_ends()
         self._report.position = expected - 1
@@ -124,14 +128,17 @@ class CommitteeCheck:
         replay: Replay | None = application
         expected = 0
         previous = log.GENESIS_PREVIOUS
-        for position, found in positions:
+        for position, position_rows in positions:
             if position != expected:
-                begun = self._begin(position - 1, application)
-                if begun is None:
+                snapshot_head = self._begin(position - 1, application)
+                if snapshot_head is None:
                     self._add("entries", f"{expected}", f"missing; the next position is {position}")
-                replay, previous = (None, previous) if begun is None else (application, begun)
+                    replay = None
+                else:
+                    replay = application
+                    previous = snapshot_head
             expected = position + 1
-            batch, entry, rows = found
+            batch, entry, rows = position_rows
             items = self._check_records(position, rows or [])
             previous = self._check_entry(position, entry, previous, items)
             outcome = self._replay(replay, position, self._check_batch(position, batch), batch)
@@ -183,16 +190,16 @@ class CommitteeCheck:
                 return  # reported by `_check_ends`
 
     def _check_ends(self) -> None:
-        known = {committee.epoch: committee for committee in self.committees}
+        by_epoch = {committee.epoch: committee for committee in self.committees}
         for position, end in self._ends.items():
             try:
                 epoch = light.read_ended(end)
-                if epoch not in known:
+                if epoch not in by_epoch:
                     raise InvalidSchema(
                         "a change of membership is recorded for a period (epoch) whose members are"
                         " not proven"
                     )
-                if light.follow_end(known[epoch], end) != known.get(epoch + 1):
+                if light.follow_end(by_epoch[epoch], end) != by_epoch.get(epoch + 1):
                     raise InvalidSchema(
                         "the stored proof of a change of membership names other members than the"
                         " log"
@@ -297,11 +304,12 @@ class CommitteeCheck:
         if requests is None or batch is None:
             self._add("batches", f"{position}", "the replay stops here")
             return None
+        _, digest, time_ms, _, _ = batch
         if position == 0:
-            if batch[2] != application.genesis_entry.header.time_ms:
+            if time_ms != application.genesis_entry.header.time_ms:
                 self._add("batches", "0", "its time is not that of the genesis")
             return application.genesis_entry
-        entry = application.execute(position, batch[2], batch[1], requests).entry
+        entry = application.execute(position, time_ms, digest, requests).entry
         self._note_epoch(application)
         return entry
 
@@ -340,30 +348,30 @@ class CommitteeCheck:
             self.formed.append((position, fact))
         task = get_task(fact)
         if task is not None:
-            row = tasks.fold_task(self._tasks.pop(task, None), fact, time_ms)
-            if row is not None and row.state in tasks.ENDED_STATES:
-                self._check_ended("tasks", row)
-            elif row is not None:
-                self._tasks[task] = row
+            task_row = tasks.fold_task(self._tasks.pop(task, None), fact, time_ms)
+            if task_row is not None and task_row.state in tasks.ENDED_STATES:
+                self._check_ended("tasks", task_row)
+            elif task_row is not None:
+                self._tasks[task] = task_row
         auction = get_auction(fact)
         if auction is not None:
-            found = auctions.fold_auction(self._auctions.pop(auction, None), fact, time_ms)
-            if found is not None and found.state in auctions.ENDED_STATES:
-                self._check_ended("auctions", found)
-            elif found is not None:
-                self._auctions[auction] = found
+            auction_row = auctions.fold_auction(self._auctions.pop(auction, None), fact, time_ms)
+            if auction_row is not None and auction_row.state in auctions.ENDED_STATES:
+                self._check_ended("auctions", auction_row)
+            elif auction_row is not None:
+                self._auctions[auction] = auction_row
         self._check_accounts(position, item, fact)
 
     def _check_accounts(self, position: int, item: int, fact: Fact) -> None:
         for account in list_accounts(fact):
             self._accounts += 1
             key = (self._committee.id, account, position, item)
-            found = self._connection.execute(
+            stored = self._connection.execute(
                 "SELECT 1 FROM record_accounts WHERE committee = ? AND account = ? "
                 "AND position = ? AND item = ?",
                 key,
             ).fetchone()
-            if found is None:
+            if stored is None:
                 self._add("record_accounts", f"{account.hex()[:16]}/{position}/{item}", "missing")
 
     def _check_certificates(self) -> None:
@@ -371,29 +379,29 @@ class CommitteeCheck:
         prover = Prover(committee.network, {committee.id: make_epochs(self.committees)})
         for position, data in self._read("certificates", "position, data"):
             self._report.certificates += 1
-            found = self._connection.execute(
+            hash_row = self._connection.execute(
                 "SELECT hash FROM entries WHERE committee = ? AND position = ?",
                 (committee.id, position),
             ).fetchone()
-            if found is None and position in self._states.heads:
-                found = (self._states.heads[position],)
-            if found is None and position in self._ends:
-                found = (self._ends[position].entry.header.hash(),)
+            if hash_row is None and position in self._states.heads:
+                hash_row = (self._states.heads[position],)
+            if hash_row is None and position in self._ends:
+                hash_row = (self._ends[position].entry.header.hash(),)
             try:
-                if found is None or len(data) > PROOF_BYTES_MAX:
+                if hash_row is None or len(data) > PROOF_BYTES_MAX:
                     raise InvalidSchema(
                         "the stored certificate (the members' signatures) certifies no entry of"
                         " this ledger"
                     )
-                prover.check(log.Head(committee.id, position, found[0]), data)
+                prover.check(log.Head(committee.id, position, hash_row[0]), data)
             except EconodeError as error:
                 self._add("certificates", f"{position}", str(error))
 
     def _check_projections(self) -> None:
         committee = self._committee.id
         stored = {
-            (row[0], row[1].decode(errors="replace")): row[2]
-            for row in self._connection.execute(
+            (account, bucket.decode(errors="replace")): amount
+            for account, bucket, amount in self._connection.execute(
                 "SELECT account, bucket, amount FROM balances WHERE committee = ? "
                 "AND amount IS NOT 0",
                 (committee,),
@@ -414,67 +422,73 @@ class CommitteeCheck:
         self._ended[table] += 1
         expected = _make_row(self._committee.id, row)
         key = row.__struct_fields__[0]
-        found = self._connection.execute(
+        stored = self._connection.execute(
             f"SELECT * FROM {table} WHERE committee = ? AND {key} = ?", expected[:2]
         ).fetchone()
-        if not self._is_told(found, expected):
+        if not self._is_told(stored, expected):
             self._add(table, expected[1].hex()[:16], "not what the records say")
 
-    def _is_told(self, stored: Row | None, told: Row | None) -> bool:
-        """Whether a `stored` row of a task or auction matches `told`, the row computed from
-        records.
+    def _is_told(self, stored: Row | None, computed: Row | None) -> bool:
+        """Whether a `stored` row of a task or auction matches the one `computed` from records.
 
         The records of an auction that began in a gap of the log are incomplete. So its stored row
         may have more bids than computed, and more winners if delivery had begun before the gap
         ended.
         """
-        if stored == told:
+        if stored == computed:
             return True
-        if stored is None or told is None:
+        if stored is None or computed is None:
             return False
-        if len(told) == 1 + len(TaskRow.__struct_fields__) and stored[1] not in self._older:
-            if len(stored) < len(told):  # schema 5 lacks `items` and `spot_checks`
+        # Each row begins with its committee, and then the id of its task or auction.
+        is_task = len(computed) == 1 + len(TaskRow.__struct_fields__)
+        is_auction_from_gap = stored[1] in self._older
+        if is_task and not is_auction_from_gap:
+            if len(stored) < len(computed):  # schema 5 lacks `items` and `spot_checks`
                 stored = (*stored, 1, b"")
             task = tasks.drop_repeated_scores(TaskRow(*stored[1:]))
-            expected = TaskRow(*told[1:])
+            expected = TaskRow(*computed[1:])
             if task.task in self._movable:
                 task = replace(task, deadline_ms=max(task.deadline_ms, expected.deadline_ms))
             return task == expected
-        if stored[1] not in self._older:
+        if not is_auction_from_gap:
             return False
         row = AuctionRow(*stored[1:])
-        least = AuctionRow(*told[1:])
-        if row.bids < least.bids:
+        lower_bound = AuctionRow(*computed[1:])
+        if row.bids < lower_bound.bids:
             return False
-        least = replace(least, bids=row.bids)
+        lower_bound = replace(lower_bound, bids=row.bids)
         if row.auction in self._movable:
-            least = replace(least, opened_ms=min(row.opened_ms, least.opened_ms))
-            least = replace(least, deadline_ms=min(row.deadline_ms, least.deadline_ms))
+            lower_bound = replace(lower_bound, opened_ms=min(row.opened_ms, lower_bound.opened_ms))
+            lower_bound = replace(
+                lower_bound, deadline_ms=min(row.deadline_ms, lower_bound.deadline_ms)
+            )
         if self._older[row.auction] == "delivering":
-            if not _list_keys(least.winners) <= _list_keys(row.winners):
+            if not _list_keys(lower_bound.winners) <= _list_keys(row.winners):
                 return False
-            if (row.price or 0) < (least.price or 0):
+            if (row.price or 0) < (lower_bound.price or 0):
                 return False
-            least = replace(least, winners=row.winners, price=row.price)
-        return row == least
+            lower_bound = replace(lower_bound, winners=row.winners, price=row.price)
+        return row == lower_bound
 
     def _check_rows(
         self, table: str, ended: tuple[str, ...], under_way: Collection[TaskRow | AuctionRow]
     ) -> None:
         """Check that the table has exactly these open rows, and the right number of ended ones."""
         committee = self._committee.id
-        marks = ", ".join("?" * len(ended))
+        placeholders = ", ".join("?" * len(ended))
         rows = self._connection.execute(
-            f"SELECT * FROM {table} WHERE committee = ? AND state NOT IN ({marks})",
+            f"SELECT * FROM {table} WHERE committee = ? AND state NOT IN ({placeholders})",
             (committee, *ended),
         )
         stored = {row[1]: row for row in rows}
-        told = {row[1]: row for row in (_make_row(committee, each) for each in under_way)}
-        for id_ in stored.keys() | told.keys():
-            if not self._is_told(stored.get(id_), told.get(id_)):
+        computed = {
+            row[1]: row for row in (_make_row(committee, open_row) for open_row in under_way)
+        }
+        for id_ in stored.keys() | computed.keys():
+            if not self._is_told(stored.get(id_), computed.get(id_)):
                 self._add(table, id_.hex()[:16], "not what the records say")
         (count,) = self._connection.execute(
-            f"SELECT count(*) FROM {table} WHERE committee = ? AND state IN ({marks})",
+            f"SELECT count(*) FROM {table} WHERE committee = ? AND state IN ({placeholders})",
             (committee, *ended),
         ).fetchone()
         if count != self._ended[table]:
@@ -485,7 +499,7 @@ class CommitteeCheck:
 def _make_row(committee: bytes, row: TaskRow | AuctionRow) -> Row:
     """The row as the verifying connection reads it, with text as bytes."""
     values = build_row(committee, row)
-    return tuple(each.encode() if isinstance(each, str) else each for each in values)
+    return tuple(value.encode() if isinstance(value, str) else value for value in values)
 
 
 def _list_keys(joined: bytes) -> set[bytes]:
@@ -523,15 +537,20 @@ def _join(
     record = next(records, None)
     while batch is not None or entry is not None or record is not None:
         position = min(row[0] for row in (batch, entry, record) if row is not None)
-        has = [row is not None and row[0] == position for row in (batch, entry, record)]
+        has_batch, has_entry, has_record = (
+            row is not None and row[0] == position for row in (batch, entry, record)
+        )
         yield (
             position,
             (
-                batch if has[0] else None,
-                entry if has[1] else None,
-                record[1] if has[2] and record is not None else None,
+                batch if has_batch else None,
+                entry if has_entry else None,
+                record[1] if has_record and record is not None else None,
             ),
         )
-        batch = next(batches, None) if has[0] else batch
-        entry = next(entries, None) if has[1] else entry
-        record = next(records, None) if has[2] else record
+        if has_batch:
+            batch = next(batches, None)
+        if has_entry:
+            entry = next(entries, None)
+        if has_record:
+            record = next(records, None)

@@ -26,7 +26,7 @@ def check_logs(connection: sqlite3.Connection, prover: Prover, report: Reporter)
     """
     tip: tuple[bytes, int, bytes] | None = None
     gaps: list[tuple[bytes, int]] = []
-    begins: dict[bytes, int] = {}
+    compacted_at: dict[bytes, int] = {}
     for author, position, data, proof in connection.execute(
         "SELECT author, position, data, proof FROM log_entries ORDER BY author, position"
     ):
@@ -39,19 +39,20 @@ def check_logs(connection: sqlite3.Connection, prover: Prover, report: Reporter)
         except EconodeError as error:
             report.add("log_entries", row, str(error))
             continue
+        _, tip_position, tip_hash = tip
         header = entry.header
         begin = read_begin(entry)
         if begin is not None:
-            begins[author] = begin
+            compacted_at[author] = begin
         if (header.author, header.position) != (author, position):
             report.add("log_entries", row, "an entry of another author or position")
-        elif header.position != tip[1] + 1 and begin is None:
+        elif header.position != tip_position + 1 and begin is None:
             gaps.append((author, position))
-        elif header.position == tip[1] + 1 and header.previous != tip[2]:
+        elif header.position == tip_position + 1 and header.previous != tip_hash:
             report.add("log_entries", row, "does not link to the entry before")
         tip = (author, position, header.hash())
     for author, position in gaps:
-        if position > begins.get(author, 0):
+        if position > compacted_at.get(author, 0):
             report.add(
                 "log_entries", f"{author.hex()[:16]}/{position}", "the entry before is missing"
             )
@@ -77,9 +78,9 @@ def check_evidence(
     """
     for id_, data in connection.execute("SELECT id, data FROM evidence"):
         try:
-            told = schema.decode(data, Evidence, size_max=EVIDENCE_FILE_BYTES_MAX)
+            stored = schema.decode(data, Evidence, size_max=EVIDENCE_FILE_BYTES_MAX)
             try:
-                claim = evidence.check(told, network, find)
+                claim = evidence.check(stored, network, find)
             except UnknownMembers as unknown:
                 claim = unknown.claim
             if claim.id != id_:

@@ -32,8 +32,8 @@ class StateCheck:
         self._states = {
             state.position: state
             for state in (
-                StoredState(row[0], row[1], bytes(row[2]).decode(errors="replace"), *row[3:])
-                for row in connection.execute(
+                StoredState(committee, position, bytes(kind).decode(errors="replace"), *rest)
+                for committee, position, kind, *rest in connection.execute(
                     "SELECT * FROM snapshots WHERE committee = ? AND kind <> 'coming' "
                     "ORDER BY position",
                     (self._id,),
@@ -43,8 +43,8 @@ class StateCheck:
 
     def _read_chain_starts(self) -> dict[int, bytes]:
         """Read the table `chain_starts`; empty for a file from before pruning existed."""
-        found = self._connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'chain_starts'")
-        if found.fetchone() is None:
+        table = self._connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'chain_starts'")
+        if table.fetchone() is None:
             return {}
         return dict(
             self._connection.execute(
@@ -58,8 +58,8 @@ class StateCheck:
 
     def find_begin(self, position: int) -> int | None:
         """The first position from `position` on with a snapshot that follows a gap."""
-        begins = (p for p, state in self._states.items() if state.kind == "begin")
-        return min((p for p in begins if p >= position), default=None)
+        begins = (start for start, state in self._states.items() if state.kind == "begin")
+        return min((start for start in begins if start >= position), default=None)
 
     def begin(self, position: int, application: Application) -> Checkpoint | None:
         """Load the snapshot at `position` into the replay; None if it is missing or unproven."""
@@ -93,8 +93,8 @@ class StateCheck:
             return
         if application is None:
             return  # the replay stopped before; that has been reported
-        found = (application.get_head(), digest_state(application.dump_state()))
-        if found != (checkpoint.head, checkpoint.state):
+        replayed = (application.get_head(), digest_state(application.dump_state()))
+        if replayed != (checkpoint.head, checkpoint.state):
             self._add("snapshots", f"{position}", "the replay gives another state")
 
     def finish(self) -> None:
@@ -112,15 +112,15 @@ class StateCheck:
 
     def _check(self, state: StoredState) -> tuple[Checkpoint, bytes]:
         epoch = state.read_epoch()
-        known = {committee.epoch: committee for committee in self._committees}
-        if epoch not in known:
+        by_epoch = {committee.epoch: committee for committee in self._committees}
+        if epoch not in by_epoch:
             raise InvalidSchema(
                 f"this snapshot was signed by the members of epoch (membership period) {epoch},"
                 f" who cannot be verified: the record of how epoch {self._committees[-1].epoch}"
                 " ended was pruned by an older version; start the node, and it fetches that record"
                 " from the other members"
             )
-        checkpoint = state.check(known[epoch])
+        checkpoint = state.check(by_epoch[epoch])
         rows = self._connection.execute(
             "SELECT item, data FROM chunks WHERE committee = ? AND position = ? ORDER BY item",
             (self._id, state.position),

@@ -20,12 +20,12 @@ class ActorClient:
         return self._client.call(routes.DEPLOY, wanted)
 
     def stop(self, name: str, delete: bool = False) -> schemas.ActorDeployment:
-        wanted = schemas.ActorStop(name, delete)
-        return self._client.call(routes.STOP, wanted)
+        body = schemas.ActorStop(name, delete)
+        return self._client.call(routes.STOP, body)
 
     def consent(self, owner: str, is_willing: bool = True) -> schemas.ActorConsent:
-        wanted = schemas.ActorConsent(owner, is_willing)
-        return self._client.call(routes.CONSENT, wanted)
+        body = schemas.ActorConsent(owner, is_willing)
+        return self._client.call(routes.CONSENT, body)
 
     def deliver(self, verb: str, message: schemas.ActorMessage, key: str) -> schemas.ActorReply:
         """Deliver a message to an actor under the idempotency key `key`.
@@ -39,9 +39,9 @@ class ActorClient:
         return self._client.call(routes.READ, actor=actor)
 
     def move(self, actor: str, to: str | None = None) -> schemas.ActorReply:
-        wanted = schemas.ActorMove(actor, to)
-        return self._client.call(routes.MOVE, wanted)
+        body = schemas.ActorMove(actor, to)
+        return self._client.call(routes.MOVE, body)
 
     def pay(self, actor: str, amount: int) -> Executed:
-        wanted = schemas.ActorPayment(actor, amount)
-        return self._client.call(routes.PAY, wanted)
+        body = schemas.ActorPayment(actor, amount)
+        return self._client.call(routes.PAY, body)

@@ -36,8 +36,8 @@ class AuctionClient:
         bundles: tuple[schemas.AuctionBundle, ...] = (),
     ) -> schemas.AuctionBidDone:
         """Bid in an auction. With neither a price nor bundles, decline to bid."""
-        wanted = schemas.AuctionBidOrder(price=price, bundles=bundles)
-        return self._client.call(routes.BID, wanted, prefix=quote(prefix))
+        body = schemas.AuctionBidOrder(price=price, bundles=bundles)
+        return self._client.call(routes.BID, body, prefix=quote(prefix))
 
     def cancel(self, prefix: str) -> schemas.AuctionSummary:
         return self._client.call(routes.CANCEL, prefix=quote(prefix))
@@ -45,12 +45,12 @@ class AuctionClient:
     def deliver(
         self, prefix: str, winner: str | None = None, blob: str | None = None, note: str = ""
     ) -> schemas.AuctionAward:
-        wanted = schemas.AuctionDeliverOrder(winner=winner, blob=blob, note=note)
-        return self._client.call(routes.DELIVER, wanted, prefix=quote(prefix))
+        body = schemas.AuctionDeliverOrder(winner=winner, blob=blob, note=note)
+        return self._client.call(routes.DELIVER, body, prefix=quote(prefix))
 
     def accept(self, prefix: str, winner: str | None, paid_ppm: int) -> schemas.AuctionAward:
-        wanted = schemas.AuctionAcceptOrder(winner=winner, paid_ppm=paid_ppm)
-        return self._client.call(routes.ACCEPT, wanted, prefix=quote(prefix))
+        body = schemas.AuctionAcceptOrder(winner=winner, paid_ppm=paid_ppm)
+        return self._client.call(routes.ACCEPT, body, prefix=quote(prefix))
 
     def plan_tasks(
         self,
@@ -61,7 +61,7 @@ class AuctionClient:
         options: TaskOptions | None = None,
         input_bytes: int = 0,
     ) -> schemas.TaskPlan:
-        wanted = schemas.TaskPlanOrder(
+        body = schemas.TaskPlanOrder(
             capability=capability,
             count=count,
             budget=budget,
@@ -69,7 +69,7 @@ class AuctionClient:
             options=options or TaskOptions(),
             input_bytes=input_bytes,
         )
-        return self._client.call(PLAN_TASKS, wanted)
+        return self._client.call(PLAN_TASKS, body)
 
     def result(self, prefix: str, winner: str | None = None) -> bytes:
         return self._client.call(routes.RESULT, prefix=quote(prefix), winner=winner)

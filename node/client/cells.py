@@ -24,8 +24,8 @@ class CellClient:
 
         With `changed_from`, wait until its revision differs, or for a limited time.
         """
-        wanted = {"name": name, "owner": owner, "changed_from": changed_from}
-        return self._client.call(routes.GET, **wanted)
+        params = {"name": name, "owner": owner, "changed_from": changed_from}
+        return self._client.call(routes.GET, **params)
 
     def write(
         self,
@@ -35,15 +35,15 @@ class CellClient:
         expected: int | None = None,
         lasts_ms: int = 0,
     ) -> schemas.CellWritten:
-        wanted = {"name": name, "owner": owner, "expected": expected, "lasts_ms": lasts_ms}
-        return self._client.call(routes.WRITE, value, **wanted)
+        params = {"name": name, "owner": owner, "expected": expected, "lasts_ms": lasts_ms}
+        return self._client.call(routes.WRITE, value, **params)
 
     def delete(
         self, name: str, owner: str | None = None, expected: int | None = None
     ) -> schemas.CellWritten:
-        wanted = {"name": name, "owner": owner, "expected": expected}
-        return self._client.call(routes.DELETE, **wanted)
+        params = {"name": name, "owner": owner, "expected": expected}
+        return self._client.call(routes.DELETE, **params)
 
     def name_writer(self, writer: str, may_write: bool) -> Executed:
-        wanted = schemas.CellWriter(writer=writer, may_write=may_write)
-        return self._client.call(routes.NAME, wanted)
+        body = schemas.CellWriter(writer=writer, may_write=may_write)
+        return self._client.call(routes.NAME, body)

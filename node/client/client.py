@@ -150,10 +150,12 @@ class NodeClient(HttpClient):
         batch = service.TaskBatch(
             tasks=tuple(tasks), budget=budget, duration_ms=duration_ms, options=options, paced=paced
         )
-        done = self.call(tasks_routes.SUBMIT, batch, **({"anywhere": True} if anywhere else {}))
-        for note in done.notes:
+        submitted = self.call(
+            tasks_routes.SUBMIT, batch, **({"anywhere": True} if anywhere else {})
+        )
+        for note in submitted.notes:
             self._tell(note)
-        return done
+        return submitted
 
     def tasks(
         self, state: str | None = None, limit: int = 100, cursor: str | None = None
@@ -179,8 +181,8 @@ class NodeClient(HttpClient):
 
     def views(self) -> tuple[int, bytes]:
         """The log position, and the state computed from the log up to there as a Yjs v1 update."""
-        answer = self._send("GET", routes.VIEWS.path, {})
-        return int(answer.headers["Econode-Position"]), answer.content
+        response = self._send("GET", routes.VIEWS.path, {})
+        return int(response.headers["Econode-Position"]), response.content
 
     def watch_views(self) -> Iterator[tuple[int, bytes]]:
         """Yield (log position, Yjs v1 update) forever: the whole computed state, then its changes.
@@ -188,8 +190,8 @@ class NodeClient(HttpClient):
         After a lost connection, the whole state is sent again. Raises Problem as `events` does.
         """
         while True:
-            for each in self._stream(routes.WATCH_VIEWS.path, {}, service_views.ViewsUpdate):
-                yield each.position, base64.b64decode(each.update)
+            for event in self._stream(routes.WATCH_VIEWS.path, {}, service_views.ViewsUpdate):
+                yield event.position, base64.b64decode(event.update)
 
     def stake(self, account: str | None = None) -> service.Stake:
         return self.call_pages(routes.STAKE, "accounts", account=account)
@@ -200,8 +202,8 @@ class NodeClient(HttpClient):
 
     def pay_all(self, payments: Mapping[str, int]) -> service.Executed:
         """Pay several accounts atomically. `payments` maps PeerIds to amounts."""
-        each = tuple(service.Transfer(to=to, amount=amount) for to, amount in payments.items())
-        return self.call(routes.PAY_ALL, service.Payments(payments=each))
+        transfers = tuple(service.Transfer(to=to, amount=amount) for to, amount in payments.items())
+        return self.call(routes.PAY_ALL, service.Payments(payments=transfers))
 
     def export(self, to: str, amount: int, to_committee: str) -> Crossing:
         body = CrossingRequest(to=to, amount=amount, to_committee=to_committee)

@@ -17,5 +17,5 @@ class HistoryClient:
     def auctions(
         self, state: str | None, limit: int, cursor: str | None, *, mine: bool = False
     ) -> AuctionHistory:
-        wanted = {"state": state, "cursor": cursor, "mine": mine}
-        return self._client.call_pages(routes.AUCTIONS, "auctions", limit, **wanted)
+        params = {"state": state, "cursor": cursor, "mine": mine}
+        return self._client.call_pages(routes.AUCTIONS, "auctions", limit, **params)

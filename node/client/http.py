@@ -65,8 +65,8 @@ class HttpClient:
         self._tell = tell
         self.committee = committee
         address = Address(info.api_url, token, info.peer_id)
-        plain = Blocking(verify=False)  # `api_url` is http, without certificates
-        self._caller = Caller(lambda: address, plain, committee, PATIENCE_S)
+        transport = Blocking(verify=False)  # `api_url` is http, without certificates
+        self._caller = Caller(lambda: address, transport, committee, PATIENCE_S)
 
     @property
     def caller(self) -> Caller:
@@ -99,9 +99,9 @@ class HttpClient:
         self, path: str, params: Mapping[str, Any], kind: type[T], *, queues: bool = True
     ) -> Iterator[T]:
         """Yield the events of one connection until it is lost. Raises Problem if no node runs."""
-        given = {**params, "committee": self.committee}
+        query = {**params, "committee": self.committee}
         with explain():
-            for *_, data in iterate(self._caller.read_stream(path, given, queues=queues)):
+            for *_, data in iterate(self._caller.read_stream(path, query, queues=queues)):
                 yield decode_json(data, kind)
 
     def call(self, route: Route[T], body: Any = None, /, **params: Any) -> T:
@@ -134,22 +134,27 @@ class HttpClient:
 
         Returns the last page, whose field named by `items` holds the items of all pages.
         """
-        found: tuple[Any, ...] = ()
+        collected: tuple[Any, ...] = ()
         while True:
             if most is not None:
-                params["limit"] = min(most - len(found), HISTORY_PER_PAGE_MAX)
+                params["limit"] = min(most - len(collected), HISTORY_PER_PAGE_MAX)
             page: Any = self.ask(path, kind, **params)
-            found += getattr(page, items)
+            collected += getattr(page, items)
             params["cursor"] = page.next
-            if page.next is None or len(found) == most:
-                whole: S = msgspec.structs.replace(page, **{items: found})
-                return whole
+            if page.next is None or len(collected) == most:
+                merged: S = msgspec.structs.replace(page, **{items: collected})
+                return merged
 
     def change(
         self, method: str, path: str, kind: type[T], /, body: Any = None, **params: Any
     ) -> T:
         """Send a request that changes state. `body` is sent as JSON, unless it is bytes."""
-        content = body or b"" if isinstance(body, bytes | None) else msgspec.json.encode(body)
+        if body is None:
+            content = b""
+        elif isinstance(body, bytes):
+            content = body
+        else:
+            content = msgspec.json.encode(body)
         return decode(self._send(method, path, params, content), kind)
 
     def put_blobs(self, inputs: Iterable[bytes], sealed: bool = False) -> list[str]:
@@ -189,11 +194,11 @@ class HttpClient:
     def _send(
         self, method: str, path: str, params: Mapping[str, Any], content: bytes = b""
     ) -> Answer:
-        given = {"committee": self.committee, **params}
+        query = {"committee": self.committee, **params}
         if method != "GET" and _is_adding(method, path):
-            return self._add(method, path, given, content)
+            return self._add(method, path, query, content)
         with explain():
-            return finish(self._caller.send(method, path, given, content=content))
+            return finish(self._caller.send(method, path, query, content=content))
 
     def _add(self, method: str, path: str, params: Mapping[str, Any], content: bytes) -> Answer:
         """Send a request that must not be carried out twice, and record it until it is answered."""
@@ -210,9 +215,9 @@ class HttpClient:
                 raise
             note.is_answered = True
             if note.asked_at is not None:
-                at = time.strftime("%H:%M:%S", time.localtime(note.asked_at))
+                when = time.strftime("%H:%M:%S", time.localtime(note.asked_at))
                 self._tell(
-                    f"this request was already made at {at}, and is carried out only once; to do"
+                    f"this request was already made at {when}, and is carried out only once; to do"
                     " it again, run the command again"
                 )
             return answer
@@ -222,8 +227,8 @@ class HttpClient:
     ) -> contextlib.AbstractContextManager[Note]:
         if self._unanswered is None:
             return contextlib.nullcontext(make_note())
-        asked = [self.info.peer_id, method, path, sorted(params.items())]
-        digest = hashlib.sha256(json.dumps(asked).encode() + content)
+        identity = [self.info.peer_id, method, path, sorted(params.items())]
+        digest = hashlib.sha256(json.dumps(identity).encode() + content)
         return self._unanswered.take(digest.hexdigest())
 
     def together(self) -> contextlib.AbstractContextManager[None]:

@@ -24,8 +24,10 @@ class TokenClient:
         order = {"name": name, "may": may, "limit": limit, "period": period}
         order |= {"duration_ms": duration_ms}
         lists = {"spaces": spaces, "origins": origins}
-        named = {key: x for key, x in lists.items() if x}  # earlier releases reject these
-        return self._client.call(routes.MAKE_TOKEN, order | named)
+        non_empty = {
+            key: values for key, values in lists.items() if values
+        }  # earlier releases reject these
+        return self._client.call(routes.MAKE_TOKEN, order | non_empty)
 
     def list(self) -> service.Tokens:
         return self._client.call_pages(routes.TOKENS, "tokens")

@@ -80,11 +80,11 @@ class Unanswered:
 
         The note is removed after the block if it was marked as answered.
         """
-        found = self._find(request)
-        if found is None:
+        locked = self._find(request)
+        if locked is None:
             yield make_note()
             return
-        descriptor, path, note = found
+        descriptor, path, note = locked
         note.path = path
         group = self._group or _Group()
         try:
@@ -111,16 +111,20 @@ class Unanswered:
     def dump(self) -> bytes | None:
         """Names and times of all notes, for a backup; None where there is none."""
         times = {path.name: _read_time(path) for path in self._folder.glob("*.*")}
-        found = {name: at for name, at in times.items() if at and re.fullmatch(_NAME, name)}
-        return msgspec.json.encode(found) if found else None
+        notes = {
+            name: asked_at
+            for name, asked_at in times.items()
+            if asked_at and re.fullmatch(_NAME, name)
+        }
+        return msgspec.json.encode(notes) if notes else None
 
     def load(self, data: bytes) -> None:
         """Restore the notes from the output of `dump`. Raises ValueError and OSError."""
-        found = msgspec.json.decode(data, type=dict[_Name, _Time])
+        notes = msgspec.json.decode(data, type=dict[_Name, _Time])
         self._folder.mkdir(mode=0o700, exist_ok=True)
-        for name, at in found.items():
+        for name, asked_at in notes.items():
             (self._folder / name).touch(PRIVATE_MODE)
-            os.utime(self._folder / name, (at, at))
+            os.utime(self._folder / name, (asked_at, asked_at))
 
     def _find(self, request: str) -> tuple[int, Path, Note] | None:
         """Lock an abandoned note of this request, or a new one; None if none can be written."""

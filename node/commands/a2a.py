@@ -54,8 +54,8 @@ def serve_a2a(
             " none",
             remedy="add --capability NAME; other messages set their own budget",
         )
-    found = open_home(home)
-    found.check_initialised()
+    node_home = open_home(home)
+    node_home.check_initialised()
     check_extra("a2a", "a2a")
     listener = _listen(address, port)
     import asyncio
@@ -64,13 +64,13 @@ def serve_a2a(
     from econode.gateways.a2a_forms import Order
     from econode.gateways.a2a_server import make_app, serve
 
-    usual = None if capability is None else Order(capability=capability, budget=budget)
+    default_order = None if capability is None else Order(capability=capability, budget=budget)
     app = make_app(
-        lambda token: econode.connect(found.path, token=token),
+        lambda token: econode.connect(node_home.path, token=token),
         get_version(),
         url,
-        usual,
-        _open_book(found.path),
+        default_order,
+        _open_book(node_home.path),
     )
     host = f"[{address}]" if ":" in address else address
     typer.echo(f"answers A2A at http://{host}:{listener.getsockname()[1]}")

@@ -64,8 +64,8 @@ def export(
     network = node_home.load_genesis().compute_network_id()
     id_ = None if committee is None else find_committee(node_home.ledger_path, network, committee)
     key = None if author is None else parse_peer_id(author)
-    done = export_logs(node_home.ledger_path, network, file, committee=id_, author=key)
-    document = {"file": str(file), **msgspec.to_builtins(done)}
+    counts = export_logs(node_home.ledger_path, network, file, committee=id_, author=key)
+    document = {"file": str(file), **msgspec.to_builtins(counts)}
     show(document, json, lambda: render_pairs(list(document.items())))
     hint_check("ledger verify", file, home, json)
 
@@ -90,7 +90,7 @@ def import_(file: FileArgument, home: HomeOption = None, json: JsonOption = Fals
     node_home.check_initialised()
     genesis = node_home.load_genesis()
     with node_home.lock():
-        done = import_archive(
+        counts = import_archive(
             file,
             node_home.ledger_path,
             genesis,
@@ -99,20 +99,20 @@ def import_(file: FileArgument, home: HomeOption = None, json: JsonOption = Fals
         )
     document: dict[str, Any] = {
         "file": str(file),
-        "committees": [committee.hex() for committee in done.committees],
-        "batches": done.batches,
-        "certificates": done.certificates,
-        "states": done.states,
-        "entries": done.entries,
-        "forks": done.forks,
-        "skipped_authors": done.skipped_authors,
+        "committees": [committee.hex() for committee in counts.committees],
+        "batches": counts.batches,
+        "certificates": counts.certificates,
+        "states": counts.states,
+        "entries": counts.entries,
+        "forks": counts.forks,
+        "skipped_authors": counts.skipped_authors,
     }
     show(document, json, lambda: _render(document))
 
 
 def _render(document: dict[str, Any]) -> list[str]:
-    names = ("batches", "certificates", "states", "entries", "forks", "skipped_authors")
-    pairs = [(f"new {name}", document[name]) for name in names[:-1]]
+    names = ("batches", "certificates", "states", "entries", "forks")
+    pairs = [(f"new {name}", document[name]) for name in names]
     return render_pairs(
         [
             ("file", document["file"]),

@@ -193,17 +193,20 @@ def _restore_key(
     from node.maintenance.restore_key import restore_key
 
     logging.getLogger().addHandler(logging.NullHandler())  # libp2p logs each failed attempt
-    found = restore_key(home, key, source)
+    restored_genesis = restore_key(home, key, source)
     name_after_machine(home, json)
     document = {
         "home": str(home.path),
         "peer_id": home.load_peer_id(),
-        "network": found.name,
-        "network_id": found.compute_network_id().hex(),
+        "network": restored_genesis.name,
+        "network_id": restored_genesis.compute_network_id().hex(),
     }
     show(document, json, lambda: render_pairs(list(document.items())))
-    if document["peer_id"] not in {each.peer for each in found.members}:
-        hint(f"this key did not found {found.name}: check that it is the right network", json)
+    if document["peer_id"] not in {member.peer for member in restored_genesis.members}:
+        hint(
+            f"this key did not found {restored_genesis.name}: check that it is the right network",
+            json,
+        )
     hint("settings, offers, tokens, private notes and unused invitations are not restored", json)
     _hint_start(json, is_current=False)
 
@@ -231,8 +234,8 @@ def _show_restored(
         node_home.hooks_path: "--with-tokens",
         node_home.actors_path: "--with-actors",
     }
-    held = {part.name for part in manifest.parts}
-    missing = [path for path in flags if path.name in held and not path.exists()]
+    backed_up = {part.name for part in manifest.parts}
+    missing = [path for path in flags if path.name in backed_up and not path.exists()]
     document["left_out"] = [path.name for path in missing]
     show(document, json, lambda: _render(document))
     for path in missing:
@@ -299,7 +302,7 @@ def prune(
     network = node_home.load_genesis().compute_network_id()
     with node_home.lock():
         id_ = find_committee(node_home.ledger_path, network, committee)
-        done = prune_home(
+        pruned = prune_home(
             node_home,
             id_,
             keep_ms=keep_ms,
@@ -307,7 +310,7 @@ def prune(
             with_blobs=blobs,
             give_up_proofs=give_up_proofs,
         )
-    show(done, json, lambda: render_pairs(list(done.items())))
+    show(pruned, json, lambda: render_pairs(list(pruned.items())))
 
 
 def _is_sealed(path: Path) -> bool:

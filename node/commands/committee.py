@@ -85,9 +85,9 @@ def form(
     """
     duration_ms = parse_duration(duration)
     with open_client(home, committee) as client:
-        done = client.form_committee(name, members, bond, free, duration_ms)
-    pairs = [("proposed", name), ("id", done.fact["committee"]), ("position", done.position)]
-    show(done, json, lambda: render_pairs(pairs))
+        result = client.form_committee(name, members, bond, free, duration_ms)
+    pairs = [("proposed", name), ("id", result.fact["committee"]), ("position", result.position)]
+    show(result, json, lambda: render_pairs(pairs))
 
 
 @app.command("consent")
@@ -108,10 +108,10 @@ def consent(
     """
     with open_client(home, committee) as client:
         proposal = _find(client, name, committee)
-        done = client.consent_committee(proposal.id)
-    stands = "formed" if done.fact["kind"] == "committee_formed" else "waits for others"
-    pairs = [("committee", proposal.name), ("state", stands), ("position", done.position)]
-    show(done, json, lambda: render_pairs(pairs))
+        result = client.consent_committee(proposal.id)
+    state = "formed" if result.fact["kind"] == "committee_formed" else "waits for others"
+    pairs = [("committee", proposal.name), ("state", state), ("position", result.position)]
+    show(result, json, lambda: render_pairs(pairs))
 
 
 @app.command("list")
@@ -125,7 +125,7 @@ def list_committees(home: HomeOption = None, json: JsonOption = False) -> None:
       econode committee list
     """
     with open_client(home) as client:
-        found = client.committees()
+        listing = client.committees()
     head = ("name", "state", "members", "workers", "waiting", "this node", "credits", "id")
     rows = [
         (
@@ -138,9 +138,9 @@ def list_committees(home: HomeOption = None, json: JsonOption = False) -> None:
             item.own_credits,
             shorten(item.id),
         )
-        for item in found.committees
+        for item in listing.committees
     ]
-    show(found, json, lambda: render_table(head, rows))
+    show(listing, json, lambda: render_table(head, rows))
 
 
 @app.command("show")
@@ -152,20 +152,20 @@ def show_committee(name: NameArgument, home: HomeOption = None, json: JsonOption
       econode committee show work
     """
     with open_client(home) as client:
-        found = _find(client, name)
+        committee = _find(client, name)
     pairs = [
-        ("name", found.name),
-        ("id", found.id),
-        ("state", _describe_state(found)),
-        ("parent", found.parent or "the genesis"),
-        ("this node", found.role),
-        ("bond", "see the genesis" if found.bond is None else found.bond),
-        ("free", "see the genesis" if found.free is None else found.free),
+        ("name", committee.name),
+        ("id", committee.id),
+        ("state", _describe_state(committee)),
+        ("parent", committee.parent or "the genesis"),
+        ("this node", committee.role),
+        ("bond", "see the genesis" if committee.bond is None else committee.bond),
+        ("free", "see the genesis" if committee.free is None else committee.free),
     ]
-    if found.deadline_ms is not None:
-        pairs.append(("deadline", f"{found.deadline_ms} ms"))
-    pairs += [("member", _describe_member(found, peer)) for peer in found.members]
-    show(found, json, lambda: render_pairs(pairs))
+    if committee.deadline_ms is not None:
+        pairs.append(("deadline", f"{committee.deadline_ms} ms"))
+    pairs += [("member", _describe_member(committee, peer)) for peer in committee.members]
+    show(committee, json, lambda: render_pairs(pairs))
 
 
 @app.command("reopen")
@@ -192,17 +192,17 @@ def reopen(
       econode committee reopen work
     """
     with open_client(home, committee) as client:
-        done = client.reopen_border(name)
+        result = client.reopen_border(name)
     pairs = [
         (
-            f"{each.committee} takes from {each.neighbour}",
+            f"{bridge.committee} takes from {bridge.neighbour}",
             "again"
-            if each.open
-            else f"once {each.needed} members have attested; {each.words} have",
+            if bridge.open
+            else f"once {bridge.needed} members have attested; {bridge.words} have",
         )
-        for each in done.borders
+        for bridge in result.borders
     ]
-    show(done, json, lambda: render_pairs(pairs))
+    show(result, json, lambda: render_pairs(pairs))
 
 
 def _find(client: "NodeClient", name: str, parent: str | None = None) -> "Committee":

@@ -123,23 +123,23 @@ def completion(
     Example:
       econode completion --install
     """
-    chosen = _choose(shell)
+    templates = _choose(shell)
     words = [
-        chosen.words.format(path=quote(path), words=quote(" ".join(names)))
+        templates.words.format(path=quote(path), words=quote(" ".join(names)))
         for path, names in _list_words()
     ]
-    script = chosen.script.format(words="\n".join(words))
+    script = templates.script.format(words="\n".join(words))
     if not install:
         show({"script": script}, json, script.splitlines)
         return
     from node.text.outputs import write_output
 
-    data = os.environ.get("XDG_DATA_HOME") or "~/.local/share"
-    file = Path(data).expanduser() / chosen.file
+    data_home = os.environ.get("XDG_DATA_HOME") or "~/.local/share"
+    file = Path(data_home).expanduser() / templates.file
     file.parent.mkdir(parents=True, exist_ok=True)
     write_output(file, script.encode())
     show({"file": str(file)}, json, lambda: [f"installed: {file}"])
-    hint(chosen.start.format(file=quote(file)), json)
+    hint(templates.start.format(file=quote(file)), json)
 
 
 def _choose(name: str | None) -> _Shell:
@@ -163,8 +163,8 @@ def _walk(path: str, command: Any) -> Iterator[tuple[str, list[str]]]:
     names = command.list_commands(None) if hasattr(command, "list_commands") else []
     options = [
         name
-        for each in command.params
-        for name in (*each.opts, *each.secondary_opts)
+        for parameter in command.params
+        for name in (*parameter.opts, *parameter.secondary_opts)
         if name.startswith("--")
     ]
     yield path, [*names, *options, "--help"]

@@ -50,24 +50,25 @@ def check(settings: SetOption = None, home: HomeOption = None, json: JsonOption 
     from node.machine.installation import list_unfit_extras
 
     node_home = open_home(home)
-    found = _load(node_home, settings)
+    effective = _load(node_home, settings)
     _, missing = load_runnable(node_home.config_path, flags=settings or ())
     if missing:
         raise missing[0]
     for problem in list_unfit_extras():
         hint(f"note: {problem.detail}; {problem.remedy}", json)
-    if found != _hide(found) and node_home.config_path.stat().st_mode & 0o077:
+    has_secrets = effective != _hide(effective)
+    if has_secrets and node_home.config_path.stat().st_mode & 0o077:
         hint(f"others can read the passwords in it: chmod 600 {quote(node_home.config_path)}", json)
-    changed = [item for item in found if item.value != item.default]
+    changed = [item for item in effective if item.value != item.default]
     document = {
         "valid": True,
         "file": str(node_home.config_path),
-        "keys": len(found),
+        "keys": len(effective),
         "changed": [item.name for item in changed],
     }
     lines = [
         (
-            f"{node_home.config_path} is valid: {len(changed)} of {len(found)} keys differ from"
+            f"{node_home.config_path} is valid: {len(changed)} of {len(effective)} keys differ from"
             " their defaults"
         )
     ]
@@ -103,10 +104,10 @@ def offer(
     node_home.check_initialised()
     added = list_new_offers(node_home.config_path, names, buyers)
     add_offers(node_home.config_path, price_offers(added, node_home))
-    document = {"file": str(node_home.config_path), "added": [each.name for each in added]}
-    listed = ", ".join(each.name for each in added) or "nothing new"
+    document = {"file": str(node_home.config_path), "added": [entry.name for entry in added]}
+    listed = ", ".join(entry.name for entry in added) or "nothing new"
     show(document, json, lambda: [f"added to {node_home.config_path}: {listed}"])
-    if any(each.programs for each in added):
+    if any(entry.programs for entry in added):
         hint(f"note: {PROGRAMS_ALLOWED}; to forbid that, set programs = false there", json)
     for problem in list_missing(node_home.config_path, load_config(node_home.config_path)):
         hint(f"note: {problem.detail}; {problem.remedy}", json)
@@ -138,10 +139,10 @@ def show_config(
       econode config show --changed
       econode config show ledger agent.workers
     """
-    found = _hide(_load(open_home(home), settings))
-    chosen = [item for item in found if not names or _is_named(item.name, names)]
+    effective = _hide(_load(open_home(home), settings))
+    chosen = [item for item in effective if not names or _is_named(item.name, names)]
     if names and not chosen:
-        raise _unknown(names, found)
+        raise _unknown(names, effective)
     chosen = [item for item in chosen if not changed or item.value != item.default]
     document = {"settings": [_describe(item) for item in chosen]}
     show(document, json, lambda: _render_reasons(chosen) if names else _render(chosen))
@@ -160,21 +161,23 @@ def _is_named(name: str, wanted: list[str]) -> bool:
     return any(name == item or name.startswith((f"{item}.", f"{item}[")) for item in wanted)
 
 
-def _unknown(names: list[str], found: "list[Setting]") -> Exception:
+def _unknown(names: list[str], effective: "list[Setting]") -> Exception:
     import difflib
 
     from node.problem import Problem
 
-    known = [item.name for item in found] + [item.name.partition(".")[0] for item in found]
-    near = difflib.get_close_matches(names[0], known, n=1)
+    known = [item.name for item in effective] + [item.name.partition(".")[0] for item in effective]
+    suggestions = difflib.get_close_matches(names[0], known, n=1)
     return Problem(
         "unknown-key",
         f"there is no key or section {names[0]!r}",
-        remedy=f"did you mean {near[0]!r}?" if near else "`econode config show` lists all",
+        remedy=f"did you mean {suggestions[0]!r}?"
+        if suggestions
+        else "`econode config show` lists all",
     )
 
 
-def _hide(found: "list[Setting]") -> "list[Setting]":
+def _hide(effective: "list[Setting]") -> "list[Setting]":
     """Remove secrets, such as passwords in URLs, from the settings: users share this output."""
     import msgspec
 
@@ -185,7 +188,7 @@ def _hide(found: "list[Setting]") -> "list[Setting]":
             return {name: clean(item) for name, item in value.items()}
         return hide_secrets(value) if isinstance(value, str) else value
 
-    return [msgspec.structs.replace(item, value=clean(item.value)) for item in found]
+    return [msgspec.structs.replace(item, value=clean(item.value)) for item in effective]
 
 
 def _describe(item: "Setting") -> dict[str, Any]:

@@ -50,20 +50,20 @@ def complete_commands(text: str) -> str:
     if choose_branch is None or not typed or not _COMMAND.search(text):
         return text
 
-    def complete(found: re.Match[str]) -> str:
-        words = found[1].split()
+    def complete(matched: re.Match[str]) -> str:
+        words = matched[1].split()
         verb, command = _find_verb(typer.main.get_command(choose_branch(words)), words)
-        if command is None or verb in _ELSEWHERE or _FOR_OTHERS.search(text, 0, found.start()):
-            return found[0]
-        rest = re.split(r"`|\beconode ", text[found.end() :])[0]
-        takes = {name for parameter in command.params for name in parameter.opts}
+        if command is None or verb in _ELSEWHERE or _FOR_OTHERS.search(text, 0, matched.start()):
+            return matched[0]
+        rest = re.split(r"`|\beconode ", text[matched.end() :])[0]
+        accepted_options = {name for parameter in command.params for name in parameter.opts}
         added = [
             f" {name} {quote(value)}"
             for name, value in typed.items()
-            if name in takes and name not in rest
+            if name in accepted_options and name not in rest
         ]
         end = len("econode") + len(verb)
-        return found[0][:end] + "".join(added) + found[0][end:]
+        return matched[0][:end] + "".join(added) + matched[0][end:]
 
     return _COMMAND.sub(complete, text)
 

@@ -64,7 +64,7 @@ def find(
     from node.schemas.needs import tell_amounts
 
     with open_client(home, committee) as client:
-        found = client.find_cards(
+        page = client.find_cards(
             capability,
             score_min=min_score,
             bond_min=min_stake,
@@ -78,14 +78,14 @@ def find(
             card.score_ppm,
             card.bonded,
             card.price_hint,
-            ", ".join(each.name for each in card.capabilities),
+            ", ".join(offer.name for offer in card.capabilities),
             tell_amounts(card.resources),
         )
-        for card in found.cards
+        for card in page.cards
     ]
-    show(found, json, lambda: render_table(head, rows) if rows else ["no agent"])
-    if found.found > len(found.cards):
-        hint(f"{found.found} agents were found: see --limit", json)
+    show(page, json, lambda: render_table(head, rows) if rows else ["no agent"])
+    if page.found > len(page.cards):
+        hint(f"{page.found} agents were found: see --limit", json)
 
 
 @app.command("show")
@@ -123,7 +123,10 @@ def _render(card: Card) -> list[str]:
             *([("resources", tell_amounts(card.resources))] if card.resources else []),
             ("expires", _render_time(card.expires_ms)),
             *(("address", address) for address in card.addresses),
-            *(("offers", f"{c.name} {c.version}  {c.id}") for c in card.capabilities),
+            *(
+                ("offers", f"{offer.name} {offer.version}  {offer.id}")
+                for offer in card.capabilities
+            ),
             ("log position", card.position),
             ("entry", card.entry),
         ]

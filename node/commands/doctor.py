@@ -34,16 +34,16 @@ def doctor(home: HomeOption = None, json: JsonOption = False) -> None:
     from node.maintenance.doctor_network import CHECKS
 
     node_home = open_home(home)
-    found = examine(node_home, CHECKS)
-    failed = sum(finding.level == "fail" for finding in found)
+    findings = examine(node_home, CHECKS)
+    failed = sum(finding.level == "fail" for finding in findings)
     lines: list[str] = []
-    for finding in found:
+    for finding in findings:
         lines.append(f"{finding.level:<4}  {finding.check:<11}  {finding.message}")
         if finding.remedy:
             lines.append(f"      {'remedy:':<11}  {complete_commands(finding.remedy)}")
-    warned = sum(finding.level == "warn" for finding in found)
-    lines.append(f"{len(found)} findings: {failed} failed, {warned} to look at")
-    show({"healthy": not failed, "findings": found}, json, lambda: lines)
+    warned = sum(finding.level == "warn" for finding in findings)
+    lines.append(f"{len(findings)} findings: {failed} failed, {warned} to look at")
+    show({"healthy": not failed, "findings": findings}, json, lambda: lines)
     if failed:
         raise typer.Exit(1)
 

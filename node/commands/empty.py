@@ -33,17 +33,17 @@ def _guard(parser: Any, ctx: Any) -> Any:
     parse = parser.parse_args
 
     def parse_checked(args: list[str]) -> Any:
-        given, rest, order = parse(args=args)
+        values, rest, order = parse(args=args)
         for parameter in order:
-            _check(parameter, given.get(parameter.name), ctx)
-        return given, rest, order
+            _check(parameter, values.get(parameter.name), ctx)
+        return values, rest, order
 
     parser.parse_args = parse_checked
     return parser
 
 
-def _check(parameter: Any, given: object, ctx: Any) -> None:
-    for text in given if isinstance(given, list | tuple) else [given]:
+def _check(parameter: Any, value: object, ctx: Any) -> None:
+    for text in value if isinstance(value, list | tuple) else [value]:
         is_empty = isinstance(text, str) and not tidy(text).strip(", ")
         if is_empty and not may_be_empty(ctx.command_path, parameter):
             remedy = "give one" if parameter.required else "give one, or leave it out"

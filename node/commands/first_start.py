@@ -25,8 +25,8 @@ def prepare(home: "Home") -> None:
     from node.home.given import is_given, read_given
     from node.home.passphrase import choose_passphrase
 
-    is_told = is_given("CONFIG", "FOUNDERS", "GENESIS", "INVITATION", "KEY")
-    if not is_told and not home.is_initialised():
+    has_setup_variables = is_given("CONFIG", "FOUNDERS", "GENESIS", "INVITATION", "KEY")
+    if not has_setup_variables and not home.is_initialised():
         return
     begin_service()
     home.make_folder()
@@ -39,7 +39,7 @@ def prepare(home: "Home") -> None:
             home.write_key(PrivateKey.generate(), choose_passphrase())
         if config := read_given("CONFIG"):
             _put_config(home, config)
-        if is_told and not home.has_history():
+        if has_setup_variables and not home.has_history():
             _enter_network(home)
 
 
@@ -52,8 +52,8 @@ def close_to_group(home: "Home") -> None:
     for path in home.list_secrets():
         status = path.stat()
         mode = stat.S_IMODE(status.st_mode)
-        is_groups = mode & stat.S_IRWXG and not mode & stat.S_IRWXO
-        if is_groups and status.st_uid == os.geteuid():
+        is_open_to_group = mode & stat.S_IRWXG and not mode & stat.S_IRWXO
+        if is_open_to_group and status.st_uid == os.geteuid():
             path.chmod(mode & ~stat.S_IRWXG)
             hint(
                 f"note: {path.name} was accessible to its group (mode {mode:04o}): access removed",
@@ -133,8 +133,10 @@ def _found(home: "Home", text: str) -> None:
 
     founders = read_founders(text)
     network = load_config(home.config_path).network
-    own = set(network.announce or list_dialable(network.listen)).intersection(founders.addresses)
-    if len(own) != 1:
+    own_addresses = set(network.announce or list_dialable(network.listen)).intersection(
+        founders.addresses
+    )
+    if len(own_addresses) != 1:
         raise Problem(
             "no-founder",
             "this node is not a founder, and has no invitation, so it cannot join the network",
@@ -143,7 +145,7 @@ def _found(home: "Home", text: str) -> None:
             " ECONODE_INVITATION or the file named by ECONODE_INVITATION_FILE; a founder sets its"
             " own address in [network] announce",
         )
-    meeting = Meeting(home, founders, own.pop(), lambda line: hint(line, False))
+    meeting = Meeting(home, founders, own_addresses.pop(), lambda line: hint(line, False))
     try:
         trio.run(meeting.run, min(network.listen, key=is_websocket))
     except (BaseExceptionGroup, OSError) as error:

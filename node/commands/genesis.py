@@ -161,9 +161,9 @@ def show_genesis(
     from node.home.folder import check_member_addresses, read_genesis
 
     if file is not None:
-        found = read_genesis(file)
-        check_member_addresses(found, file)
-        _show(found, file, json)
+        genesis = read_genesis(file)
+        check_member_addresses(genesis, file)
+        _show(genesis, file, json)
         return
     node_home = open_home(home)
     node_home.check_initialised()
@@ -188,15 +188,15 @@ def find_own_address(home: Any, address: str | None) -> tuple[str, str]:
     from node.problem import Problem
 
     network = load_config(home.config_path).network
-    own = address or next(iter(network.announce), None) or find_dialable(network.listen[0])
-    if has_any_port(own):
+    own_address = address or next(iter(network.announce), None) or find_dialable(network.listen[0])
+    if has_any_port(own_address):
         raise Problem(
             "invalid-address",
             "this node picks a random port at start, so peers could not reach it",
             where=f"{home.config_path}, [network] listen",
             remedy="set a fixed port in [network] listen, or give --address MULTIADDR",
         )
-    return home.load_peer_id(), check_dialable(own, "--address")
+    return home.load_peer_id(), check_dialable(own_address, "--address")
 
 
 def _parse_account(text: str) -> Any:
@@ -238,7 +238,7 @@ def _show(genesis: "Genesis", path: Path, as_json: bool) -> None:
     n = len(genesis.members)
     f = compute_faults(n)
     q = compute_quorum(n)
-    sums = {
+    summary = {
         "network": genesis.name,
         "network_id": genesis.compute_network_id().hex(),
         "n": n,
@@ -246,7 +246,7 @@ def _show(genesis: "Genesis", path: Path, as_json: bool) -> None:
         "q": q,
     }
     document = {
-        **sums,
+        **summary,
         "file": str(path),
         "members": msgspec.to_builtins(genesis.members),
         "accounts": msgspec.to_builtins(genesis.accounts),
@@ -254,8 +254,10 @@ def _show(genesis: "Genesis", path: Path, as_json: bool) -> None:
     }
 
     def render() -> list[str]:
-        rows = [(m.peer, m.address, m.bond, m.free) for m in genesis.members]
-        lines = [*render_pairs([*sums.items(), ("file", path)]), ""]
+        rows = [
+            (member.peer, member.address, member.bond, member.free) for member in genesis.members
+        ]
+        lines = [*render_pairs([*summary.items(), ("file", path)]), ""]
         lines += render_table(("member", "address", "bond", "free"), rows)
         if genesis.accounts:
             accounts = [(account.peer, account.free) for account in genesis.accounts]

@@ -20,9 +20,9 @@ class Verb(TyperCommand):
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
-        for each in self.params:
-            if isinstance(each, TyperArgument):
-                each.display_type = lambda ctx: ""  # type: ignore[method-assign]
+        for parameter in self.params:
+            if isinstance(parameter, TyperArgument):
+                parameter.display_type = lambda ctx: ""  # type: ignore[method-assign]
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         note_home(args)
@@ -31,16 +31,19 @@ class Verb(TyperCommand):
     def make_parser(self, ctx: Any) -> Any:
         """Make a parser that reads -5 as a value, not an option, if the command takes free text."""
         parser = super().make_parser(ctx)
-        take_option = parser._process_opts
+        process_option = parser._process_opts
 
-        def take(arg: str, state: Any) -> None:
+        def process_argument(arg: str, state: Any) -> None:
             if _NEGATIVE.match(arg):
                 state.largs.append(arg)
             else:
-                take_option(arg, state)
+                process_option(arg, state)
 
-        if any(isinstance(each, TyperArgument) and each.name in _FREE for each in self.params):
-            parser._process_opts = take  # type: ignore[method-assign]
+        if any(
+            isinstance(parameter, TyperArgument) and parameter.name in _FREE
+            for parameter in self.params
+        ):
+            parser._process_opts = process_argument  # type: ignore[method-assign]
         return parser
 
 
@@ -61,13 +64,15 @@ class Group(TyperGroup):
         try:
             return super().resolve_command(ctx, args)
         except typer.TyperException as error:
-            if inside := self._find_inside(args[0]):
-                error.message = f"No such command {args[0]!r}. Did you mean {', '.join(inside)}?"
+            if suggestions := self._find_inside(args[0]):
+                error.message = (
+                    f"No such command {args[0]!r}. Did you mean {', '.join(suggestions)}?"
+                )
             elif "Did you mean" not in error.message and ctx.parent is not None:
                 error.message += f" There are: {', '.join(self.commands)}"
             raise
 
     def _find_inside(self, word: str) -> list[str]:
         """The commands called `word` in this group's subgroups."""
-        groups = {name: getattr(each, "commands", {}) for name, each in self.commands.items()}
+        groups = {name: getattr(command, "commands", {}) for name, command in self.commands.items()}
         return [repr(f"{name} {word}") for name, verbs in groups.items() if word in verbs]

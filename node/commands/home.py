@@ -67,18 +67,18 @@ def init(
     node_home.make_folder()
     with node_home.lock():
         node_home.check_key_kept()
-        fresh = not node_home.is_initialised()
-        if not fresh and (listen or seal or genesis is None):
+        is_new = not node_home.is_initialised()
+        if not is_new and (listen or seal or genesis is None):
             raise _already(node_home)
-        if fresh:
+        if is_new:
             listen = choose_listening(node_home, listen or [])
         if genesis is not None:
             from node.home.folder import check_member_addresses, read_genesis
 
-            found = read_genesis(genesis)
-            check_member_addresses(found, genesis)
-            put_genesis(node_home, found)
-        if fresh:
+            new_genesis = read_genesis(genesis)
+            check_member_addresses(new_genesis, genesis)
+            put_genesis(node_home, new_genesis)
+        if is_new:
             make_files(node_home, listen or [], seal)
     document = describe_home(node_home)
     pairs = [(name, value) for name, value in document.items() if value]
@@ -123,19 +123,19 @@ def choose_listening(home: "Home", listen: list[str]) -> list[str]:
     from node.home.config_file import load_config
     from node.problem import Problem
 
-    wanted = [check_address(address, "--listen") for address in listen]
+    requested = [check_address(address, "--listen") for address in listen]
     if home.config_path.exists():
-        says = list(load_config(home.config_path, environment={}).network.listen)
-        if wanted and wanted != says:
+        configured = list(load_config(home.config_path, environment={}).network.listen)
+        if requested and requested != configured:
             raise Problem(
                 "already-configured",
                 "--listen conflicts with the settings: config.toml already exists and listens on"
-                f" {', '.join(says)}",
+                f" {', '.join(configured)}",
                 where=str(home.config_path),
                 remedy="correct [network] listen in it, and leave --listen out",
                 status=409,
             )
-    return wanted
+    return requested
 
 
 def avoid_busy_port(home: "Home") -> list[str]:

@@ -156,7 +156,7 @@ def prove(
     bundle = wait_certified(make, CERTIFIED_S_MAX if node_home.load_info() else 0)
     data = encode_bundle(bundle)
     write_output(out, data)
-    found = {
+    summary = {
         "file": str(out),
         "bytes": len(data),
         "position": bundle.entry.header.position,
@@ -164,7 +164,7 @@ def prove(
         "epochs": len(bundle.epochs),
         "headers": len(bundle.headers),
     }
-    show(found, json, lambda: render_pairs(list(found.items())))
+    show(summary, json, lambda: render_pairs(list(summary.items())))
     hint_check("ledger verify --light", out, home, json)
 
 
@@ -280,8 +280,8 @@ def _verify_file(file: Path, genesis: Path | None, home: Path | None, json: bool
     from node.audit.imports import verify_archive
     from node.home.folder import read_genesis
 
-    found = open_home(home).load_genesis() if genesis is None else read_genesis(genesis)
-    report = verify_archive(file, found)
+    trusted_genesis = open_home(home).load_genesis() if genesis is None else read_genesis(genesis)
+    report = verify_archive(file, trusted_genesis)
     _show_report(report, "export it again, or from another node", json)
 
 
@@ -326,8 +326,8 @@ def _render_report(document: dict[str, Any]) -> list[str]:
     counts = ("batches", "operations", "records", "certificates", "log_entries")
     names = ("position", "epoch", "head", *counts)
     pairs += [(name, document[name]) for name in names]
-    held = ", ".join(f"{first} to {last}" for first, last in document["held"])
-    pairs += [("held", held), *document["totals"].items()]
+    ranges = ", ".join(f"{first} to {last}" for first, last in document["held"])
+    pairs += [("held", ranges), *document["totals"].items()]
     pairs += [
         (f"committee {part['name']}", _describe_part(part)) for part in document["committees"][1:]
     ]

@@ -37,7 +37,8 @@ def serve_mcp(
     check_extra("mcp", "mcp")
     if print_config:
         server = _describe(folder)
-        server["args"] += ["--memory-only"] * memory_only
+        if memory_only:
+            server["args"].append("--memory-only")
         typer.echo(json.dumps({"mcpServers": {"econode": server}}, indent=2))
         return
     import anyio
@@ -54,8 +55,11 @@ def _describe(folder: Path) -> dict[str, Any]:
     """The command line with which an MCP client starts this program for the home `folder`."""
     program = shutil.which(sys.argv[0])
     command = make_command("node.cli") if program is None else [program]
-    first, *rest = [str(Path(command[0]).absolute()), *command[1:]]
-    return {"command": first, "args": [*rest, "mcp", "--home", str(folder)]}
+    executable, *arguments = command
+    return {
+        "command": str(Path(executable).absolute()),
+        "args": [*arguments, "mcp", "--home", str(folder)],
+    }
 
 
 def register(app: App) -> None:

@@ -65,67 +65,74 @@ def list_members(
       econode member list
     """
     with open_client(home, committee) as client:
-        now = client.members()
+        membership = client.members()
     head = ("member", "bonded", "connected", "address")
     rows = [
         (member.peer_id, member.bonded, "yes" if member.connected else "no", member.address)
-        for member in now.members
+        for member in membership.members
     ]
-    sums = [
-        ("epoch", f"{now.epoch}, after position {now.start}"),
-        ("committee", f"n = {now.n}, f = {now.f}, q = {now.q}"),
+    summary = [
+        ("epoch", f"{membership.epoch}, after position {membership.start}"),
+        ("committee", f"n = {membership.n}, f = {membership.f}, q = {membership.q}"),
     ]
-    sums += [
-        (f"about {each.peer_id}", text) for each in now.members for text in _count(each, now.q)
+    summary += [
+        (f"about {member.peer_id}", text)
+        for member in membership.members
+        for text in _count(member, membership.q)
     ]
-    sums += [("admits members", now.gatekeeper)] if now.gatekeeper else []
-    sums += [_describe_applicant(each, now) for each in now.applicants]
-    sums += [
-        ("being replaced", f"{each.peer_id} by {each.successor}, at {tell_clock(each.due_ms)}")
-        for each in now.replacements
+    if membership.gatekeeper:
+        summary.append(("admits members", membership.gatekeeper))
+    summary += [_describe_applicant(applicant, membership) for applicant in membership.applicants]
+    summary += [
+        (
+            "being replaced",
+            f"{change.peer_id} by {change.successor}, at {tell_clock(change.due_ms)}",
+        )
+        for change in membership.replacements
     ]
-    show(now, json, lambda: [*render_table(head, rows), "", *render_pairs(sums)])
+    show(membership, json, lambda: [*render_table(head, rows), "", *render_pairs(summary)])
 
 
-def _describe_applicant(applicant: "Applicant", now: "Members") -> tuple[str, str]:
-    is_candidate = now.seats_by_consent and applicant.state == "admitted"
+def _describe_applicant(applicant: "Applicant", membership: "Members") -> tuple[str, str]:
+    is_candidate = membership.seats_by_consent and applicant.state == "admitted"
     wait = f" waits for {applicant.waits_for}" if applicant.waits_for else ""
     return "candidate" if is_candidate else _APPLICANTS[applicant.state], applicant.peer_id + wait
 
 
-def describe_seat(client: "NodeClient", done: "Executed") -> str:
+def describe_seat(client: "NodeClient", result: "Executed") -> str:
     """Say whether this node is a member now, or a candidate and what it still waits for."""
-    if done.fact["kind"] == "member_joined":
-        return f"a member after position {done.position}"
-    now = client.members()
-    for each in now.applicants:
-        if each.peer_id == client.info.peer_id:
-            return f"a candidate, which gets its seat by itself; it waits for {each.waits_for}"
-    return f"a member after position {now.start}"
+    if result.fact["kind"] == "member_joined":
+        return f"a member after position {result.position}"
+    membership = client.members()
+    for applicant in membership.applicants:
+        if applicant.peer_id == client.info.peer_id:
+            return f"a candidate, which gets its seat by itself; it waits for {applicant.waits_for}"
+    return f"a member after position {membership.start}"
 
 
 def _count(member: "CommitteeMember", needed: int) -> list[str]:
     """The votes about a member, in words."""
-    wanted = Counter(vote.successor for vote in member.votes)
+    votes_by_successor = Counter(vote.successor for vote in member.votes)
     return [
         f"{count} of {needed} votes: " + ("remove it" if key is None else f"replace it by {key}")
-        for key, count in wanted.items()
+        for key, count in votes_by_successor.items()
     ]
 
 
-def confirm_growth(now: "Members", applicant: str | None, is_confirmed: bool) -> None:
+def confirm_growth(membership: "Members", applicant: str | None, is_confirmed: bool) -> None:
     """Warn and ask for confirmation if one more member makes a fragile committee of two or three.
 
     Admitted applicants count as members. Raises Problem if the answer is no.
     """
-    admitted = {each.peer_id for each in now.applicants if each.state == "admitted"}
-    members = {each.peer_id for each in now.members}
+    admitted = {other.peer_id for other in membership.applicants if other.state == "admitted"}
+    members = {member.peer_id for member in membership.members}
     # Where seats need consent, candidates wait until there can be four members.
-    if applicant in members or now.seats_by_consent:
+    if applicant in members or membership.seats_by_consent:
         return
-    sizes = [size for size in _RISKS if now.n < size <= now.n + len(admitted - {applicant}) + 1]
-    if sizes:
-        risk = " Then, ".join(_RISKS[size] for size in sizes)
+    final_size = membership.n + len(admitted - {applicant}) + 1
+    risky_sizes = [size for size in _RISKS if membership.n < size <= final_size]
+    if risky_sizes:
+        risk = " Then, ".join(_RISKS[size] for size in risky_sizes)
         advice = "Buying and selling need no seat. The first safe size is four members."
         confirm(f"{risk} {advice}", "Go on?", is_confirmed=is_confirmed)
 
@@ -157,14 +164,14 @@ def admit(
     from node.features.seats.schemas import Admission
 
     with open_client(home) as client:
-        now = client.members()
-        if not refuse and now.gatekeeper == client.info.peer_id:
-            confirm_growth(now, applicant, yes)
-        done = client.call(routes.ADMIT, Admission(applicant, admitted=not refuse))
-    show(done, json, lambda: render_pairs([("refused" if refuse else "admitted", applicant)]))
-    if now.seats_by_consent:
-        hint(f"a seat needs {now.q} of the members; see `econode member list`", json)
-    elif now.gatekeeper is None:
+        membership = client.members()
+        if not refuse and membership.gatekeeper == client.info.peer_id:
+            confirm_growth(membership, applicant, yes)
+        result = client.call(routes.ADMIT, Admission(applicant, admitted=not refuse))
+    show(result, json, lambda: render_pairs([("refused" if refuse else "admitted", applicant)]))
+    if membership.seats_by_consent:
+        hint(f"a seat needs {membership.q} of the members; see `econode member list`", json)
+    elif membership.gatekeeper is None:
         hint("seats in this committee are open to every account with the bond", json)
     elif not refuse:
         hint(
@@ -214,14 +221,14 @@ def join(
     with open_client(home, committee) as client:
         if replaces is None and is_attended():
             confirm_growth(client.members(), client.info.peer_id, yes)
-        done = client.join_committee(bond, replaces)
-        pairs: list[tuple[str, object]] = [("joined after position", done.position)]
-        if done.fact["kind"] == "seat_requested":
-            pairs = [("this node is", describe_seat(client, done))]
-        elif done.fact["kind"] == "succession_began":
-            pairs = [("takes effect", f"at {tell_clock(done.fact['due_ms'])}, unless vetoed")]
-    pairs += [("bonded", done.fact["bond"])] if replaces is None else [("in place of", replaces)]
-    show(done, json, lambda: render_pairs(pairs))
+        result = client.join_committee(bond, replaces)
+        pairs: list[tuple[str, object]] = [("joined after position", result.position)]
+        if result.fact["kind"] == "seat_requested":
+            pairs = [("this node is", describe_seat(client, result))]
+        elif result.fact["kind"] == "succession_began":
+            pairs = [("takes effect", f"at {tell_clock(result.fact['due_ms'])}, unless vetoed")]
+    pairs += [("bonded", result.fact["bond"])] if replaces is None else [("in place of", replaces)]
+    show(result, json, lambda: render_pairs(pairs))
     hint("see `econode member list`; `econode status` shows the role", json)
 
 
@@ -260,29 +267,35 @@ def leave(
             return
         _confirm_shrinking(client.members(), client.info.peer_id, yes)
         try:
-            done = client.leave_committee()
+            result = client.leave_committee()
         except Problem as problem:
             if problem.type != "request-withdrawn":
                 raise
             lines = [problem.detail]
             show({"withdrawn": True}, json, lambda: lines)
             return
-    show(done, json, lambda: render_pairs([("left after position", done.position)]))
+    show(result, json, lambda: render_pairs([("left after position", result.position)]))
 
 
-def _confirm_shrinking(now: "Members", me: str, is_confirmed: bool) -> None:
+def _confirm_shrinking(membership: "Members", me: str, is_confirmed: bool) -> None:
     """Warn and ask for confirmation if leaving makes the committee too small.
 
     Raises Problem on no.
     """
-    has_candidate = now.seats_by_consent and any(x.state == "admitted" for x in now.applicants)
-    if me not in [each.peer_id for each in now.members]:
+    has_candidate = membership.seats_by_consent and any(
+        applicant.state == "admitted" for applicant in membership.applicants
+    )
+    if me not in [member.peer_id for member in membership.members]:
         return
-    if now.n == 1 and has_candidate:
+    if membership.n == 1 and has_candidate:
         risk = "the first candidate that is ready would keep the ledger alone, your credits too."
         confirm(risk, "Leave?", is_confirmed=is_confirmed)
-    elif now.n - 1 in _RISKS and now.seats_by_consent and not has_candidate:
-        confirm(f"no candidate waits, and {_RISKS[now.n - 1]}", "Leave?", is_confirmed=is_confirmed)
+    elif membership.n - 1 in _RISKS and membership.seats_by_consent and not has_candidate:
+        confirm(
+            f"no candidate waits, and {_RISKS[membership.n - 1]}",
+            "Leave?",
+            is_confirmed=is_confirmed,
+        )
 
 
 @app.command("remove")
@@ -352,6 +365,6 @@ def _vote(
     member: str, successor: str | None, committee: str, home: Path | None, json: bool
 ) -> None:
     with open_client(home, committee) as client:
-        done = client.vote_member(member, successor)
-    show(done, json, lambda: render_pairs([("voted at position", done.position)]))
+        result = client.vote_member(member, successor)
+    show(result, json, lambda: render_pairs([("voted at position", result.position)]))
     hint("see `econode member list`", json)

@@ -40,58 +40,62 @@ def status(
       econode status
     """
     with open_client(home, committee) as client:
-        now = client.status()
-    faults = "it survives no fault" if now.f == 0 else f"it survives {now.f}"
+        state = client.status()
+    faults = "it survives no fault" if state.f == 0 else f"it survives {state.f}"
     pairs = [
-        ("peer", now.peer_id),
-        ("network", f"{now.network} ({shorten(now.network_id, 16)})"),
-        ("roles", ", ".join(now.roles)),
-        ("committee", f"{now.committee_name} ({now.committee})"),
-        ("members", f"epoch {now.epoch}: n = {now.n}, f = {now.f}, q = {now.q} ({faults})"),
-        ("depends on", _tell_reliance(now.depends_on, now.peer_id)),
-        ("view", f"{now.view}, led by {now.primary}"),
-        ("position", f"{now.position} (certified to {now.certified_position})"),
-        ("checkpoint", now.stable_checkpoint),
-        ("head", now.head),
-        ("state root", now.state_root),
-        ("logs root", now.logs_root),
-        ("peers", f"{now.connected_peers} connected"),
-        ("reached", _tell_reach(now.dialable, now.relays)),
-        *([("router", now.router.detail)] if now.router else []),
-        ("pending", f"{now.pending_operations} operations"),
-        ("refused", f"{now.faults} messages from faulty peers"),
-        ("memory", f"{now.rss_bytes / (1 << 20):.1f} MiB"),
-        ("up", f"{now.uptime_s:.0f} s"),
-        ("version", now.version),
+        ("peer", state.peer_id),
+        ("network", f"{state.network} ({shorten(state.network_id, 16)})"),
+        ("roles", ", ".join(state.roles)),
+        ("committee", f"{state.committee_name} ({state.committee})"),
+        ("members", f"epoch {state.epoch}: n = {state.n}, f = {state.f}, q = {state.q} ({faults})"),
+        ("depends on", _tell_reliance(state.depends_on, state.peer_id)),
+        ("view", f"{state.view}, led by {state.primary}"),
+        ("position", f"{state.position} (certified to {state.certified_position})"),
+        ("checkpoint", state.stable_checkpoint),
+        ("head", state.head),
+        ("state root", state.state_root),
+        ("logs root", state.logs_root),
+        ("peers", f"{state.connected_peers} connected"),
+        ("reached", _tell_reach(state.dialable, state.relays)),
+        *([("router", state.router.detail)] if state.router else []),
+        ("pending", f"{state.pending_operations} operations"),
+        ("refused", f"{state.faults} messages from faulty peers"),
+        ("memory", f"{state.rss_bytes / (1 << 20):.1f} MiB"),
+        ("up", f"{state.uptime_s:.0f} s"),
+        ("version", state.version),
     ]
-    pairs += [("halted", tell_halt(halt)) for halt in now.halts]
-    pairs += [("warning", warning) for warning in now.warnings]
-    pairs += [("ALARM", alarm) for alarm in now.alarms]
-    if now.frozen_borders:
-        pairs.append(("ALARM", f"frozen: the bridge to {', '.join(now.frozen_borders)}"))
+    pairs += [("halted", tell_halt(halt)) for halt in state.halts]
+    pairs += [("warning", warning) for warning in state.warnings]
+    pairs += [("ALARM", alarm) for alarm in state.alarms]
+    if state.frozen_borders:
+        pairs.append(("ALARM", f"frozen: the bridge to {', '.join(state.frozen_borders)}"))
     pairs = [(name, value) for name, value in pairs if value != ""]
     path = open_home(home).path
-    first = [*_list_trading(now.trading), *_list_calls(now)]
-    offers = now.partners.own_offers if now.partners else None
-    own = [*_list_sharing(now), *_list_own(now.own, offers, path), *_list_models(now.models)]
-    show(now, json, lambda: render_pairs([*first, *own, *pairs]))
+    trading_rows = [*_list_trading(state.trading), *_list_calls(state)]
+    offers = state.partners.own_offers if state.partners else None
+    own_rows = [
+        *_list_sharing(state),
+        *_list_own(state.own, offers, path),
+        *_list_models(state.models),
+    ]
+    show(state, json, lambda: render_pairs([*trading_rows, *own_rows, *pairs]))
 
 
-def _list_sharing(now: "Status") -> list[tuple[str, str]]:
+def _list_sharing(state: "Status") -> list[tuple[str, str]]:
     """The status rows on partners and sharing. A node of an earlier release reports neither."""
     from node.commands.sharing_words import describe_state, list_partners
 
-    partners = list_partners(now.partners) if now.partners else []
-    if now.sharing:
-        return [*partners, describe_state(now.sharing)]
+    partners = list_partners(state.partners) if state.partners else []
+    if state.sharing:
+        return [*partners, describe_state(state.sharing)]
     return partners
 
 
-def _list_calls(now: "Status") -> list[tuple[str, str]]:
+def _list_calls(state: "Status") -> list[tuple[str, str]]:
     from node.commands.prepaid import list_call_rows
 
-    partners = now.partners.partners if now.partners else ()
-    return list_call_rows(now.prepaid, {each.peer_id: each.name for each in partners})
+    partners = state.partners.partners if state.partners else ()
+    return list_call_rows(state.prepaid, {partner.peer_id: partner.name for partner in partners})
 
 
 def _list_models(models: "ModelNames | None") -> list[tuple[str, str]]:
@@ -244,17 +248,15 @@ def peers(
     from node.commands import machines, partners
 
     granted = [key for key, is_on in (("free", free), ("network", network), ("gpu", gpu)) if is_on]
-    about_rights = (trust, untrust, grant, revoke, rights)
-    if (
-        sum(map(bool, (records or forgive, mine or remove, usage, block, unblock, *about_rights)))
-        > 1
-    ):
+    rights_options = (trust, untrust, grant, revoke, rights)
+    actions = (records or forgive, mine or remove, usage, block, unblock, *rights_options)
+    if sum(map(bool, actions)) > 1:
         raise typer.BadParameter("give only one of --records, --usage, --block and the like")
     if invited and block is None:
         raise typer.BadParameter("--with-invited widens a block: add --block PEERID")
     if bool(grant) != bool(granted or read):
         raise typer.BadParameter("give --grant PEERID with --free, --network, --gpu or --read")
-    if any(about_rights):
+    if any(rights_options):
         keys = ["trusted"] if trust or untrust else granted
         _change_rights(trust or grant, untrust or revoke, keys, read or [], home, json)
     elif remove is not None:
@@ -273,8 +275,8 @@ def peers(
 
 
 def _change_rights(
-    gainer: str | None,
-    loser: str | None,
+    grant_to: str | None,
+    revoke_from: str | None,
     keys: list[str],
     folders: list[str],
     home: Path | None,
@@ -282,17 +284,17 @@ def _change_rights(
 ) -> None:
     from node.commands import rights
 
-    if gainer:
-        rights.give(gainer, keys, folders, home, json)
-    elif loser:
-        rights.take_back(loser, "trusted" in keys, home, json)
+    if grant_to:
+        rights.give(grant_to, keys, folders, home, json)
+    elif revoke_from:
+        rights.take_back(revoke_from, "trusted" in keys, home, json)
     else:
         rights.show_rights(home, json)
 
 
 def _show_peers(home: Path | None, json: bool) -> None:
     with open_client(home) as client:
-        found = client.peers()
+        listing = client.peers()
     head = ("peer", "address", "connected", "rtt ms", "in", "out", "dropped", "last error")
     rows = [
         (
@@ -305,9 +307,9 @@ def _show_peers(home: Path | None, json: bool) -> None:
             peer.dropped,
             peer.last_error,
         )
-        for peer in found.peers
+        for peer in listing.peers
     ]
-    show(found, json, lambda: render_table(head, rows) if rows else ["no peers"])
+    show(listing, json, lambda: render_table(head, rows) if rows else ["no peers"])
 
 
 def _show_records(forgiven: str | None, home: Path | None, json: bool) -> None:
@@ -316,15 +318,21 @@ def _show_records(forgiven: str | None, home: Path | None, json: bool) -> None:
 
     with open_client(home) as client:
         if forgiven is None:
-            found = client.call(routes.SELLERS)
+            listing = client.call(routes.SELLERS)
         else:
-            found = client.call(routes.FORGIVE, peer=forgiven)
+            listing = client.call(routes.FORGIVE, peer=forgiven)
     head = ("seller", "passed checks", "checked", "avoided", "suspect through")
     rows = [
-        (x.peer_id, x.passed, f"1 in {x.one_in}", "yes" if x.avoided else "no", x.suspect_through)
-        for x in found.sellers
+        (
+            seller.peer_id,
+            seller.passed,
+            f"1 in {seller.one_in}",
+            "yes" if seller.avoided else "no",
+            seller.suspect_through,
+        )
+        for seller in listing.sellers
     ]
-    show(found, json, lambda: render_table(head, rows) if rows else ["no seller has a record"])
+    show(listing, json, lambda: render_table(head, rows) if rows else ["no seller has a record"])
 
 
 def dashboard(

@@ -43,7 +43,9 @@ def _describe_tabs(prepaid: Prepaid) -> str:
         return f"{amount}; they pay for direct calls{until}, even without the committee"
     if prepaid.outlook is None:  # the node runs release 0.3.0
         return f"direct calls still work{until}, for {amount}"
-    working = [each.prepaid for each in prepaid.outlook if each.prepaid and not each.obstacle]
+    working = [
+        seller.prepaid for seller in prepaid.outlook if seller.prepaid and not seller.obstacle
+    ]
     if not working:
         return f"{amount}, where no call works now"
     amount = f"{sum(working)} credits at {tell_count(len(working), 'seller')}"

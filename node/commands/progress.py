@@ -27,7 +27,7 @@ def show_progress(as_json: bool) -> Iterator[Callable[[str, int, int], None]]:
     The total is 0 if it is unknown. Nothing is drawn without a terminal.
     """
     if as_json or not sys.stderr.isatty():
-        yield lambda what, done, total: None
+        yield lambda label, done, total: None
         return
     from rich.console import Console
     from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn
@@ -36,16 +36,16 @@ def show_progress(as_json: bool) -> Iterator[Callable[[str, int, int], None]]:
     with Progress(*columns, console=Console(stderr=True), transient=True) as progress:
         bar = progress.add_task("", total=None, visible=False)
 
-        def tell(what: str, done: int, total: int) -> None:
+        def update(label: str, done: int, total: int) -> None:
             progress.update(
                 bar,
-                description=what,
+                description=label,
                 completed=done,
                 total=total or None,
                 visible=max(done, total) >= SHOWN_BYTES_MIN,
             )
 
-        yield tell
+        yield update
 
 
 class Meter:
@@ -61,21 +61,26 @@ class Meter:
         self._what = ""
         self._steps = deque[tuple[float, int]](maxlen=_STEPS)
 
-    def tell(self, what: str, done: int, total: int) -> None:
-        """Report `done` of `total` bytes under the label `what`. `total` is 0 if it is unknown."""
+    def tell(self, label: str, done: int, total: int) -> None:
+        """Report `done` of `total` bytes under the label `label`. `total` is 0 if it is unknown."""
         now_s = self._now()
-        steps = self._steps
-        if what != self._what or (steps and done < steps[-1][1]):
-            self._what = what
-            steps.clear()
-        if steps and now_s - steps[-1][0] < _STEP_S:
+        samples = self._steps
+        if label != self._what:
+            self._what = label
+            samples.clear()
+        if samples:
+            last_s, last_done = samples[-1]
+            if done < last_done:  # the transfer began again
+                samples.clear()
+            elif now_s - last_s < _STEP_S:
+                return
+        samples.append((now_s, done))
+        if len(samples) == 1 or max(done, total) < SHOWN_BYTES_MIN:
             return
-        steps.append((now_s, done))
-        if len(steps) == 1 or max(done, total) < SHOWN_BYTES_MIN:
-            return
-        rate = (done - steps[0][1]) / (now_s - steps[0][0])
-        whole = f" of {total / 1e6:.0f}" if total else ""
-        text = f"{what} {done / 1e6:.0f}{whole} MB, {rate / 1e6:.1f} MB/s"
+        first_s, first_done = samples[0]
+        rate = (done - first_done) / (now_s - first_s)
+        of_total = f" of {total / 1e6:.0f}" if total else ""
+        text = f"{label} {done / 1e6:.0f}{of_total} MB, {rate / 1e6:.1f} MB/s"
         if rate and total > done:
             text += f", {render_duration(1_000 * math.ceil((total - done) / rate))} left"
         self._show(text)
@@ -88,17 +93,17 @@ def show_transfer() -> Iterator[Callable[[str, int, int], None]]:
     The text appears beside the current progress bar, or else on a line of its own. Without a
     terminal a line is printed every LINE_S seconds.
     """
-    told_s = time.monotonic()
+    printed_s = time.monotonic()
     width = 0
 
     def write(text: str) -> None:
-        nonlocal told_s, width
+        nonlocal printed_s, width
         if sys.stderr.isatty():
             sys.stderr.write(f"{text:{width}}\r" if text or width else "")
             sys.stderr.flush()
             width = len(text)
-        elif text and time.monotonic() - told_s >= LINE_S:
-            told_s = time.monotonic()
+        elif text and time.monotonic() - printed_s >= LINE_S:
+            printed_s = time.monotonic()
             sys.stderr.write(f"progress: {text}\n")
 
     show = NOTE.get() or write

@@ -83,8 +83,8 @@ def get(
     with open_client(home) as client:
         data = client.prove(about, name)
     write_output(out, data + b"\n")
-    found = {"file": str(out), "bytes": len(data)}
-    show(found, json, lambda: render_pairs(list(found.items())))
+    summary = {"file": str(out), "bytes": len(data)}
+    show(summary, json, lambda: render_pairs(list(summary.items())))
     hint_check("proof verify", out, home, json)
 
 
@@ -146,9 +146,9 @@ def verify(
     from node.home.folder import read_genesis
     from protocols.light import make_anchor
 
-    found = open_home(home).load_genesis() if genesis is None else read_genesis(genesis)
-    trusted = make_anchor(found) if anchor is None else read_anchor(anchor)
-    trust = Trust(found, trusted)
+    trusted_genesis = open_home(home).load_genesis() if genesis is None else read_genesis(genesis)
+    trusted = make_anchor(trusted_genesis) if anchor is None else read_anchor(anchor)
+    trust = Trust(trusted_genesis, trusted)
     now_ms = time.time_ns() // 1_000_000
     receipt = read_receipt(file)
     if receipt is not None:
@@ -169,9 +169,9 @@ def _render_receipt(receipt: "Receipt", checked: "Checked") -> list[str]:
     pairs.append(("signed by", f"{checked.signers} of {checked.members} members"))
     pairs += [(f"{name} gave", digest.hex()) for name, digest in checked.results.items()]
     rows = [
-        (name, made.task[:12], made.input[:12], made.output[:12], made.paid)
-        for name, found in receipt.tasks.items()
-        for made in found
+        (name, task.task[:12], task.input[:12], task.output[:12], task.paid)
+        for name, tasks in receipt.tasks.items()
+        for task in tasks
     ]
     return [*render_pairs(pairs), *render_table(("step", "task", "input", "output", "paid"), rows)]
 
@@ -184,7 +184,10 @@ def _describe_poll(proven: "Proven") -> list[tuple[str, object]]:
         ("question", fact["terms"]["question"]),
         ("opened by", fact["opener"]),
         ("voted", f"{fact['ballots'] + fact['delegated']} of {fact['voters']}"),
-        *(("weight", f"{n} for {x}") for x, n in zip(options, fact["tally"], strict=True)),
+        *(
+            ("weight", f"{weight} for {option}")
+            for option, weight in zip(options, fact["tally"], strict=True)
+        ),
         ("result", "undecided" if winner is None else f"decided: {options[winner]}"),
     ]
 
@@ -206,16 +209,21 @@ def _name_checks(facts: dict[str, Any]) -> str:
         return f"votes: of {len(votes['seats'])}, {votes['sure_ppm'] // 10_000} % by weight agree"
     if judged := facts.get("judged"):
         return f"judged: a panel scored the result {judged['score']} of 100"
-    if paid := {x["target"] for x in facts["task_ended"]["moves"] if x["target"] != x["source"]}:
-        return f"full: {len(paid)} agreed with the result, after running it again or as its judges"
+    moves = facts["task_ended"]["moves"]
+    if payees := {move["target"] for move in moves if move["target"] != move["source"]}:
+        return (
+            f"full: {len(payees)} agreed with the result, after running it again or as its judges"
+        )
     return "none that this proof shows: it proves what was delivered, not that it is right"
 
 
 def _render(proven: "Proven", main: bytes) -> list[str]:
     signed = f"{proven.signers} of {len(proven.members)} members of epoch {proven.epoch}"
     pairs: list[tuple[str, object]] = [("proof", "sound"), ("about", proven.about)]
-    pairs += [("id", proven.id)] if proven.id else []
-    pairs += [("committee", proven.committee)] if proven.committee != main.hex() else []
+    if proven.id:
+        pairs.append(("id", proven.id))
+    if proven.committee != main.hex():
+        pairs.append(("committee", proven.committee))
     pairs += [("position", proven.position), ("certified", proven.certified_position)]
     pairs.append(("signed by", signed))
     if proven.item:

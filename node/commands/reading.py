@@ -59,20 +59,20 @@ class App(typer.Typer):
 def _reading(register: Callable[[Any], Any]) -> Callable[[Any], Any]:
     """Wrap the decorator `register` so that it first attaches parsers to a command's parameters."""
 
-    def take(verb: Any) -> Any:
+    def decorate(verb: Any) -> Any:
         # Unwrap the function: from Python 3.14 on, a wrapper evaluates its own copy of the
         # annotations, which Typer never reads.
-        for hint in inspect.unwrap(verb).__annotations__.values():
-            _set_reader(hint)
+        for annotation in inspect.unwrap(verb).__annotations__.values():
+            _set_reader(annotation)
         return register(verb)
 
-    return take
+    return decorate
 
 
-def _set_reader(hint: Any) -> None:
+def _set_reader(annotation: Any) -> None:
     """Give a parameter the default parser for its type, unless it has its own."""
-    kinds = _list_kinds(getattr(hint, "__origin__", None))
-    for info in getattr(hint, "__metadata__", ()):
+    kinds = _list_kinds(getattr(annotation, "__origin__", None))
+    for info in getattr(annotation, "__metadata__", ()):
         if isinstance(info, OptionInfo) and info.metavar is None and {int, float} & set(kinds):
             info.metavar = "N"
         if getattr(info, "parser", True) is not None:
@@ -91,7 +91,7 @@ def _set_reader(hint: Any) -> None:
 def _list_kinds(kind: Any) -> tuple[Any, ...]:
     """Unwrap unions and lists: this yields `int` for int, int | None and list[int] | None."""
     if isinstance(kind, UnionType) or getattr(kind, "__origin__", None) is list:
-        return tuple(each for part in get_args(kind) for each in _list_kinds(part))
+        return tuple(leaf for part in get_args(kind) for leaf in _list_kinds(part))
     return (kind,)
 
 
@@ -119,7 +119,7 @@ def read_text(value: str) -> str:
 def read_id(value: str) -> str:
     """Clean up a pasted id or name: strip blanks and a trailing "…", and make hex lower case."""
     text = _check_left(tidy(read_text(value)).removesuffix("…").removesuffix("..."), value)
-    if not set(text.lower()) - set("0123456789abcdef"):
+    if set(text.lower()) <= set("0123456789abcdef"):
         return text.lower()
     return text
 
@@ -134,8 +134,10 @@ def read_peer_part(value: str) -> str:
 
 
 def _cut_peer(value: str) -> str:
-    text = tidy(read_text(value)).partition("@")[0].rpartition("/p2p/")[2].strip("….")
-    return _check_left(text, value)
+    """The peer's part of PEER@ADDRESS or ADDRESS/p2p/PEER, without an ellipsis."""
+    before_address, _, _ = tidy(read_text(value)).partition("@")
+    _, _, peer = before_address.rpartition("/p2p/")
+    return _check_left(peer.strip("…."), value)
 
 
 def _check_left(text: str, typed: str) -> str:
@@ -163,7 +165,7 @@ def read_peer_or_name(value: str) -> str:
 @_name_cause
 def read_peers(value: str) -> str:
     """Replace the nicknames with PeerIds in a list that is separated by commas or blanks."""
-    return re.sub(r"[^,\s]+", lambda found: find_peer(found[0]), read_text(value))
+    return re.sub(r"[^,\s]+", lambda matched: find_peer(matched[0]), read_text(value))
 
 
 @_name_cause
@@ -193,14 +195,14 @@ def resolve_peer(client: "NodeClient", text: str) -> str:
     from node.problem import Problem
 
     known = (account.peer_id for account in client.stake().accounts)
-    found = [peer for peer in known if peer.startswith(text) or peer.endswith(text)]
-    if len(found) > 1:
+    matches = [peer for peer in known if peer.startswith(text) or peer.endswith(text)]
+    if len(matches) > 1:
         raise Problem(
             "ambiguous",
-            f"the ids of {len(found)} accounts begin or end with {text}",
+            f"the ids of {len(matches)} accounts begin or end with {text}",
             remedy="give more characters",
         )
-    return found[0] if found else text
+    return matches[0] if matches else text
 
 
 def parse_duration(text: str, **bounds: int) -> int:
@@ -218,11 +220,11 @@ def parse_percent(text: str) -> int:
     Fractions round down, so exactly 2/3 meets that threshold.
     """
     plain = "".join(text.split()).replace(",", ".")
-    if found := re.fullmatch(r"([0-9]{1,3})(?:\.([0-9]{1,4}))?%", plain):
-        ppm = int(found[1] + (found[2] or "").ljust(4, "0"))
-    elif found := re.fullmatch(r"([0-9]{1,6})/([1-9][0-9]{0,5})", plain):
-        ppm = 1_000_000 * int(found[1]) // int(found[2])
-    if not found or ppm > 1_000_000:
+    if matched := re.fullmatch(r"([0-9]{1,3})(?:\.([0-9]{1,4}))?%", plain):
+        ppm = int(matched[1] + (matched[2] or "").ljust(4, "0"))
+    elif matched := re.fullmatch(r"([0-9]{1,6})/([1-9][0-9]{0,5})", plain):
+        ppm = 1_000_000 * int(matched[1]) // int(matched[2])
+    if not matched or ppm > 1_000_000:
         raise typer.BadParameter(f"expected a share up to 100%, such as 70% or 2/3, got {text!r}")
     return ppm
 

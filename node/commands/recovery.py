@@ -48,29 +48,29 @@ def resume(
     from node.features.recovery import routes
 
     with open_client(home, committee) as client:
-        now = client.call(routes.SHOW)
+        recovery = client.call(routes.SHOW)
         if "member" not in client.status().roles:
-            now = client.call(routes.RESUME)  # fails, with the node's explanation
-        elif now.waiting or any(split.stops for split in now.splits):
-            confirm(_describe_risk(now), "Go on without it?", is_confirmed=yes)
-            now = client.call(routes.RESUME)
+            recovery = client.call(routes.RESUME)  # fails, with the node's explanation
+        elif recovery.waiting or any(split.stops for split in recovery.splits):
+            confirm(_describe_risk(recovery), "Go on without it?", is_confirmed=yes)
+            recovery = client.call(routes.RESUME)
         else:
             hint("this node waits for nobody, so nothing was changed", json)
-    show(now, json, lambda: render_pairs([("goes on after position", now.position)]))
+    show(recovery, json, lambda: render_pairs([("goes on after position", recovery.position)]))
 
 
-def _describe_risk(now: "Recovery") -> str:
+def _describe_risk(recovery: "Recovery") -> str:
     from node.features.recovery.schemas import describe_awaited
 
-    holders = [describe_awaited(each) for each in now.awaited]
+    holders = [describe_awaited(peer) for peer in recovery.awaited]
     holders += [
-        f"{each.peer_id} (another history from position {each.position} on)"
-        for each in now.splits
-        if each.stops
+        f"{split.peer_id} (another history from position {split.position} on)"
+        for split in recovery.splits
+        if split.stops
     ]
     return (
-        f"this node's ledger ends at position {now.position}, of {tell_day(now.time_ms)}. Every"
-        " payment, task and new account that only these nodes hold is lost: "
+        f"this node's ledger ends at position {recovery.position}, of {tell_day(recovery.time_ms)}."
+        " Every payment, task and new account that only these nodes hold is lost: "
         + (", ".join(holders) or "any partner that joined after the backup")
         + ". Such a node stops when it returns, until its owner runs `econode ledger rejoin`. It"
         " can also prove that this key signed two histories, which burns this node's bond."
@@ -119,11 +119,11 @@ def rejoin(yes: YesOption = False, home: HomeOption = None, json: JsonOption = F
 
 def _render_loss(loss: "Loss") -> list[str]:
     rows = [
-        (each.position, tell_day(each.time_ms), each.payer, each.payee, each.amount)
-        for each in loss.payments[:_SHOWN_MAX]
+        (payment.position, tell_day(payment.time_ms), payment.payer, payment.payee, payment.amount)
+        for payment in loss.payments[:_SHOWN_MAX]
     ]
     lines = render_table(("position", "time", "payer", "payee", "amount"), rows) if rows else []
-    kinds = Counter(each.kind for each in loss.operations).most_common()
+    kinds = Counter(operation.kind for operation in loss.operations).most_common()
     pairs = [
         ("lost payments", f"{len(loss.payments)}, of which {len(rows)} are shown"),
         ("lost operations", ", ".join(f"{count} {kind}" for kind, count in kinds) or "none"),

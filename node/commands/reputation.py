@@ -55,8 +55,8 @@ def show_reputation(
       econode reputation show
     """
     with open_client(home, committee) as client:
-        found = client.reputation(None if agent is None else resolve_peer(client, agent))
-    show(found, json, lambda: _render_scores(found))
+        reputation = client.reputation(None if agent is None else resolve_peer(client, agent))
+    show(reputation, json, lambda: _render_scores(reputation))
 
 
 @app.command("top")
@@ -75,15 +75,15 @@ def top(
       econode reputation top --limit 3
     """
     with open_client(home, committee) as client:
-        found = client.reputation(limit=limit)
-    show(found, json, lambda: _render_scores(found))
+        reputation = client.reputation(limit=limit)
+    show(reputation, json, lambda: _render_scores(reputation))
 
 
-def _render_scores(found: Reputation) -> list[str]:
-    sums = [("snapshot", found.snapshot), ("root", found.root)]
-    lines = [*_tabulate("agent", found.scores), "", *render_pairs(sums)]
-    if found.direct:
-        lines += ["", *_tabulate("seller of direct work", found.direct)]
+def _render_scores(reputation: Reputation) -> list[str]:
+    summary = [("snapshot", reputation.snapshot), ("root", reputation.root)]
+    lines = [*_tabulate("agent", reputation.scores), "", *render_pairs(summary)]
+    if reputation.direct:
+        lines += ["", *_tabulate("seller of direct work", reputation.direct)]
     return lines
 
 
@@ -123,22 +123,22 @@ def explain(
       econode reputation explain 12D3KooW…
     """
     with open_client(home, committee) as client:
-        found = client.explain(resolve_peer(client, agent), snapshots)
-    show(found, json, lambda: _render(found))
-    if not found.whole:
+        explanation = client.explain(resolve_peer(client, agent), snapshots)
+    show(explanation, json, lambda: _render(explanation))
+    if not explanation.whole:
         hint("older receipts are included in the starting weights: see --snapshots", json)
 
 
-def _render(found: Explanation) -> list[str]:
+def _render(explanation: Explanation) -> list[str]:
     pairs = [
-        ("agent", found.peer_id),
-        ("score ppm", found.score_ppm),
-        ("weight of bids, ppm", found.weight_ppm),
-        ("banned", "yes" if found.banned else "no"),
-        ("after position", found.position),
+        ("agent", explanation.peer_id),
+        ("score ppm", explanation.score_ppm),
+        ("weight of bids, ppm", explanation.weight_ppm),
+        ("banned", "yes" if explanation.banned else "no"),
+        ("after position", explanation.position),
     ]
     lines = render_pairs(pairs)
-    for period in found.periods:
+    for period in explanation.periods:
         lines += ["", *_render_period(period)]
     return lines
 
@@ -169,8 +169,8 @@ def _render_period(period: ScorePeriod) -> list[str]:
         f" an allowance of {rater.allowance}: each counts at {rater.share_ppm} ppm"
         for rater in period.raters
     ]
-    good = sum(each.good * each.counted_ppm // PPM for each in period.receipts)
-    bad = sum(each.bad * each.counted_ppm // PPM for each in period.receipts)
+    good = sum(receipt.good * receipt.counted_ppm // PPM for receipt in period.receipts)
+    bad = sum(receipt.bad * receipt.counted_ppm // PPM for receipt in period.receipts)
     after = period.after
     return [
         *lines,

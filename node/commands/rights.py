@@ -27,7 +27,8 @@ _EFFECTS = {
 
 
 def _read(home: Path | None) -> Sharing:
-    (node_home := open_home(home)).check_initialised()
+    node_home = open_home(home)
+    node_home.check_initialised()
     return load_config(node_home.config_path, environment={}).sharing
 
 
@@ -35,14 +36,16 @@ def _list_rights(sharing: Sharing) -> Iterator[tuple[str, str, str]]:
     for key, effect in _EFFECTS.items():
         for peer in getattr(sharing, key):
             yield peer, key, effect
-    for peer in dict.fromkeys(each.partition(":")[0] for each in sharing.folders):
+    for peer in dict.fromkeys(entry.partition(":")[0] for entry in sharing.folders):
         for name, folder in sharing.list_folders(peer).items():
             yield peer, "read", f"can read and copy all of {folder}, as /shared/{name}"
 
 
 def show_rights(home: Path | None, as_json: bool, peer: str | None = None) -> None:
     node_home = open_home(home)
-    sharing = apply_roster(_read(home), read_machines(node_home)[1], node_home.load_public_key())
+    configured = _read(home)
+    _, roster = read_machines(node_home)
+    sharing = apply_roster(configured, roster, node_home.load_public_key())
     rows = [row for row in _list_rights(sharing) if peer in (None, row[0])]
     head = ("peer", "right", "effect")
     nothing = f"{peer} has no special rights" if peer else "nobody has special rights"
@@ -56,14 +59,18 @@ def give(
     """Add an account to the lists `keys`, and let it read `folders`, each given as NAME=FOLDER."""
     sharing = _read(home)
     check_other(peer, open_home(home))
-    roster = read_machines(open_home(home))[1]
+    _, roster = read_machines(open_home(home))
     if roster is not None and parse_peer_id(peer) in roster.removed:
         detail = f"{peer} was removed from your machines, and can get no rights"
         raise Problem("invalid-request", detail, remedy="let it join with a new home")
     changed = {key: list(dict.fromkeys([*getattr(sharing, key), peer])) for key in keys}
-    named = sharing.list_folders(peer) | dict(_read_folder(each, home) for each in folders)
-    own = [f"{peer}:{name}={folder}" for name, folder in named.items()]
-    store_sharing(open_home(home), changed | {"folders": _without(sharing.folders, peer) + own})
+    folders_by_name = sharing.list_folders(peer) | dict(
+        _read_folder(entry, home) for entry in folders
+    )
+    peer_entries = [f"{peer}:{name}={folder}" for name, folder in folders_by_name.items()]
+    store_sharing(
+        open_home(home), changed | {"folders": _without(sharing.folders, peer) + peer_entries}
+    )
     show_rights(home, as_json, peer)
     option = "--untrust" if "trusted" in keys else "--revoke"
     hint(f"to take that back: econode peers {option} {peer}", as_json)
@@ -81,17 +88,19 @@ def take_back(peer: str, is_trust: bool, home: Path | None, as_json: bool) -> No
 
 
 def _without(entries: Sequence[str], peer: str) -> list[str]:
-    return [each for each in entries if each.partition(":")[0] != peer]
+    return [entry for entry in entries if entry.partition(":")[0] != peer]
 
 
 def _read_folder(text: str, home: Path | None) -> tuple[str, str]:
-    name, _, given = text.partition("=")
-    folder = Path(given).expanduser().resolve()
-    if not (re.fullmatch(FOLDER_NAME, name) and given and folder.is_dir()):
+    name, _, path = text.partition("=")
+    folder = Path(path).expanduser().resolve()
+    if not (re.fullmatch(FOLDER_NAME, name) and path and folder.is_dir()):
         detail = f"expected a name, = and an existing folder, such as models=/data, got {text!r}"
         raise typer.BadParameter(detail, param_hint="--read")
     node_home = open_home(home).path.resolve()
-    holds_keys = any(each.is_relative_to(folder) for each in (node_home, Path.home().resolve()))
+    holds_keys = any(
+        private.is_relative_to(folder) for private in (node_home, Path.home().resolve())
+    )
     if holds_keys or folder.is_relative_to(node_home) or (folder / "token").is_file():
         remedy = "grant a folder that holds only the data; of Hugging Face's cache, hub/"
         raise Problem("invalid-request", f"{folder} holds keys or tokens of yours", remedy=remedy)

@@ -50,24 +50,32 @@ def tell_name(peer_id: str, name: str | None) -> str:
     return f"{name or ''} …{peer_id[-8:]}".lstrip()
 
 
-def _describe_links(found: PartnerList) -> str:
+def _describe_links(listing: PartnerList) -> str:
     parts = []
-    for kind, words in (("direct", "direct to"), ("relayed", "through a relay to")):
-        names = [tell_name(x.peer_id, x.name) for x in found.partners if x.link == kind]
+    for kind, label in (("direct", "direct to"), ("relayed", "through a relay to")):
+        names = [
+            tell_name(partner.peer_id, partner.name)
+            for partner in listing.partners
+            if partner.link == kind
+        ]
         if names:
             shown = ", ".join(names) if len(names) <= _NAMED_MAX else f"{len(names)} partners"
-            parts.append(f"{words} {shown}")
+            parts.append(f"{label} {shown}")
     return "; ".join(parts)
 
 
-def list_partners(found: PartnerList) -> list[tuple[str, str]]:
+def list_partners(listing: PartnerList) -> list[tuple[str, str]]:
     lines = []
-    for each in found.partners[:_NAMED_MAX]:
-        state = ("online" if each.online else "offline") + ", blocked" * each.blocked
-        offers = ", ".join(each.offers) or "nothing"
-        lines.append(("partner", f"{tell_name(each.peer_id, each.name)}: {state}; offers {offers}"))
-    if (more := found.count - len(lines)) > 0:
+    for partner in listing.partners[:_NAMED_MAX]:
+        state = "online" if partner.online else "offline"
+        if partner.blocked:
+            state += ", blocked"
+        offers = ", ".join(partner.offers) or "nothing"
+        lines.append(
+            ("partner", f"{tell_name(partner.peer_id, partner.name)}: {state}; offers {offers}")
+        )
+    if (more := listing.count - len(lines)) > 0:
         lines.append(("partners", f"{more} more: see `econode directory find`"))
-    if links := _describe_links(found):
+    if links := _describe_links(listing):
         lines.append(("links", links))
     return lines or [("partners", "none yet: econode invite")]

@@ -96,9 +96,17 @@ def show_stake(
         facts = client.stake_facts(account, limit, cursor) if certificates and account else None
     head = ("account", "free", "bonded", "leaving", "locked", "escrow")
     rows = [
-        (a.peer_id, a.free, a.bonded, count_leaving(a), a.locked, a.escrow) for a in stake.accounts
+        (
+            balance.peer_id,
+            balance.free,
+            balance.bonded,
+            count_leaving(balance),
+            balance.locked,
+            balance.escrow,
+        )
+        for balance in stake.accounts
     ]
-    sums = [
+    totals = [
         ("in transit", stake.transit),
         ("treasury", stake.treasury),
         ("burned", stake.burned),
@@ -107,7 +115,7 @@ def show_stake(
         ("after position", stake.position),
     ]
     document = {**msgspec.to_builtins(stake), **msgspec.to_builtins(crossing)}
-    lines = [*render_table(head, rows), "", *render_pairs(sums), *_render_crossings(crossing)]
+    lines = [*render_table(head, rows), "", *render_pairs(totals), *_render_crossings(crossing)]
     if facts is not None:
         document["proven"] = msgspec.to_builtins(facts)
         lines += ["", *_render_facts(facts)]
@@ -116,7 +124,7 @@ def show_stake(
         hint_next("--cursor", facts.next, json)
 
 
-def _render_facts(found: "StakeFacts") -> list[str]:
+def _render_facts(page: "StakeFacts") -> list[str]:
     head = ("position", "fact", "moves", "certified by")
     rows = [
         (
@@ -125,36 +133,39 @@ def _render_facts(found: "StakeFacts") -> list[str]:
             ", ".join(
                 f"{move['amount']} {move['source_bucket']} to {move['target_bucket']}"
                 for move in fact.fact["moves"]
-                if found.account in (move["source"], move["target"])
+                if page.account in (move["source"], move["target"])
             ),
             "nothing yet" if fact.certified is None else f"position {fact.certified}",
         )
-        for fact in found.facts
+        for fact in page.facts
     ]
     return render_table(head, rows) if rows else ["no facts"]
 
 
-def _render_crossings(found: "Crossings") -> list[str]:
+def _render_crossings(listing: "Crossings") -> list[str]:
     """Format the bridges to other committees, and the pending transfers over them."""
     lines: list[str] = []
-    if found.borders:
+    if listing.borders:
         head = ("bridge to", "sent", "arrived", "its epoch", "known until", "state")
-        borders = [
+        bridge_rows = [
             (
-                b.committee,
-                b.sent,
-                b.arrived,
-                b.epoch,
-                datetime.fromtimestamp(b.stale_ms // 1000, UTC).isoformat(),
-                "FROZEN" if b.frozen else "open",
+                bridge.committee,
+                bridge.sent,
+                bridge.arrived,
+                bridge.epoch,
+                datetime.fromtimestamp(bridge.stale_ms // 1000, UTC).isoformat(),
+                "FROZEN" if bridge.frozen else "open",
             )
-            for b in found.borders
+            for bridge in listing.borders
         ]
-        lines += ["", *render_table(head, borders)]
-    if found.crossings:
-        rows = [(c.source, c.target, c.to, c.amount, c.state) for c in found.crossings]
-        way = ("on its way from", "to", "account", "amount", "state")
-        lines += ["", *render_table(way, rows)]
+        lines += ["", *render_table(head, bridge_rows)]
+    if listing.crossings:
+        rows = [
+            (pending.source, pending.target, pending.to, pending.amount, pending.state)
+            for pending in listing.crossings
+        ]
+        transfers_head = ("on its way from", "to", "account", "amount", "state")
+        lines += ["", *render_table(transfers_head, rows)]
     return lines
 
 
@@ -200,9 +211,9 @@ def transfer(
         if to_committee is not None and to_committee != committee:
             _cross(client, to, amount, to_committee, wait_ms, json)
             return
-        done = client.transfer(to, amount)
-    pairs = [("paid", amount), ("to", to), ("position", done.position)]
-    show(done, json, lambda: render_pairs(pairs))
+        executed = client.transfer(to, amount)
+    pairs = [("paid", amount), ("to", to), ("position", executed.position)]
+    show(executed, json, lambda: render_pairs(pairs))
 
 
 @stake_app.command("pay")
@@ -221,7 +232,7 @@ def pay_all(
     Example:
       econode stake pay 12D3KooW…=250 12D3KooX…=40
     """
-    wanted: dict[str, int] = {}
+    amounts: dict[str, int] = {}
     for payment in payments:
         to, equals, amount = payment.partition("=")
         if not equals:
@@ -230,15 +241,19 @@ def pay_all(
                 " transfer"
             )
         peer = read_peer(to)
-        if peer in wanted:
+        if peer in amounts:
             raise typer.BadParameter(
                 f"{peer} is named twice as a recipient: give one amount for it"
             )
-        wanted[peer] = _read_amount(amount)
+        amounts[peer] = _read_amount(amount)
     with open_client(home, committee) as client:
-        done = client.pay_all(wanted)
-    pairs = [("paid", sum(wanted.values())), ("accounts", len(wanted)), ("position", done.position)]
-    show(done, json, lambda: render_pairs(pairs))
+        executed = client.pay_all(amounts)
+    pairs = [
+        ("paid", sum(amounts.values())),
+        ("accounts", len(amounts)),
+        ("position", executed.position),
+    ]
+    show(executed, json, lambda: render_pairs(pairs))
 
 
 def _read_amount(text: str) -> int:
@@ -257,36 +272,37 @@ def _cross(
     from node.problem import Problem
 
     deadline = time.monotonic() + wait_ms / 1000
-    now = client.export(to, amount, to_committee)
-    hint(f"left {now.source} at position {now.exported_position}", json)
-    told = "exported"
-    while now.state != "imported":
+    progress = client.export(to, amount, to_committee)
+    hint(f"left {progress.source} at position {progress.exported_position}", json)
+    reported_state = "exported"
+    while progress.state != "imported":
         if time.monotonic() > deadline:
             raise Problem(
                 "on-its-way",
-                f"{amount} credits have left {now.source} and not arrived in {now.target} yet: the"
-                " transfer between these two committees' ledgers is still in progress",
+                f"{amount} credits have left {progress.source} and not arrived in"
+                f" {progress.target} yet: the transfer between these two committees' ledgers is"
+                " still in progress",
                 remedy="they will still arrive: `econode stake show` shows their progress",
                 status=504,
             )
         time.sleep(POLL_S)
-        now = client.crossing(now.operation)
-        if now.state == "certified" and told != now.state:
-            told = now.state
+        progress = client.crossing(progress.operation)
+        if progress.state == "certified" and reported_state != progress.state:
+            reported_state = progress.state
             hint(
-                f"a quorum of {now.source} has certified the transfer; the proof goes to"
-                f" {now.target}",
+                f"a quorum of {progress.source} has certified the transfer; the proof goes to"
+                f" {progress.target}",
                 json,
             )
-    arrived = "" if now.imported_position is None else now.imported_position
+    arrived = "" if progress.imported_position is None else progress.imported_position
     pairs = [
         ("paid", amount),
         ("to", to),
-        ("in", now.target),
-        (f"position in {now.source}", now.exported_position),
-        (f"position in {now.target}", arrived),
+        ("in", progress.target),
+        (f"position in {progress.source}", progress.exported_position),
+        (f"position in {progress.target}", arrived),
     ]
-    show(now, json, lambda: render_pairs(pairs))
+    show(progress, json, lambda: render_pairs(pairs))
 
 
 @stake_app.command("bond")
@@ -306,9 +322,9 @@ def bond(
       econode stake bond 1000
     """
     with open_client(home, committee) as client:
-        done = client.bond(amount)
-    pairs = [("bonded", amount), ("position", done.position)]
-    show(done, json, lambda: render_pairs(pairs))
+        executed = client.bond(amount)
+    pairs = [("bonded", amount), ("position", executed.position)]
+    show(executed, json, lambda: render_pairs(pairs))
 
 
 @stake_app.command("unbond")
@@ -328,11 +344,11 @@ def unbond(
       econode stake unbond 1000
     """
     with open_client(home, committee) as client:
-        done = client.unbond(amount)
-    due_s = done.fact["due_ms"] // 1000
+        executed = client.unbond(amount)
+    due_s = executed.fact["due_ms"] // 1000
     due = datetime.fromtimestamp(due_s, UTC).isoformat()
-    pairs = [("on its way out", amount), ("free from", due), ("position", done.position)]
-    show(done, json, lambda: render_pairs(pairs))
+    pairs = [("on its way out", amount), ("free from", due), ("position", executed.position)]
+    show(executed, json, lambda: render_pairs(pairs))
 
 
 def count_leaving(account: "Account") -> int:

@@ -53,11 +53,16 @@ def start(
     prepare(node_home)
     node_home.check_initialised()
     flags = list(settings or [])
-    flags += [f"network.listen={','.join(listen)}"] if listen else []
-    flags += [f"api.port={api_port}"] if api_port is not None else []
-    flags += ["consensus.allow_single=true"] if allow_single else []
-    flags += [f"log.level={log_level}"] if log_level is not None else []
-    flags += [f"log.format={log_format}"] if log_format is not None else []
+    if listen:
+        flags.append(f"network.listen={','.join(listen)}")
+    if api_port is not None:
+        flags.append(f"api.port={api_port}")
+    if allow_single:
+        flags.append("consensus.allow_single=true")
+    if log_level is not None:
+        flags.append(f"log.level={log_level}")
+    if log_format is not None:
+        flags.append(f"log.format={log_format}")
     shows_log = any(flag.startswith("log.") for flag in flags)
     code = run_home(node_home, load_for_start(node_home, flags), shows_log=shows_log)
     show({"stopped": True, "exit_code": code}, json, list)

@@ -106,19 +106,20 @@ def make_token(
     """
     limit, period = (None, None) if spend is None else _read_spending(spend)
     duration_ms = None if expires is None else parse_duration(expires, most_ms=EXPIRES_MS_MAX)
-    lists = (tuple(space or ()), tuple(map(_read_origin, origin or ())))
+    spaces = tuple(space or ())
+    origins = tuple(map(_read_origin, origin or ()))
     if agent and may == "read":
         raise typer.BadParameter("calling models needs --may trade, got read", param_hint="--for")
     if model and not agent:
         raise typer.BadParameter("expected --for with it, got none", param_hint="--model")
     chosen = _choose_model(home, model) if model or (agent and AGENTS[agent].needs_model) else None
     with open_client(home) as client:
-        made = client.tokens.make(name, may, limit, period, duration_ms, *lists)
+        created = client.tokens.make(name, may, limit, period, duration_ms, spaces, origins)
         info = client.info
     if agent:
-        _show_settings(agent, made, chosen, info, json)
+        _show_settings(agent, created, chosen, info, json)
     else:
-        show(made, json, lambda: _render_usage(made, info.api_url))
+        show(created, json, lambda: _render_usage(created, info.api_url))
     hint("anyone who has the token has these rights; it is not shown again", json)
 
 
@@ -129,26 +130,26 @@ def _choose_model(home: HomeOption, name: str | None) -> "Model":
     with open_client(home) as client:
         listed = client.call(routes.LIST).data
     # The list has the node's aliases, so a name may also match a listed pattern.
-    if name and (found := find_model({each.id: each.id for each in listed}, listed, name)):
-        return found
-    models = [each for each in listed if each.alias_of is None] or listed
+    if name and (matched := find_model({model.id: model.id for model in listed}, listed, name)):
+        return matched
+    models = [model for model in listed if model.alias_of is None] or listed
     if len(models) == 1 and not name:
         return models[0]
     if not models:
         detail = "no model is offered yet; a seller runs: econode serve --openai URL"
         raise typer.BadParameter(detail, param_hint="--for")
-    names = ", ".join(each.id for each in models)
+    names = ", ".join(model.id for model in models)
     raise typer.BadParameter(f"expected one of {names}; got {name or 'none'}", param_hint="--model")
 
 
 def _show_settings(
-    name: AgentName, made: "TokenMade", model: "Model | None", info: "NodeInfo", json: bool
+    name: AgentName, created: "TokenMade", model: "Model | None", info: "NodeInfo", json: bool
 ) -> None:
     agent = AGENTS[name]
     context = model.context_length if model else None
     url = info.models_url or info.api_url
-    settings = agent.render(Access(url, made.secret, model.id if model else "", context))
-    document = {"secret": made.secret, "token": made.token, "settings": settings}
+    settings = agent.render(Access(url, created.secret, model.id if model else "", context))
+    document = {"secret": created.secret, "token": created.token, "settings": settings}
     show(document, json, settings.splitlines)
     hint(agent.advice, json)
     if agent.needs_model and context is None:
@@ -157,18 +158,18 @@ def _show_settings(
         hint("in a container or on another machine, put this machine's address in the URL", json)
     else:
         hint("for a container or another machine, set [api] models_port in config.toml", json)
-    hint(f"the token may {made.token.may}, and spend {_render_limit(made.token)}", json)
+    hint(f"the token may {created.token.may}, and spend {_render_limit(created.token)}", json)
 
 
-def _render_usage(made: "TokenMade", url: str) -> list[str]:
-    pairs = [("token", made.secret), *_describe(made.token)]
-    use = f'curl -H "Authorization: Bearer {made.secret}" {url}/v1/status'
+def _render_usage(created: "TokenMade", url: str) -> list[str]:
+    pairs = [("token", created.secret), *_describe(created.token)]
+    use = f'curl -H "Authorization: Bearer {created.secret}" {url}/v1/status'
     lines = list(render_pairs([*pairs, ("use it", use)]))
-    if made.token.may != "read":
+    if created.token.may != "read":
         lines += ["", "For Anthropic's clients:", f"ANTHROPIC_BASE_URL={url}/anthropic"]
-        lines.append(f"ANTHROPIC_API_KEY={made.secret}")
+        lines.append(f"ANTHROPIC_API_KEY={created.secret}")
         lines += ["", "For OpenAI's clients:", f"OPENAI_BASE_URL={url}/openai/v1"]
-        lines.append(f"OPENAI_API_KEY={made.secret}")
+        lines.append(f"OPENAI_API_KEY={created.secret}")
     return lines
 
 
@@ -183,21 +184,21 @@ def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
       econode token list
     """
     with open_client(home) as client:
-        found = client.tokens.list()
+        listing = client.tokens.list()
     head = ("name", "may", "limit", "spent", "reserved", "expires", "last used")
     rows = [
         (
-            each.name,
-            each.may,
-            _render_limit(each),
-            each.spent,
-            each.reserved,
-            "expired" if each.expired else tell_day(each.expires_ms),
-            tell_day(each.used_ms),
+            token.name,
+            token.may,
+            _render_limit(token),
+            token.spent,
+            token.reserved,
+            "expired" if token.expired else tell_day(token.expires_ms),
+            tell_day(token.used_ms),
         )
-        for each in found.tokens
+        for token in listing.tokens
     ]
-    show(found, json, lambda: render_table(head, rows) if rows else ["no tokens but yours"])
+    show(listing, json, lambda: render_table(head, rows) if rows else ["no tokens but yours"])
 
 
 @app.command("revoke")
@@ -209,34 +210,33 @@ def revoke(name: NameArgument, home: HomeOption = None, json: JsonOption = False
       econode token revoke shop
     """
     with open_client(home) as client:
-        ended = client.tokens.revoke(name)
-    show(ended, json, lambda: render_pairs([("revoked", ended.name)]))
+        revoked = client.tokens.revoke(name)
+    show(revoked, json, lambda: render_pairs([("revoked", revoked.name)]))
 
 
 def _read_spending(text: str) -> tuple[int, str | None]:
     """Parse a spending limit such as 500/day into its amount and its period, if any."""
-    amount, per, period = text.partition("/")
+    amount, slash, period = text.partition("/")
     try:
         limit = read_whole(amount, least=1)
-        if per and tidy(period).lower() not in PERIODS:
+        if slash and tidy(period).lower() not in PERIODS:
             raise Unclear(
                 f"expected a spending limit such as {limit}/day (per hour, day or week), got"
                 f" {text!r}"
             )
     except Unclear as error:
         raise typer.BadParameter(str(error), param_hint=find_name(text)) from None
-    return limit, tidy(period).lower() if per else None
+    return limit, tidy(period).lower() if slash else None
 
 
 def _read_origin(text: str) -> str:
     """The origin of a page's address, spelled as browsers send it."""
     with suppress(ValueError):
-        found = urlsplit(text.strip().lower())
-        if found.scheme and found.hostname and "*" not in text and "@" not in found.netloc:
-            is_usual = (found.scheme, found.port) in (("http", 80), ("https", 443))
-            return (
-                f"{found.scheme}://{found.netloc.rpartition(':')[0] if is_usual else found.netloc}"
-            )
+        url = urlsplit(text.strip().lower())
+        if url.scheme and url.hostname and "*" not in text and "@" not in url.netloc:
+            is_default_port = (url.scheme, url.port) in (("http", 80), ("https", 443))
+            host = url.netloc.rpartition(":")[0] if is_default_port else url.netloc
+            return f"{url.scheme}://{host}"
     detail = f"expected a page's address, such as http://localhost:5173, got {text!r}"
     raise typer.BadParameter(detail, param_hint="--origin")
 

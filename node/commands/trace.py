@@ -67,34 +67,42 @@ def trace(
     node_home.check_initialised()
     network = node_home.load_genesis().compute_network_id()
     homes = [node_home, *(open_home(folder) for folder in also or [])]
-    names = [each.path.name for each in homes]
+    names = [traced_home.path.name for traced_home in homes]
     if len(set(names)) < len(names):
-        names = [str(each.path) for each in homes]
-    ledgers = [(name, each.ledger_path) for name, each in zip(names, homes, strict=True)]
-    found = read_trace(ledgers, network, committee, check_prefix(task))
+        names = [str(traced_home.path) for traced_home in homes]
+    ledgers = [
+        (name, traced_home.ledger_path) for name, traced_home in zip(names, homes, strict=True)
+    ]
+    timeline = read_trace(ledgers, network, committee, check_prefix(task))
     if logs:
-        lines = find_lines(list(zip(names, homes, strict=True)), found.task)
-        found = msgspec.structs.replace(found, log=tuple(lines))
-    show(found, json, lambda: _render(found))
-    for name in found.behind:
+        lines = find_lines(list(zip(names, homes, strict=True)), timeline.task)
+        timeline = msgspec.structs.replace(timeline, log=tuple(lines))
+    show(timeline, json, lambda: _render(timeline))
+    for name in timeline.behind:
         hint(f"{name} does not have the whole history yet", json)
-    if found.differing:
-        hint(f"error: the ledgers of {', '.join(found.differing)} disagree", json)
+    if timeline.differing:
+        hint(f"error: the ledgers of {', '.join(timeline.differing)} disagree", json)
         hint("  remedy: econode ledger verify on each; econode evidence list", json)
         raise typer.Exit(1)
 
 
-def _render(found: "Trace") -> list[str]:
-    several = len(found.ledgers) > 1
-    head = ["+ms", "entry", "fact", "about"] + (["held by"] if several else [])
+def _render(timeline: "Trace") -> list[str]:
+    has_several_ledgers = len(timeline.ledgers) > 1
+    head = ["+ms", "entry", "fact", "about"] + (["held by"] if has_several_ledgers else [])
     rows = []
-    for each in found.facts:
-        row = [each.elapsed_ms, each.position, each.fact["kind"], _describe(each.fact)]
-        rows.append((*row, f"{len(each.held_by)}/{len(found.ledgers)}") if several else tuple(row))
-    text = [f"task {found.task}", "", *render_table(tuple(head), rows)]
-    if found.log:
-        said = [(line.ts, line.node, line.event, line.text[:LINE_CHARS_MAX]) for line in found.log]
-        text += ["", *render_table(("logged at", "by", "event", "what"), said)]
+    for event in timeline.facts:
+        row = [event.elapsed_ms, event.position, event.fact["kind"], _describe(event.fact)]
+        rows.append(
+            (*row, f"{len(event.held_by)}/{len(timeline.ledgers)}")
+            if has_several_ledgers
+            else tuple(row)
+        )
+    text = [f"task {timeline.task}", "", *render_table(tuple(head), rows)]
+    if timeline.log:
+        log_rows = [
+            (line.ts, line.node, line.event, line.text[:LINE_CHARS_MAX]) for line in timeline.log
+        ]
+        text += ["", *render_table(("logged at", "by", "event", "what"), log_rows)]
     return text
 
 

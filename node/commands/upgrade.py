@@ -46,29 +46,31 @@ def status(
       econode upgrade status
     """
     with open_client(home, committee) as client:
-        now = client.upgrades()
+        upgrades = client.upgrades()
     head = ("member", "executes up to", "release", "consents to")
     rows = [
-        (each.peer_id, each.semantics, each.program or "not announced", each.consents)
-        for each in now.members
+        (member.peer_id, member.semantics, member.program or "not announced", member.consents)
+        for member in upgrades.members
     ]
     pairs = [
-        ("semantics", f"version {now.semantics}, since epoch {_find_epoch(now)}"),
-        ("this program", f"{now.program}, supports up to version {now.supported}"),
-        ("a switch needs", f"{now.q} of {now.n} members who announced and consented"),
+        ("semantics", f"version {upgrades.semantics}, since epoch {_find_epoch(upgrades)}"),
+        ("this program", f"{upgrades.program}, supports up to version {upgrades.supported}"),
+        ("a switch needs", f"{upgrades.q} of {upgrades.n} members who announced and consented"),
     ]
-    show(now, json, lambda: [*render_table(head, rows), "", *render_pairs(pairs)])
-    hint_partners(now, json)
+    show(upgrades, json, lambda: [*render_table(head, rows), "", *render_pairs(pairs)])
+    hint_partners(upgrades, json)
 
 
-def hint_partners(now: "Upgrades", as_json: bool) -> None:
+def hint_partners(upgrades: "Upgrades", as_json: bool) -> None:
     """Name the partners that a switch to the newest rules would, or might, shut out."""
-    if now.too_old:
-        names = name_peers(", ".join(now.too_old))
-        hint(f"too old for version {now.supported}, and must upgrade first: {names}", as_json)
-    if now.unreachable:
-        names = name_peers(", ".join(now.unreachable))
-        hint(f"not connected, and perhaps too old for version {now.supported}: {names}", as_json)
+    if upgrades.too_old:
+        names = name_peers(", ".join(upgrades.too_old))
+        hint(f"too old for version {upgrades.supported}, and must upgrade first: {names}", as_json)
+    if upgrades.unreachable:
+        names = name_peers(", ".join(upgrades.unreachable))
+        hint(
+            f"not connected, and perhaps too old for version {upgrades.supported}: {names}", as_json
+        )
 
 
 @app.command("list")
@@ -82,13 +84,13 @@ def list_versions(
       econode upgrade list
     """
     with open_client(home, committee) as client:
-        now = client.upgrades()
+        upgrades = client.upgrades()
     head = ("version", "since", "changes")
     rows = [
-        (each.semantics, _describe_since(each), each.changes or "(this program is older)")
-        for each in now.versions
+        (version.semantics, _describe_since(version), version.changes or "(this program is older)")
+        for version in upgrades.versions
     ]
-    show(now.versions, json, lambda: render_table(head, rows))
+    show(upgrades.versions, json, lambda: render_table(head, rows))
 
 
 @app.command("consent")
@@ -111,15 +113,17 @@ def consent(
       econode upgrade consent 2
     """
     with open_client(home, committee) as client:
-        done = client.consent_upgrade(version)
-    is_done = done.fact["kind"] == "epoch_began"
-    state = f"switched after position {done.position}" if is_done else "waits for others"
-    show(done, json, lambda: render_pairs([("version", version), ("state", state)]))
+        executed = client.consent_upgrade(version)
+    has_switched = executed.fact["kind"] == "epoch_began"
+    state = f"switched after position {executed.position}" if has_switched else "waits for others"
+    show(executed, json, lambda: render_pairs([("version", version), ("state", state)]))
     hint("see `econode upgrade status`", json)
 
 
-def _find_epoch(now: "Upgrades") -> int | None:
-    return next(each.epoch for each in now.versions if each.semantics == now.semantics)
+def _find_epoch(upgrades: "Upgrades") -> int | None:
+    return next(
+        version.epoch for version in upgrades.versions if version.semantics == upgrades.semantics
+    )
 
 
 def _describe_since(version: "Version") -> str:

@@ -194,8 +194,8 @@ class Account:
         """
         request, _ = parse_request(statement, self._seat.core.committee)
         sent = self._submitter.adopt(request)
-        for each in sent:
-            self._ordered[each.digest] = Ordered(each)
+        for adopted in sent:
+            self._ordered[adopted.digest] = Ordered(adopted)
         self._post(sent)
         return self._ordered.get(request.digest)
 
@@ -231,10 +231,12 @@ class Account:
             return
         application = self._seat.core.application
         account = self._submitter.account
-        following = min((o.request.operation for o in self._ordered.values()), key=_get_nonce)
+        next_operation = min(
+            (pending.request.operation for pending in self._ordered.values()), key=_get_nonce
+        )
         is_unfunded = (
             not self._seat.catch_up.is_behind()
-            and application.admit(account, following) == "not_funded"
+            and application.admit(account, next_operation) == "not_funded"
         )
         if not is_unfunded or not self._was_unfunded:
             self._was_unfunded = is_unfunded
@@ -247,16 +249,16 @@ class Account:
             self._room.set()
 
     def on_executed(self, executed: Executed) -> None:
-        own = [digest for digest in executed.operation_digests if digest in self._ordered]
-        rejected = find_rejected(executed.facts) if own else {}
-        for digest in own:
+        own_digests = [digest for digest in executed.operation_digests if digest in self._ordered]
+        rejected = find_rejected(executed.facts) if own_digests else {}
+        for digest in own_digests:
             ordered = self._ordered[digest]
             if self._is_done(ordered.request):
                 del self._ordered[digest]
                 ordered.settle(executed.position, executed.facts, rejected.get(digest))
                 self.observe(ordered.submitted_at)
                 self._is_quick = trio.current_time() - ordered.submitted_at < SPREAD_SECONDS
-        if own and not any(each.digest in self._ordered for each in self._unspread):
+        if own_digests and not any(request.digest in self._ordered for request in self._unspread):
             self._unspread.clear()
             self._spreading.deadline = math.inf
         if executed.position == self._seat.core.executed:
@@ -281,7 +283,9 @@ class Account:
         """
         next_nonce = self._seat.core.application.get_next_nonce(self._submitter.account)
         self._submitter.on_executed(next_nonce)
-        for ordered in [o for o in self._ordered.values() if self._is_done(o.request)]:
+        for ordered in [
+            pending for pending in self._ordered.values() if self._is_done(pending.request)
+        ]:
             del self._ordered[ordered.request.digest]
             ordered.lose(reason)
 
@@ -294,9 +298,11 @@ class Account:
 
     def _send_unsent(self, now_ms: int) -> Step:
         """Send all requests submitted since the driver's last round, in one message."""
-        requests, self._unsent, core = self._unsent, [], self._seat.core
+        requests = self._unsent
+        self._unsent = []
+        core = self._seat.core
         if not self._is_for_primary(requests, now_ms):
-            earlier = [each for each in self._unspread if each.digest in self._ordered]
+            earlier = [request for request in self._unspread if request.digest in self._ordered]
             self._unspread = []
             self._spreading.deadline = math.inf
             return self._send([*earlier, *requests], now_ms)
@@ -308,9 +314,11 @@ class Account:
     def _is_for_primary(self, requests: list[Request], now_ms: int) -> bool:
         """Whether these requests go to the primary alone at first."""
         core = self._seat.core
-        is_well = self._is_quick and core.views.is_active and not core.suspicion.has_reason(now_ms)
+        is_primary_healthy = (
+            self._is_quick and core.views.is_active and not core.suspicion.has_reason(now_ms)
+        )
         kinds = {type(request.operation.body) for request in requests}
-        return is_well and core.is_member and bool(kinds) and kinds <= _ANSWERS
+        return is_primary_healthy and core.is_member and bool(kinds) and kinds <= _ANSWERS
 
     def _send(
         self,
@@ -326,7 +334,7 @@ class Account:
         step = self._seat.on_own_requests(requests, now_ms)
         if to != core.me:
             submits = pack_submits(core.committee.id, requests)
-            step.sends += [Send(to, each, is_repeat) for each in submits]
+            step.sends += [Send(to, message, is_repeat) for message in submits]
         return step
 
     def _resend(self, now_ms: int) -> Step:

@@ -24,9 +24,9 @@ class Accuser:
         """Submit `body`, unless this node cannot pay the fee or has accused the offender before."""
         if offender in self._accused or self._seat.is_halted or not self.can_pay():
             return
-        ordered = self._account.try_submit(body)
-        if ordered is not None:
-            self._accused[offender] = ordered
+        accusation = self._account.try_submit(body)
+        if accusation is not None:
+            self._accused[offender] = accusation
 
     def can_pay(self) -> bool:
         """Whether this node's account can pay an operation's fee; members ignore it otherwise."""
@@ -35,6 +35,6 @@ class Accuser:
 
     def is_ordered(self, offender: bytes) -> bool:
         """Whether this node has submitted an accusation of `offender` that is still pending."""
-        ordered = self._accused.get(offender)
+        accusation = self._accused.get(offender)
         pending = self._account.get_pending()
-        return ordered is not None and ordered.request.operation in pending
+        return accusation is not None and accusation.request.operation in pending

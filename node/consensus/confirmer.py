@@ -81,20 +81,22 @@ class Confirmer:
             with self._alarm:
                 await trio.sleep_forever()
             now = trio.current_time()
-            reached = self._due
+            to_sync = self._due
             self._due = {}
-            for committee, (position, at) in list(self._waiting.items()):
-                if at <= now and committee not in reached:
-                    reached[committee] = position
+            for committee, (position, sync_at) in list(self._waiting.items()):
+                if sync_at <= now and committee not in to_sync:
+                    to_sync[committee] = position
                     del self._waiting[committee]
             self._alarm = trio.CancelScope()
             self._set_alarm()
             await self._ledger.flush()
-            for committee, position in reached.items():
+            for committee, position in to_sync.items():
                 self._tell(committee, position)
 
     def _set_alarm(self) -> None:
         if self._due:
             self._alarm.cancel()
         else:
-            self._alarm.deadline = min((at for _, at in self._waiting.values()), default=math.inf)
+            self._alarm.deadline = min(
+                (sync_at for _, sync_at in self._waiting.values()), default=math.inf
+            )

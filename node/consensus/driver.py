@@ -175,8 +175,8 @@ class Driver:
         committee = seat.core.committee.id
         rows = await self._vote_log.read_rows(committee)
         if start is not None:
-            place = (committee, "stable", 0, start.position)
-            rows.append(Persist(*place, start.certificate, start.read_epoch()))
+            row_key = (committee, "stable", 0, start.position)
+            rows.append(Persist(*row_key, start.certificate, start.read_epoch()))
 
         if any(row.kind == "restored" for row in rows):
             seat.core.memory.mark_restored()  # services may start before the driver does
@@ -223,11 +223,11 @@ class Driver:
             self._transport.on_frames = self._hurry
             while True:
                 await self._wait()
-                left = self._left
+                unfinished = self._left
                 self._left = None
-                if isinstance(left, Exception):
-                    raise left
-                step = self._handle_chunk() if left is None else left
+                if isinstance(unfinished, Exception):
+                    raise unfinished
+                step = self._handle_chunk() if unfinished is None else unfinished
                 if not self._drive_now(step):
                     await self._drive(step)
 
@@ -323,9 +323,12 @@ class Driver:
             if self._transport.is_stranger(peer) and not isinstance(message, FROM_STRANGERS):
                 pass
             elif type(message) in COMMITTEE_KINDS:
-                told = cast(CommitteeMessage, message)
-                if not any(tap(peer, told) for tap in self._taps.get(type(told), ())):
-                    step.extend(self.router.handle(peer, told, now_ms))
+                consensus_message = cast(CommitteeMessage, message)
+                if not any(
+                    tap(peer, consensus_message)
+                    for tap in self._taps.get(type(consensus_message), ())
+                ):
+                    step.extend(self.router.handle(peer, consensus_message, now_ms))
             elif message is not None and self._other is not None:
                 self._other.handle(peer, message)
         except InvalidBytes as error:
@@ -354,7 +357,9 @@ class Driver:
         if batch is not None and not self._ledger.has_room(batch.count_bytes()):
             return False
         if step.persist:
-            if not (self._vote_log.is_quick() and all(x.kind in VOTE_ROWS for x in step.persist)):
+            if not (
+                self._vote_log.is_quick() and all(row.kind in VOTE_ROWS for row in step.persist)
+            ):
                 return False
             self._vote_log.append_now(step.persist)
         self._send_all(step)
@@ -393,7 +398,7 @@ class Driver:
                     extra=about("serving_busy"),
                 )
         for fault in step.faults:
-            points = fault.violations * VIOLATION or FAULT
+            points = fault.violations * VIOLATION if fault.violations else FAULT
             self._transport.faults.note(fault.peer, fault.reason, points)
         for evidence in step.evidence:
             for accuser in self._accusers.get(evidence.first.committee, ()):
@@ -451,12 +456,12 @@ class Driver:
         await self._vote_log.append(rows)
         for committee in {row.committee for row in rows if row.kind == "view"}:
             core = self.router.seats[committee].core
-            what = "begins" if core.views.is_active else "was asked for"
+            phase = "begins" if core.views.is_active else "was asked for"
             logger.info(
                 "committee %s: view %d %s",
                 committee.hex()[:8],
                 core.view,
-                what,
+                phase,
                 extra=about("view_changed", view=core.view, began=core.views.is_active),
             )
             for watcher in self._view_watchers.get(committee, ()):
@@ -466,9 +471,9 @@ class Driver:
         """Queue a peer message for sending. A full queue drops it, and the cores resend."""
         frame = encode_frame(send.message)
         committee = getattr(send.message, "committee", None)
-        hand_over = self._transport.repeat if send.is_repeat else self._transport.send
+        transmit = self._transport.repeat if send.is_repeat else self._transport.send
         if send.to is not None:
-            hand_over(send.to, frame)
+            transmit(send.to, frame)
         elif committee in self.router.seats:
             core = self.router.seats[committee].core
             if (
@@ -479,7 +484,7 @@ class Driver:
                 return
             for member in core.committee.members:
                 if member != core.me:
-                    hand_over(member, frame)
+                    transmit(member, frame)
 
     def _on_durable(self, committee: bytes, position: int) -> None:
         self.insist(partial(self.router.seats[committee].on_durable, position))
@@ -514,17 +519,17 @@ class Driver:
         """Answer peers that follow or catch up, from the ledger."""
         async for serve in queue:
             await self._ledger.flush()
-            asked = time.perf_counter()
+            read_began = time.perf_counter()
             answers = await self._serving.answer(serve)
             self._to_serve.discard(serve)
-            began = time.perf_counter()
+            send_began = time.perf_counter()
             for answer in answers:
                 self.send(Send(serve.to, answer))
-            took = time.perf_counter() - began
+            send_s = time.perf_counter() - send_began
             batches = sum(len(answer.batches) for answer in answers if isinstance(answer, Batches))
-            usual = (1 + batches) * READ_SECONDS
-            read = min(max(usual, began - asked), SLOW_READ_FACTOR * usual)
-            queue.charge(serve.to, read + took)
+            estimate_s = (1 + batches) * READ_SECONDS
+            read_s = min(max(estimate_s, send_began - read_began), SLOW_READ_FACTOR * estimate_s)
+            queue.charge(serve.to, read_s + send_s)
 
 
 def to_batch(executed: Executed) -> ExecutedBatch:

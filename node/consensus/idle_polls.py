@@ -69,7 +69,9 @@ class IdlePolls:
         """Resume polls when a member's link changes: it may have restarted, on any release."""
         self._remembering.discard(peer)
         self._ask_at.pop(peer, None)
-        self._polls = {key: x for key, x in self._polls.items() if not x.committee.is_member(peer)}
+        self._polls = {
+            key: polls for key, polls in self._polls.items() if not polls.committee.is_member(peer)
+        }
 
     async def run(self) -> None:
         """Announce the feature, and ask the members that notify this node for it."""
@@ -77,7 +79,9 @@ class IdlePolls:
         while True:
             await await_beat(_LOOK_SECONDS)
             since = trio.current_time() - IDLE_AFTER_SECONDS
-            for polls in [each for each in self._polls.values() if each.since <= since]:
+            for polls in [
+                candidate for candidate in self._polls.values() if candidate.since <= since
+            ]:
                 for member in self._list_notifiers(polls):
                     await self._ask(member)
 
@@ -89,6 +93,6 @@ class IdlePolls:
         if member in self._remembering or now < self._ask_at.get(member, now):
             return
         self._ask_at[member] = now + _ASK_AGAIN_SECONDS
-        has_it = await self._transport.features.ask(member, FEATURE)
-        if has_it and member in self._ask_at:  # else the link has changed meanwhile
+        has_feature = await self._transport.features.ask(member, FEATURE)
+        if has_feature and member in self._ask_at:  # else the link has changed meanwhile
             self._remembering.add(member)

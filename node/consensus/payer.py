@@ -56,9 +56,9 @@ class Payer:
         """
         while True:
             waiting = _Waiting(transfer, keep)
-            own = find_own(await self._share(waiting), waiting.index)
-            if own is not None:
-                return own
+            outcome = find_own(await self._share(waiting), waiting.index)
+            if outcome is not None:
+                return outcome
 
     async def _share(self, waiting: _Waiting) -> Ordered:
         if not self._groups or len(self._groups[-1].waiting) >= PAYMENTS_MAX:
@@ -108,16 +108,18 @@ class Payer:
 
 
 async def _keep_all(ordered: Ordered, waiting: list[_Waiting]) -> None:
-    if keeps := [(each.keep, each.index) for each in waiting if each.keep is not None]:
+    if callbacks := [(queued.keep, queued.index) for queued in waiting if queued.keep is not None]:
         async with trio.open_nursery() as nursery:
-            for keep, index in keeps:
+            for keep, index in callbacks:
                 nursery.start_soon(keep, ordered, index)
 
 
 def _join(waiting: list[_Waiting]) -> Transfer | Transfers:
     if len(waiting) == 1:
         return waiting[0].transfer
-    return Transfers(tuple(Payment(each.transfer.to, each.transfer.amount) for each in waiting))
+    return Transfers(
+        tuple(Payment(queued.transfer.to, queued.transfer.amount) for queued in waiting)
+    )
 
 
 def find_own(ordered: Ordered, index: int) -> Ordered | None:
@@ -127,9 +129,10 @@ def find_own(ordered: Ordered, index: int) -> Ordered | None:
     """
     if ordered.rejected is None or not isinstance(ordered.request.operation.body, Transfers):
         return ordered
-    refused = int(ordered.rejected.detail.split()[0])
-    if index >= refused:
-        return ordered if index == refused else None
+    # The rejection's detail begins with the index of the transfer that failed.
+    refused_index = int(ordered.rejected.detail.split()[0])
+    if index >= refused_index:
+        return ordered if index == refused_index else None
     paid = Ordered(ordered.request)
     paid.settle(ordered.position, ordered.facts, None)
     return paid

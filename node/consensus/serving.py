@@ -45,11 +45,13 @@ class Serving:
 
     async def _find_batches(self, serve: ServeBatches) -> Batches:
         """The requested batches; empty if the first is not stored, so the peer asks elsewhere."""
-        found = await read_committed(
+        batches = await read_committed(
             self._ledger, serve.committee, serve.start, count_max=BATCHES_MAX, bytes_max=BYTES_MAX
         )
-        previous = await read_previous(self._ledger, serve.committee, serve.start) if found else b""
-        return Batches(committee=serve.committee, batches=tuple(found), previous=previous)
+        previous = (
+            await read_previous(self._ledger, serve.committee, serve.start) if batches else b""
+        )
+        return Batches(committee=serve.committee, batches=tuple(batches), previous=previous)
 
     async def _offer(self, serve: ServeOffer) -> list[Hop]:
         states = await self._ledger.read_snapshots(serve.committee)
@@ -74,8 +76,8 @@ class Serving:
         """The requested chunks of a snapshot; without data if the snapshot is gone."""
         slot = (serve.committee, serve.position)
         tree = await self._get_tree(*slot)
-        held = {} if tree is None else await self._ledger.read_chunks(*slot, serve.chunks)
-        return list(give_chunks(serve, tree, held))
+        chunks = {} if tree is None else await self._ledger.read_chunks(*slot, serve.chunks)
+        return list(give_chunks(serve, tree, chunks))
 
     async def _get_tree(self, committee: bytes, position: int) -> StateTree | None:
         tree = self._trees.get((committee, position))

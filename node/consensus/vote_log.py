@@ -100,9 +100,9 @@ class VoteLog:
 
     async def read_rows(self, committee: bytes) -> list[Persist]:
         """Read a committee's rows. Raises VoteLogError. Cancelling waits for the read to finish."""
-        found: list[Persist] = []
-        await self._do(lambda: found.extend(self._read(committee)))
-        return found
+        rows: list[Persist] = []
+        await self._do(lambda: rows.extend(self._read(committee)))
+        return rows
 
     async def append(self, rows: Sequence[Persist]) -> None:
         """Write the rows, and return once they are synced to disk.
@@ -177,8 +177,8 @@ class VoteLog:
                 f"{self._path} was written by a newer version (schema {version}, this one knows "
                 f"{SCHEMA_VERSION}): upgrade Econode"
             )
-        known = self._db.execute("SELECT network, account FROM identity").fetchone()
-        if known != (network, account):
+        identity = self._db.execute("SELECT network, account FROM identity").fetchone()
+        if identity != (network, account):
             raise VoteLogError(
                 f"{self._path} belongs to another network or key: use the home it came from"
             )
@@ -188,16 +188,16 @@ class VoteLog:
             job()
 
     def _read(self, committee: bytes) -> list[Persist]:
-        found = self._db.execute(
+        cursor = self._db.execute(
             "SELECT kind, view, seq, data, epoch FROM rows "
             f"WHERE committee = ? AND number IN ({_NEWEST}) ORDER BY epoch, seq, kind",
             (committee,),
         )
-        rows = [Persist(committee, *row) for row in found]
-        marked = (
+        rows = [Persist(committee, *row) for row in cursor]
+        restored_query = (
             "SELECT 1 FROM restored WHERE NOT EXISTS (SELECT 1 FROM passed WHERE committee = ?)"
         )
-        if self._db.execute(marked, (committee,)).fetchone() is not None:
+        if self._db.execute(restored_query, (committee,)).fetchone() is not None:
             rows.append(Persist(committee, "restored", 0, 0, b"", 0))
         return rows
 

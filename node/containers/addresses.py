@@ -25,7 +25,7 @@ def is_public(text: str) -> bool:
     address = ip_address(text)
     if not address.is_global or address.is_multicast:
         return False
-    if any(address in ip_network(each) for each in _SPECIAL):
+    if any(address in ip_network(network) for network in _SPECIAL):
         return False
     if isinstance(address, IPv4Address):
         return _takes_default_route(address)
@@ -48,7 +48,7 @@ def _takes_default_route(address: IPv4Address | IPv6Address) -> bool:
 
 def _is_on_site(address: IPv6Address) -> bool:
     """Whether the address shares this machine's prefix, as the owner's other subnets do."""
-    with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as unused:
-        unused.connect((str(address), 1))
-        own = unused.getsockname()[0]
+    with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
+        probe.connect((str(address), 1))
+        own = probe.getsockname()[0]
     return address in ip_network((own, _SITE_BITS), strict=False)

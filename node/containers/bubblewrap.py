@@ -54,9 +54,9 @@ async def _read(descriptor: int) -> bytes:
 def _hand_over_streams(streams: Sequence[int]) -> None:
     """Give pipes and terminals to the container's user: only their owner can open /dev/stdout."""
     if owner := find_owner():
-        for each in streams:
-            if stat.S_ISFIFO(os.fstat(each).st_mode) or os.isatty(each):
-                os.fchown(each, *owner)
+        for descriptor in streams:
+            if stat.S_ISFIFO(os.fstat(descriptor).st_mode) or os.isatty(descriptor):
+                os.fchown(descriptor, *owner)
 
 
 class Bubblewrap:
@@ -72,10 +72,10 @@ class Bubblewrap:
         self._info = _hold_bytes(b"", cleanup)
         options = [*_OPTIONS, *layout.options, "--chdir", spec.path]
         options += ["--info-fd", "6", "--seccomp", "7"]
-        with ExitStack() as passed:
-            rules = _hold_bytes(build_filter(platform.machine()), passed)
-            arguments = _hold_bytes(os.fsencode("\0".join(options) + "\0"), passed)
-            descriptors = [*streams, self._info, rules, arguments]  # these become 3 to 8
+        with ExitStack() as inherited:
+            seccomp_fd = _hold_bytes(build_filter(platform.machine()), inherited)
+            arguments_fd = _hold_bytes(os.fsencode("\0".join(options) + "\0"), inherited)
+            descriptors = [*streams, self._info, seccomp_fd, arguments_fd]  # these become 3 to 8
             plan = {
                 "command": [program, "--args", "8", "/bin/sh", START_SCRIPT],
                 "descriptors": descriptors,
@@ -85,14 +85,14 @@ class Bubblewrap:
                 "files_max": spec.limits.files_max,
                 "file_bytes_max": spec.limits.file_bytes_max,
             }
-            planned = _hold_bytes(marshal.dumps(plan), passed)
+            plan_fd = _hold_bytes(marshal.dumps(plan), inherited)
             self.process = subprocess.Popen(
-                [sys.executable, "-IS", launcher.__file__, str(planned)],
+                [sys.executable, "-IS", launcher.__file__, str(plan_fd)],
                 bufsize=0,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
-                pass_fds=[planned, *descriptors],
+                pass_fds=[plan_fd, *descriptors],
                 cwd="/",
                 start_new_session=True,
             )

@@ -37,12 +37,14 @@ _COMMAND = 2
 class Container:
     """A running command. Its limits are enforced, and its proxy answers, only during `wait`."""
 
-    def __init__(self, spec: Spec, outer: Bubblewrap, processes: Processes, disk: Disk) -> None:
+    def __init__(
+        self, spec: Spec, bubblewrap: Bubblewrap, processes: Processes, disk: Disk
+    ) -> None:
         self._spec = spec
-        self._outer = outer
+        self._outer = bubblewrap
         self._processes = processes
         self._disk = disk
-        self.pid = outer.process.pid
+        self.pid = bubblewrap.process.pid
         """The process from which all the container's processes descend."""
         self.services: list[Callable[[], Awaitable[None]]] = [self._watch_disk]
         self._usage = Usage(spec, processes)
@@ -91,9 +93,9 @@ class Container:
             return
         with suppress(*GONE):
             group = self._processes.read(_COMMAND).group
-            for each in list(self._processes.list_all()):
-                if each.group == group and each.pid != 1:
-                    self._processes.send(each.pid, number)
+            for process in list(self._processes.list_all()):
+                if process.group == group and process.pid != 1:
+                    self._processes.send(process.pid, number)
 
     async def wait(self, read_clock_s: Callable[[], float]) -> int:
         """Return the command's exit code as a shell gives it, or raise RunFailed at a limit.
@@ -185,7 +187,7 @@ def _prepare(spec: Spec, cpus: Sequence[int], cleanup: ExitStack) -> tuple[Layou
     spec.scratch.chmod(0o700)
     cleanup.callback(folders.remove, spec.scratch)
     layout = Layout(spec, cpus, cleanup)
-    return layout, Disk(spec, [*layout.temporary, *(each.source for each in spec.caches)])
+    return layout, Disk(spec, [*layout.temporary, *(cache.source for cache in spec.caches)])
 
 
 def _set_priority(priority: Priority, init: int) -> None:
@@ -216,12 +218,12 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
     cleanup = ExitStack()
     stack.push_async_callback(_close_in_thread, cleanup)
     layout, disk = await trio.to_thread.run_sync(_prepare, spec, cpus, cleanup)
-    outer = Bubblewrap(spec, layout, streams, cleanup)
-    stack.push_async_callback(outer.end)
-    init = await outer.wait_ready()
+    bubblewrap = Bubblewrap(spec, layout, streams, cleanup)
+    stack.push_async_callback(bubblewrap.end)
+    init = await bubblewrap.wait_ready()
     cleanup.callback(_reap, init)
     processes = Processes(init, cleanup)
-    container = Container(spec, outer, processes, disk)
+    container = Container(spec, bubblewrap, processes, disk)
     stack.push_async_callback(container.end)
     # Once process 1 sleeps, it has asked the kernel to kill it with its parent.
     await _poll_until(lambda: processes.read(1).state == b"S")
@@ -229,7 +231,7 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
     if spec.has_network:
         listener = await stack.enter_async_context(await proxy.listen_inside(init))
         container.services.append(partial(proxy.serve, listener))
-    outer.release()
+    bubblewrap.release()
     return container
 
 

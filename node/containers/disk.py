@@ -43,24 +43,25 @@ class Disk:
         self._is_small = self._first_bytes is not None
 
     def _measure_loss(self) -> int:
-        return sum(each.measure_loss() for each in self._reserves)
+        """The free disk space that was lost since the container's start, in bytes."""
+        return sum(reserve.measure_loss() for reserve in self._reserves)
 
     def _walk(self, entries_max: int) -> int:
-        linked: set[int] = set()
+        seen_inodes: set[int] = set()
 
-        def is_counted(found: os.stat_result) -> bool:
+        def is_already_counted(status: os.stat_result) -> bool:
             trio.from_thread.check_cancelled()
-            if found.st_ino in linked or self._spec.is_given(found):
+            if status.st_ino in seen_inodes or self._spec.is_given(status):
                 return True
-            if found.st_nlink > 1:
-                linked.add(found.st_ino)
-            if found.st_ctime_ns >= self._began_ns:
-                self._changed_bytes += found.st_size
+            if status.st_nlink > 1:
+                seen_inodes.add(status.st_ino)
+            if status.st_ctime_ns >= self._began_ns:
+                self._changed_bytes += status.st_size
             return False
 
         began_s = time.thread_time()
         self._changed_bytes = 0
-        size = folders.measure(self._folders, entries_max, is_counted)
+        size = folders.measure(self._folders, entries_max, is_already_counted)
         self._walk_at_s = time.monotonic() + (time.thread_time() - began_s) / _WALK_SHARE
         return size
 
@@ -75,21 +76,23 @@ class Disk:
         return size - self._first_bytes
 
     def check_reserve(self) -> None:
-        if any(each.is_touched() for each in self._reserves):
+        if any(reserve.is_touched() for reserve in self._reserves):
             raise RunFailed("crashed", "the seller's disk is nearly full")
 
     def check(self, unnamed: Unnamed | None) -> None:
         """Raise RunFailed beyond the limit. `unnamed` is None once the command has ended."""
         loss = self._measure_loss()
         limit = self._spec.disk_bytes
-        held = 0
+        unlinked_bytes = 0
         if unnamed is not None:
-            held = sum((unnamed.mapped_on_disk | unnamed.open_on_disk).values())
+            unlinked_bytes = sum((unnamed.mapped_on_disk | unnamed.open_on_disk).values())
         self._lowest_loss = min(self._lowest_loss, loss)
         is_due = self._is_small if unnamed is None else time.monotonic() >= self._walk_at_s
-        if is_due or self._growth + held + loss - self._lowest_loss > limit:
+        possible_growth = self._growth + unlinked_bytes + loss - self._lowest_loss
+        if is_due or possible_growth > limit:
             self._growth = self._measure_growth()
             self._lowest_loss = loss
-        if self._growth + held > limit:
-            what = f"{self._spec.subject} used too much disk space: {self._growth + held} bytes"
-            raise RunFailed("crashed", name_limit(what, self._spec.disk_setting, limit))
+        used_bytes = self._growth + unlinked_bytes
+        if used_bytes > limit:
+            message = f"{self._spec.subject} used too much disk space: {used_bytes} bytes"
+            raise RunFailed("crashed", name_limit(message, self._spec.disk_setting, limit))

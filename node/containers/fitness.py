@@ -40,9 +40,9 @@ _APPARMOR = (
 async def find_obstacle(scratch: Path) -> str:
     """Why containers do not work here, with a remedy; empty if a trial below `scratch` passes."""
     if sys.platform != "linux" or platform.machine() not in MACHINES:
-        found = f"{platform.system()} on {platform.machine()}"
+        system = f"{platform.system()} on {platform.machine()}"
         remedy = "the machine's owner can run the node in a virtual machine"
-        return f"containers need Linux on x86_64 or aarch64, got {found}; {remedy}"
+        return f"containers need Linux on x86_64 or aarch64, got {system}; {remedy}"
     release = platform.release()
     if tuple(map(int, re.findall(r"\d+", release)[:2])) < _OLDEST_LINUX:
         return f"containers need Linux 5.14, got {release}; the machine's owner can upgrade it"
@@ -95,13 +95,13 @@ async def _try_command(
     scratch: Path, argv: Sequence[str], mounts: Sequence[Mount] = (), gpus: Sequence[str] = ()
 ) -> str:
     """Run a command that prints little in a container. Returns why it failed; empty if not."""
-    top = scratch / f"trial-{token_hex(8)}"
+    trial_folder = scratch / f"trial-{token_hex(8)}"
     spec = Spec(
         argv=argv,
         variables={},
-        folder=top / "folder",
+        folder=trial_folder / "folder",
         path="/trial",
-        scratch=top / "scratch",
+        scratch=trial_folder / "scratch",
         mounts=mounts,
         cores=1,
         memory_bytes=2 << 30,
@@ -125,7 +125,7 @@ async def _try_command(
     finally:
         os.close(reading)
         os.close(writing)
-        folders.remove(top)
+        folders.remove(trial_folder)
 
 
 def _read_rest(pipe: int) -> str:

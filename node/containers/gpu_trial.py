@@ -49,5 +49,5 @@ def _run_kernel() -> int:
     return result.value
 
 
-if __name__ == "__main__" and (found := _run_kernel()) != _EXPECTED:
-    sys.exit(f"expected {_EXPECTED} from the GPU, got {found}")
+if __name__ == "__main__" and (actual := _run_kernel()) != _EXPECTED:
+    sys.exit(f"expected {_EXPECTED} from the GPU, got {actual}")

@@ -46,22 +46,22 @@ def _stage(sources: list[str]) -> None:
 
 def _renumber(descriptors: list[int]) -> None:
     """Pass on only `descriptors`, with the numbers from 3. A shell can name none above 9."""
-    copies = [fcntl.fcntl(each, fcntl.F_DUPFD_CLOEXEC, 32) for each in descriptors]
-    for each in set(descriptors) - {0, 1, 2}:
-        os.close(each)
-    for number, each in enumerate(copies, 3):
-        os.dup2(each, number)
+    copies = [fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, 32) for descriptor in descriptors]
+    for descriptor in set(descriptors) - {0, 1, 2}:
+        os.close(descriptor)
+    for number, descriptor in enumerate(copies, 3):
+        os.dup2(descriptor, number)
 
 
 def _limit(files_max: int, file_bytes_max: int) -> None:
-    wanted = {
+    limits = {
         resource.RLIMIT_CORE: 1,  # unlike 0, this also keeps dumps from crash reporters
         resource.RLIMIT_NICE: 0,
         resource.RLIMIT_RTPRIO: 0,
         resource.RLIMIT_NOFILE: files_max,
         resource.RLIMIT_FSIZE: file_bytes_max,
     }
-    for kind, value in wanted.items():
+    for kind, value in limits.items():
         hard = resource.getrlimit(kind)[1]
         lowest = value if hard == resource.RLIM_INFINITY else min(value, hard)
         resource.setrlimit(kind, (lowest, lowest))

@@ -65,7 +65,11 @@ class Layout:
         self.temporary = [spec.scratch / name for name in _TEMPORARY]
         self.devices = gpus.list_devices(spec.gpus)
         _check(spec)
-        hidden = [x for x in HIDDEN_FOLDERS if os.path.isdir(x) and os.path.realpath(x) == x]
+        hidden = [
+            name
+            for name in HIDDEN_FOLDERS
+            if os.path.isdir(name) and os.path.realpath(name) == name
+        ]
         self._add_system(hidden)
         self._add_settings()
         texts = {START_SCRIPT: write_script(spec), **describe_cpus(spec.cores, cpus)}
@@ -129,13 +133,13 @@ class Layout:
         writable += [Mount(spec.folder, spec.path), *spec.caches]
         for mount in writable:
             hand_over(mount.source)
-        wanted = {mount.target: mount for mount in (*writable, *_list_mounts(spec))}
-        for target, mount in sorted(wanted.items()):
+        mounts_by_target = {mount.target: mount for mount in (*writable, *_list_mounts(spec))}
+        for target, mount in sorted(mounts_by_target.items()):
             if is_within(target, *_PUBLIC_STATE, *set(HIDDEN_FOLDERS).difference(hidden)):
                 detail = f"this seller cannot mount anything at {target!r}; move the folder"
                 raise RunFailed("crashed", detail)
             parents = map(str, PurePosixPath(target).parents)
-            if outer := next(filter(None, map(wanted.get, parents)), None):
+            if outer := next(filter(None, map(mounts_by_target.get, parents)), None):
                 prepare_point(mount, outer, cleanup if outer in writable else None)
             self._bind("--bind" if mount in writable else "--ro-bind", mount)
 
@@ -146,14 +150,20 @@ def _write(path: Path, text: str) -> None:
 
 
 def _list_public_settings() -> list[Path]:
-    paths = [Path(x) for pattern in _PUBLIC_SETTINGS.split() for x in glob.glob(f"/etc/{pattern}")]
+    paths = [
+        Path(name) for pattern in _PUBLIC_SETTINGS.split() for name in glob.glob(f"/etc/{pattern}")
+    ]
     return [path for path in paths if os.path.exists(path) and path.stat().st_mode & 0o004]
 
 
 def _list_mounts(spec: Spec) -> list[Mount]:
     """The mounts, without repetitions and without system files that are in place anyway."""
     mounts = dict.fromkeys(spec.mounts)
-    return [x for x in mounts if not (str(x.source) == x.target and is_system_path(x.target))]
+    return [
+        mount
+        for mount in mounts
+        if not (str(mount.source) == mount.target and is_system_path(mount.target))
+    ]
 
 
 def _check(spec: Spec) -> None:

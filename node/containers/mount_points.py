@@ -37,10 +37,12 @@ def prepare_point(mount: Mount, outer: Mount, cleanup: ExitStack | None) -> None
             cleanup.callback(_remove_if_empty, outer.source, names[:depth])
             hand_over(path)
         expected = "a folder" if is_folder else "a file"
-        found = _name_kind(path)
-        if found != expected:
-            place = "/".join((outer.target, *names[:depth]))
-            detail = f"cannot mount {mount.target!r}: expected {expected} at {place!r}, got {found}"
+        actual = _name_kind(path)
+        if actual != expected:
+            location = "/".join((outer.target, *names[:depth]))
+            detail = (
+                f"cannot mount {mount.target!r}: expected {expected} at {location!r}, got {actual}"
+            )
             raise RunFailed("crashed", f"{detail}; move one of the two")
 
 
@@ -54,8 +56,8 @@ def _name_kind(path: Path) -> str:
 def _remove_if_empty(top: Path, names: Sequence[str]) -> None:
     """Remove a mount point or one of its parents, unless the program has filled or moved it."""
     with suppress(OSError), open_below(top, names[:-1]) as folder:
-        found = os.lstat(names[-1], dir_fd=folder)
-        if stat.S_ISDIR(found.st_mode):
+        status = os.lstat(names[-1], dir_fd=folder)
+        if stat.S_ISDIR(status.st_mode):
             os.rmdir(names[-1], dir_fd=folder)
-        elif found.st_size == 0:
+        elif status.st_size == 0:
             os.unlink(names[-1], dir_fd=folder)

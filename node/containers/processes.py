@@ -53,6 +53,7 @@ def read_sizes(path: str) -> dict[bytes, int]:
 
 
 def _read_stat(folder: str) -> list[bytes]:
+    """The fields of /proc/PID/stat after the program's name, beginning with the state."""
     return read_file(f"{folder}/stat").rpartition(b")")[2].split()
 
 
@@ -68,14 +69,14 @@ class Processes:
     """
 
     def __init__(self, init: int, cleanup: ExitStack) -> None:
-        def hold(path: str) -> int:
+        def open_folder(path: str) -> int:
             descriptor = os.open(f"/proc/{init}/{path}", os.O_RDONLY | os.O_DIRECTORY)
             cleanup.callback(os.close, descriptor)
             return descriptor
 
-        self._init = hold("")
-        self._proc = f"/proc/self/fd/{hold('root/proc')}"
-        self._shared = hold("root/dev/shm")
+        self._init = open_folder("")
+        self._proc = f"/proc/self/fd/{open_folder('root/proc')}"
+        self._shared = open_folder("root/dev/shm")
 
     def list_ids(self) -> set[int]:
         return {int(name) for name in os.listdir(self._proc) if name.isdigit()}
@@ -135,9 +136,9 @@ class Processes:
 
     def measure_shared_folder(self) -> int:
         """The bytes in /dev/shm, with a kilobyte for each inode."""
-        found = os.statvfs(self._shared)
-        inodes = found.f_files - found.f_ffree
-        return (found.f_blocks - found.f_bfree) * found.f_frsize + (inodes << 10)
+        status = os.statvfs(self._shared)
+        inodes = status.f_files - status.f_ffree
+        return (status.f_blocks - status.f_bfree) * status.f_frsize + (inodes << 10)
 
     def add_unnamed(self, process: Process, unnamed: Unnamed) -> None:
         """Add the deleted files and the anonymous shared memory of a process. Raises OSError."""
@@ -146,19 +147,20 @@ class Processes:
             if not (line.endswith(b" (deleted)") or b"[anon_shmem:" in line):
                 continue
             span, _, offset, device, inode, name = line.split(maxsplit=5)
-            is_in_folder = os.makedev(*(int(x, 16) for x in device.split(b":"))) == shared_device
-            if is_in_folder or name.startswith(b"/[aio]"):
+            major, minor = (int(part, 16) for part in device.split(b":"))
+            is_in_shm = os.makedev(major, minor) == shared_device
+            if is_in_shm or name.startswith(b"/[aio]"):
                 continue
-            low, high = (int(each, 16) for each in span.split(b"-"))
+            low, high = (int(address, 16) for address in span.split(b"-"))
             sizes = unnamed.in_memory if name.startswith(_SHARED_MEMORY) else unnamed.mapped_on_disk
             sizes[int(inode)] = max(sizes.get(int(inode), 0), int(offset, 16) + high - low)
         for number in os.listdir(f"{process.folder}/fd"):
             path = f"{process.folder}/fd/{number}"
             with suppress(*GONE):
-                found = os.stat(path)
-                if found.st_nlink or not stat.S_ISREG(found.st_mode):
+                status = os.stat(path)
+                if status.st_nlink or not stat.S_ISREG(status.st_mode):
                     continue
                 if os.readlink(path).startswith("/memfd:"):
-                    unnamed.in_memory[found.st_ino] = found.st_blocks * 512
-                elif found.st_dev != shared_device:
-                    unnamed.open_on_disk[found.st_ino] = found.st_blocks * 512
+                    unnamed.in_memory[status.st_ino] = status.st_blocks * 512
+                elif status.st_dev != shared_device:
+                    unnamed.open_on_disk[status.st_ino] = status.st_blocks * 512

@@ -51,15 +51,15 @@ class Request(NamedTuple):
 def parse_request(head: bytes) -> Request:
     """Parse a request's head, without its blank line. Raises Refused."""
     line, *headers = head.split(b"\r\n")
-    found = _TUNNEL.fullmatch(line) or _PLAIN.fullmatch(line)
-    if found is None or not 0 < (port := int(found["port"] or 80)) < 1 << 16:
+    matched = _TUNNEL.fullmatch(line) or _PLAIN.fullmatch(line)
+    if matched is None or not 0 < (port := int(matched["port"] or 80)) < 1 << 16:
         raise Refused(400, f"expected CONNECT HOST:PORT or an http:// URL, got {line[:80]!r}")
-    host = found["host"].strip(b"[]")
-    if found.re is _TUNNEL:
+    host = matched["host"].strip(b"[]")
+    if matched.re is _TUNNEL:
         return Request(host, port, b"")
-    line = found["method"] + b" /" + found["rest"].removeprefix(b"/")
-    kept = [each for each in headers if not each.lower().startswith(_FOR_PROXY)]
-    return Request(host, port, b"\r\n".join([line, *kept, b"Connection: close"]) + _BLANK_LINE)
+    line = matched["method"] + b" /" + matched["rest"].removeprefix(b"/")
+    forwarded = [header for header in headers if not header.lower().startswith(_FOR_PROXY)]
+    return Request(host, port, b"\r\n".join([line, *forwarded, b"Connection: close"]) + _BLANK_LINE)
 
 
 async def listen_inside(pid: int) -> trio.SocketListener:
@@ -68,9 +68,9 @@ async def listen_inside(pid: int) -> trio.SocketListener:
     command = [sys.executable, "-IS", str(script), str(pid), str(PROXY_PORT)]
     ours, theirs = socket.socketpair()
     with ours, theirs:
-        done = await trio.run_process(command, stdin=theirs, capture_stderr=True, check=False)
-        if done.returncode:
-            cause = done.stderr.decode(errors="replace").strip()
+        process = await trio.run_process(command, stdin=theirs, capture_stderr=True, check=False)
+        if process.returncode:
+            cause = process.stderr.decode(errors="replace").strip()
             raise RunFailed("crashed", f"the container cannot get the network: {cause}")
         descriptors = socket.recv_fds(ours, 1, 1)[1]
     if not descriptors:
@@ -145,10 +145,10 @@ async def _resolve(host: bytes, lookups: trio.CapacityLimiter) -> list[str]:
 
     def look_up() -> list[str]:
         try:
-            found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+            records = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
         except socket.gaierror:
             return []
-        return list(filter(is_public, (str(each[4][0]) for each in found)))
+        return list(filter(is_public, (str(sockaddr[0]) for _, _, _, _, sockaddr in records)))
 
     if addresses := await trio.to_thread.run_sync(look_up, abandon_on_cancel=True, limiter=lookups):
         return addresses

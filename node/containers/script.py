@@ -21,15 +21,15 @@ _SPARE_PROCESSES = 16
 
 
 def _list_variables(spec: Spec) -> dict[str, str]:
-    found = {"PATH": SYSTEM_PATH, "HOME": HOME, "LANG": "C.UTF-8", "SHELL": "/bin/sh"}
-    found |= {"USER": USER, "LOGNAME": USER}
-    found |= dict.fromkeys(_THREAD_COUNTS, str(spec.cores))
+    variables = {"PATH": SYSTEM_PATH, "HOME": HOME, "LANG": "C.UTF-8", "SHELL": "/bin/sh"}
+    variables |= {"USER": USER, "LOGNAME": USER}
+    variables |= dict.fromkeys(_THREAD_COUNTS, str(spec.cores))
     if spec.has_network:
-        found |= dict.fromkeys(_PROXIES, f"http://127.0.0.1:{PROXY_PORT}")
-        found |= dict.fromkeys(("no_proxy", "NO_PROXY"), f"localhost,127.0.0.1,::1,{USER}")
+        variables |= dict.fromkeys(_PROXIES, f"http://127.0.0.1:{PROXY_PORT}")
+        variables |= dict.fromkeys(("no_proxy", "NO_PROXY"), f"localhost,127.0.0.1,::1,{USER}")
     if spec.gpus:  # CUDA numbers only the devices that it can open
-        found[VISIBLE] = ",".join(map(str, range(len(spec.gpus))))
-    return found | dict(spec.variables)
+        variables[VISIBLE] = ",".join(map(str, range(len(spec.gpus))))
+    return variables | dict(spec.variables)
 
 
 def write_script(spec: Spec) -> str:
@@ -44,16 +44,16 @@ def write_script(spec: Spec) -> str:
         "read -r _ || exit",
         "exec <&3 >&4 2>&5 3<&- 4>&- 5>&-",
     ]
-    unusual = []
+    unexportable = []
     for name, value in _list_variables(spec).items():
         if not name or "=" in name:
             raise RunFailed("crashed", f"expected a variable's name without =, got {name[:80]!r}")
         if _EXPORTABLE.fullmatch(name):
             lines.append(f"export {name}={shlex.quote(value)}")
         else:  # only these go through `env`, whose arguments all of the host's users can read
-            unusual.append(f"{name}={value}")
-    prefix = ["/usr/bin/env", "--", *unusual] if unusual else []
-    if unusual and "=" in spec.argv[0]:  # `env` would take the program for a variable
+            unexportable.append(f"{name}={value}")
+    prefix = ["/usr/bin/env", "--", *unexportable] if unexportable else []
+    if unexportable and "=" in spec.argv[0]:  # `env` would take the program for a variable
         prefix += ["/usr/bin/nice", "-n", "0"]
     lines.append(f"exec {shlex.join([*prefix, *spec.argv])}\n")
     script = "\n".join(lines)

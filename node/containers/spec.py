@@ -37,7 +37,7 @@ class Grants(NamedTuple):
 
     def covers(self, other: "Grants") -> bool:
         has_parts = self.folders >= other.folders and self.gpus >= other.gpus
-        return has_parts and self.has_network >= other.has_network
+        return has_parts and (self.has_network or not other.has_network)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -89,9 +89,11 @@ def check_path(path: str) -> str:
     names = path.split("/")[1:]
     if not path.startswith("/") or {"", ".", ".."}.intersection(names):
         return f"expected an absolute path below /, without . or .., got {shown}; {remedy}"
-    if any(each < " " or "\ud800" <= each <= "\udfff" for each in path):
+    if any(char < " " or "\ud800" <= char <= "\udfff" for char in path):
         return f"expected a path in UTF-8 without control characters, got {shown}; {remedy}"
-    if len(path.encode()) > _LONGEST_PATH or any(len(x.encode()) > _LONGEST_NAME for x in names):
+    if len(path.encode()) > _LONGEST_PATH or any(
+        len(name.encode()) > _LONGEST_NAME for name in names
+    ):
         expected = f"at most {_LONGEST_PATH} bytes in a path and {_LONGEST_NAME} in a name"
         return f"expected {expected}, got {shown}; {remedy}"
     if is_within(path, *HIDDEN_FOLDERS):

@@ -34,67 +34,72 @@ class Usage:
     def poll(self) -> None:
         """Update the totals. Blocks. Raises RunFailed at a limit, and OSError."""
         limits = self._spec.limits
-        members = list(self._processes.list_all())
-        self._count_time(members)
-        if sum(each.threads for each in members if each.pid != 1) > limits.processes_max:
-            what = f"{self._spec.subject} started too many processes and threads"
-            raise fail_at_limit("crashed", what, "processes_max", limits)
+        processes = list(self._processes.list_all())
+        self._count_time(processes)
+        if sum(process.threads for process in processes if process.pid != 1) > limits.processes_max:
+            message = f"{self._spec.subject} started too many processes and threads"
+            raise fail_at_limit("crashed", message, "processes_max", limits)
         if self.cpu_s > limits.cpu_s:
             raise fail_at_limit(
                 "timeout", f"{self._spec.subject} used too much CPU time", "cpu_s", limits
             )
-        self._check_memory(members)
+        self._check_memory(processes)
         if self._spec.priority.is_idle:
-            for pid in {x.session: x.pid for x in members if x.state != b"Z"}.values():
+            pid_by_session = {
+                process.session: process.pid for process in processes if process.state != b"Z"
+            }
+            for pid in pid_by_session.values():
                 self._processes.lower_session(pid)
 
-    def _count_time(self, members: list[Process]) -> None:
+    def _count_time(self, processes: list[Process]) -> None:
         """A parent inherits its children's time, unless it ignores SIGCHLD. Then each child counts
         with its time at the last poll."""
         earlier = self._members
-        self._members = {(each.pid, each.began): each for each in members}
+        self._members = {(process.pid, process.began): process for process in processes}
         self._ended_ticks += sum(earlier[key].own_ticks for key in earlier.keys() - self._members)
-        reaped = sum(each.reaped_ticks for each in members)
-        ticks = sum(each.own_ticks for each in members) + max(reaped, self._ended_ticks)
+        reaped = sum(process.reaped_ticks for process in processes)
+        ticks = sum(process.own_ticks for process in processes) + max(reaped, self._ended_ticks)
         self.cpu_s = max(self.cpu_s, ticks / os.sysconf("SC_CLK_TCK"))
 
-    def _check_memory(self, members: list[Process]) -> None:
-        pages = {}
-        other = self._processes.measure_shared_folder()
-        for each in members:
-            sizes = read_sizes(f"{each.folder}/status")
-            pages[each] = sizes.get(b"RssAnon", 0) + sizes.get(b"VmSwap", 0)
-            other += sizes.get(b"VmPTE", 0) + sizes.get(b"HugetlbPages", 0)
+    def _check_memory(self, processes: list[Process]) -> None:
+        private_bytes = {}
+        other_bytes = self._processes.measure_shared_folder()
+        for process in processes:
+            sizes = read_sizes(f"{process.folder}/status")
+            private_bytes[process] = sizes.get(b"RssAnon", 0) + sizes.get(b"VmSwap", 0)
+            other_bytes += sizes.get(b"VmPTE", 0) + sizes.get(b"HugetlbPages", 0)
 
-        def add_up() -> int:
-            counted_once = max([sum(pages.values()) - self._overlap_bytes, 0, *pages.values()])
-            return counted_once + other + self._unnamed_bytes
+        def total_bytes() -> int:
+            counted_once = max(
+                [sum(private_bytes.values()) - self._overlap_bytes, 0, *private_bytes.values()]
+            )
+            return counted_once + other_bytes + self._unnamed_bytes
 
-        if add_up() > self._spec.memory_bytes or time.monotonic() >= self._survey_at_s:
-            self._survey(pages)
-        self.memory_bytes = add_up()
+        if total_bytes() > self._spec.memory_bytes or time.monotonic() >= self._survey_at_s:
+            self._survey(private_bytes)
+        self.memory_bytes = total_bytes()
         self._excesses = self._excesses + 1 if self.memory_bytes > self._spec.memory_bytes else 0
         # A child of vfork shows its parent's memory as its own, and shares shift while forks end.
-        is_certain = max(pages.values(), default=0) + other > self._spec.memory_bytes
+        is_certain = max(private_bytes.values(), default=0) + other_bytes > self._spec.memory_bytes
         if is_certain or self._excesses >= _BORROWING_POLLS:
-            what = f"{self._spec.subject} used too much memory: {self.memory_bytes} bytes"
-            raise fail_at_limit("memory", what, "memory_bytes", self._spec)
+            message = f"{self._spec.subject} used too much memory: {self.memory_bytes} bytes"
+            raise fail_at_limit("memory", message, "memory_bytes", self._spec)
 
-    def _survey(self, pages: dict[Process, int]) -> None:
+    def _survey(self, private_bytes: dict[Process, int]) -> None:
         began_s = time.thread_time()
         unnamed = Unnamed({}, {}, {})
         denials = Counter[int]()
         self._overlap_bytes = 0
-        for each, size in pages.items():
+        for process, size in private_bytes.items():
             if not size:
                 continue
             try:
-                shares = read_sizes(f"{each.folder}/smaps_rollup")
+                shares = read_sizes(f"{process.folder}/smaps_rollup")
                 self._overlap_bytes += size - shares.get(b"Pss_Anon", 0) - shares.get(b"SwapPss", 0)
                 with suppress(*GONE):
-                    self._processes.add_unnamed(each, unnamed)
+                    self._processes.add_unnamed(process, unnamed)
             except PermissionError:  # it is ending, or its program's file is unreadable
-                denials[each.pid] = self._denials[each.pid] + 1
+                denials[process.pid] = self._denials[process.pid] + 1
         if max(denials.values(), default=0) >= _DENIED_SURVEYS:
             raise RunFailed("crashed", "a process cannot be measured; make its program readable")
         for inode, size in unnamed.in_memory.items():  # pages outlive a mapping that shrinks
@@ -106,6 +111,6 @@ class Usage:
         possible = machine[b"Shmem"] + machine[b"SwapTotal"] - machine[b"SwapFree"]
         self._unnamed_bytes = min(sum(unnamed.in_memory.values()), possible)
         cost_s = time.thread_time() - began_s
-        may_exceed = sum(pages.values()) > self._spec.memory_bytes
+        may_exceed = sum(private_bytes.values()) > self._spec.memory_bytes
         share = _FORKED_SHARE if may_exceed else _SURVEY_SHARE
         self._survey_at_s = time.monotonic() + min(cost_s / share, _SURVEY_PAUSE_S)

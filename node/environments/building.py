@@ -54,8 +54,8 @@ class _Request(NamedTuple):
     def leave_out(self, names: set[str]) -> "_Request":
         if not (self.lock and names):
             return self
-        kept = tuple(each for each in self.lock.packages if each.name not in names)
-        lock = self.lock._replace(packages=kept)
+        remaining = tuple(package for package in self.lock.packages if package.name not in names)
+        lock = self.lock._replace(packages=remaining)
         return self._replace(wanted=replace(self.wanted, lock=lock.encode().decode()), lock=lock)
 
     def name_folder(self, python: Interpreter) -> str:
@@ -67,33 +67,35 @@ class _Request(NamedTuple):
 @lru_cache(8)
 def _decode(description: bytes) -> tuple[Description, Lock | None]:
     try:
-        wanted = decode_description(description)
+        environment = decode_description(description)
     except Error as error:
         raise RunFailed("unreachable", error.detail) from None
-    return wanted, wanted.read_lock()
+    return environment, environment.read_lock()
 
 
-def _check_machine(wanted: Description) -> None:
-    if wanted.machine != MACHINE:
-        detail = f"the environment is for {wanted.machine}, and the seller's machine is {MACHINE}"
+def _check_machine(environment: Description) -> None:
+    if environment.machine != MACHINE:
+        detail = (
+            f"the environment is for {environment.machine}, and the seller's machine is {MACHINE}"
+        )
         raise RunFailed("unreachable", f"{detail}; choose another seller with --on")
 
 
-def _provides(wanted: Description, program: str) -> bool:
-    place, name = os.path.split(program)
-    if place.startswith("/") and place not in (f"{wanted.prefix}/bin", *wanted.aliases):
-        return is_within(program, wanted.prefix)
-    return name in wanted.programs
+def _provides(environment: Description, program: str) -> bool:
+    folder, name = os.path.split(program)
+    if folder.startswith("/") and folder not in (f"{environment.prefix}/bin", *environment.aliases):
+        return is_within(program, environment.prefix)
+    return name in environment.programs
 
 
 def _is_free(target: str, taken: list[str]) -> bool:
     """Whether a mount at `target` is permitted, and would cover none of the paths `taken`."""
-    return not check_path(target) and not any(is_within(each, target) for each in taken)
+    return not check_path(target) and not any(is_within(path, target) for path in taken)
 
 
-def _add_aliases(mounts: list[Mount], scripts: Path, wanted: Description, path: str) -> None:
-    for alias in wanted.aliases:
-        taken = [path, *(each.target for each in mounts)]
+def _add_aliases(mounts: list[Mount], scripts: Path, environment: Description, path: str) -> None:
+    for alias in environment.aliases:
+        taken = [path, *(mount.target for mount in mounts)]
         if _is_free(alias, taken) and not is_within(alias, *taken):
             mounts.append(Mount(scripts, alias))
 
@@ -123,12 +125,12 @@ class Builder:
         """
         if description:
             try:
-                wanted, lock = _decode(description)
-                if not wanted.is_optional:
-                    await self._check_support(wanted, lock)
+                environment, lock = _decode(description)
+                if not environment.is_optional:
+                    await self._check_support(environment, lock)
             except RunFailed as failure:
                 return str(failure)
-            if _provides(wanted, program):
+            if _provides(environment, program):
                 return ""
         if not program or has_program(program):
             return ""
@@ -137,12 +139,12 @@ class Builder:
             " in your folder or in a virtual or conda environment"
         )
 
-    async def _check_support(self, wanted: Description, lock: Lock | None) -> None:
-        _check_machine(wanted)
-        if wanted.conda:
+    async def _check_support(self, environment: Description, lock: Lock | None) -> None:
+        _check_machine(environment)
+        if environment.conda:
             conda.find_installer()
         elif lock:
-            await self._pythons.find(lock.python, wanted.patch)
+            await self._pythons.find(lock.python, environment.patch)
 
     @asynccontextmanager
     async def hold(
@@ -155,14 +157,14 @@ class Builder:
         async with AsyncExitStack() as stack:
             prepared = Prepared([], {})
             if description:
-                wanted, lock = _decode(description)
-                if not _is_free(wanted.prefix, [path]):
-                    wanted = replace(wanted, prefix=NEUTRAL_PREFIX)
-                request = _Request(wanted, lock, buyer, report, stack)
+                environment, lock = _decode(description)
+                if not _is_free(environment.prefix, [path]):
+                    environment = replace(environment, prefix=NEUTRAL_PREFIX)
+                request = _Request(environment, lock, buyer, report, stack)
                 try:
                     prepared = await self._prepare(request, path)
                 except RunFailed as failure:
-                    if not wanted.is_optional:
+                    if not environment.is_optional:
                         raise
                     report(f"running without your Python: {failure}")
             yield prepared
@@ -188,7 +190,7 @@ class Builder:
         if not (lock and self._missing):
             return set()
         now_s = trio.current_time()
-        names = {wheels.name_wheel(each, lock.python): each.name for each in lock.packages}
+        names = {wheels.name_wheel(package, lock.python): package.name for package in lock.packages}
         return {name for wheel, name in names.items() if self._missing.get(wheel, now_s) > now_s}
 
     async def _note_missing(self, name: str, unpack: Fill, target: Path) -> None:
@@ -202,16 +204,17 @@ class Builder:
             raise
 
     async def _hold(self, request: _Request, python: Interpreter, fill: Fill) -> Path:
-        wanted = request.wanted
+        environment = request.wanted
         lock = request.lock
 
         def plan() -> Plan:
-            parts = conda.plan_downloads(self._cache, wanted)
+            parts = conda.plan_downloads(self._cache, environment)
             if lock:
                 for name, unpack in self._cache.plan_wheels(lock, python.executable).items():
                     parts[name] = partial(self._note_missing, name, unpack)
             if missing := sum(not self._cache.locate_part(name).exists() for name in parts):
-                request.report(f"installing {missing} package{'s' * (missing > 1)}")
+                noun = "packages" if missing > 1 else "package"
+                request.report(f"installing {missing} {noun}")
             return Plan(parts, fill, list(name_parts(lock).values()) if lock else [])
 
         holding = self._cache.hold_folder(request.name_folder(python), plan)
@@ -224,44 +227,52 @@ class Builder:
         prefixes.write_scripts(scripts, site, request.wanted)
 
     async def _prepare_virtual(self, request: _Request, path: str) -> Prepared:
-        wanted = request.wanted
+        environment = request.wanted
         lock = request.lock
         assert lock is not None
-        python = await self._pythons.find(lock.python, wanted.patch)
+        python = await self._pythons.find(lock.python, environment.patch)
         site = f"prefix/lib/python{lock.python}/site-packages"
 
-        def write(top: Path) -> None:
-            (top / "empty").mkdir()
-            self._write_site(request, top / site, top / "prefix/bin")
-            prefixes.write_virtual(top / "prefix", wanted, python)
-            prefixes.make_readable(top)
+        def write(root: Path) -> None:
+            (root / "empty").mkdir()
+            self._write_site(request, root / site, root / "prefix/bin")
+            prefixes.write_virtual(root / "prefix", environment, python)
+            prefixes.make_readable(root)
 
-        top = await self._hold(request, python, lambda top: trio.to_thread.run_sync(write, top))
-        await self._compiler.request(top, top / site, lock, python.executable)
-        mounts = [Mount(top / "prefix", wanted.prefix), *pythons.list_mounts(python, top / "empty")]
-        _add_aliases(mounts, top / "prefix/bin", wanted, path)
-        variables = {"PATH": f"{wanted.prefix}/bin:{SYSTEM_PATH}", "VIRTUAL_ENV": wanted.prefix}
-        if wanted.aliases:  # a Python that starts by such a path finds the packages as the user's
-            variables["PYTHONUSERBASE"] = wanted.prefix
-        return Prepared(mounts, wanted.variables | variables)
+        root = await self._hold(request, python, lambda root: trio.to_thread.run_sync(write, root))
+        await self._compiler.request(root, root / site, lock, python.executable)
+        mounts = [
+            Mount(root / "prefix", environment.prefix),
+            *pythons.list_mounts(python, root / "empty"),
+        ]
+        _add_aliases(mounts, root / "prefix/bin", environment, path)
+        variables = {
+            "PATH": f"{environment.prefix}/bin:{SYSTEM_PATH}",
+            "VIRTUAL_ENV": environment.prefix,
+        }
+        if (
+            environment.aliases
+        ):  # a Python that starts by such a path finds the packages as the user's
+            variables["PYTHONUSERBASE"] = environment.prefix
+        return Prepared(mounts, environment.variables | variables)
 
     async def _prepare_conda(self, request: _Request, path: str) -> Prepared:
-        wanted = request.wanted
+        environment = request.wanted
         conda.find_installer()
         python = await self._pythons.find(OWN.python, OWN.patch)
 
-        def write(top: Path) -> None:
-            (top / "empty").mkdir()
-            self._write_site(request, top / "inputs/site", top / "inputs/bin")
-            for name in map(conda.name_archive, wanted.conda):
-                wheels.link_tree(self._cache.locate_part(name), top / "inputs/archives")
-            prefixes.make_readable(top)
+        def write(root: Path) -> None:
+            (root / "empty").mkdir()
+            self._write_site(request, root / "inputs/site", root / "inputs/bin")
+            for name in map(conda.name_archive, environment.conda):
+                wheels.link_tree(self._cache.locate_part(name), root / "inputs/archives")
+            prefixes.make_readable(root)
 
-        async def fill(top: Path) -> None:
-            await trio.to_thread.run_sync(write, top)
-            await conda.install(self._cache, top, wanted.prefix, python)
+        async def fill(root: Path) -> None:
+            await trio.to_thread.run_sync(write, root)
+            await conda.install(self._cache, root, environment.prefix, python)
 
-        top = await self._hold(request, python, fill)
-        mounts = [Mount(top / "prefix", wanted.prefix)]
-        _add_aliases(mounts, top / "inputs/bin", wanted, path)
-        return Prepared(mounts, conda.read_variables(top) | wanted.variables)
+        root = await self._hold(request, python, fill)
+        mounts = [Mount(root / "prefix", environment.prefix)]
+        _add_aliases(mounts, root / "inputs/bin", environment, path)
+        return Prepared(mounts, conda.read_variables(root) | environment.variables)

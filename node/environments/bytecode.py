@@ -33,7 +33,7 @@ class _Job(NamedTuple):
 
 def name_parts(lock: Lock) -> dict[str, str]:
     """The names in the cache of a lock's wheels, each with that of its bytecode."""
-    names = (wheels.name_wheel(each, lock.python) for each in lock.packages)
+    names = (wheels.name_wheel(package, lock.python) for package in lock.packages)
     return {name: hashlib.sha256(f"bytecode {name}".encode()).hexdigest() for name in names}
 
 

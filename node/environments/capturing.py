@@ -27,7 +27,9 @@ def capture(
 
         return describe(choice, folder, variables, watch)
 
-    relevant = sorted(each for each in variables.items() if each[0].startswith(_RELEVANT))
+    relevant = sorted(
+        (name, value) for name, value in variables.items() if name.startswith(_RELEVANT)
+    )
     try:
         description, *warnings = remember((choice, folder, relevant), compute)
     except Error as error:
@@ -35,6 +37,6 @@ def capture(
             raise Problem(error.type, error.detail, remedy=error.remedy) from None
         warn(f"your Python stays behind: {error.detail}")
         return b""
-    for each in warnings:
-        warn(each)
+    for warning in warnings:
+        warn(warning)
     return description.encode()

@@ -32,12 +32,12 @@ def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | 
     """Choose the environment for `program`, or None if it needs none."""
     path = _find(program, folder, variables)
     interpreter = _find(_read_interpreter(path), folder, variables)
-    for each in (path, interpreter):
-        prefix = os.path.dirname(os.path.dirname(each))
-        if each and (choice := _choose_prefix(prefix)):
+    for candidate in (path, interpreter):
+        prefix = os.path.dirname(os.path.dirname(candidate))
+        if candidate and (choice := _choose_prefix(prefix)):
             return choice
-        if _PYTHON.fullmatch(os.path.basename(each)):
-            return Choice(each, "")
+        if _PYTHON.fullmatch(os.path.basename(candidate)):
+            return Choice(candidate, "")
     name = os.path.basename(program)
     if _SELF_CONTAINED.fullmatch(name) and not path.startswith(f"{folder}/"):
         return None
@@ -57,8 +57,8 @@ def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | 
 
 
 def _list_active(folder: str, variables: Mapping[str, str]) -> list[str]:
-    named = filter(None, map(variables.get, ("VIRTUAL_ENV", "CONDA_PREFIX")))
-    return [os.path.normpath(os.path.join(folder, each)) for each in named]
+    prefixes = filter(None, map(variables.get, ("VIRTUAL_ENV", "CONDA_PREFIX")))
+    return [os.path.normpath(os.path.join(folder, prefix)) for prefix in prefixes]
 
 
 def _choose_prefix(prefix: str) -> Choice | None:
@@ -75,16 +75,18 @@ def _find(program: str, folder: str, variables: Mapping[str, str]) -> str:
     if "/" in program:
         path = os.path.normpath(os.path.join(folder, program))
         return path if os.path.lexists(path) else ""
-    places = [os.path.join(folder, x) for x in variables.get("PATH", os.defpath).split(":")]
+    search_path = [
+        os.path.join(folder, entry) for entry in variables.get("PATH", os.defpath).split(":")
+    ]
     active = [f"{prefix}/bin" for prefix in _list_active(folder, variables)]
-    places[:0] = [each for each in active if each not in places]
-    found = shutil.which(program, path=":".join(places))
-    return os.path.normpath(found) if found else ""
+    search_path[:0] = [bin_folder for bin_folder in active if bin_folder not in search_path]
+    located = shutil.which(program, path=":".join(search_path))
+    return os.path.normpath(located) if located else ""
 
 
 def _read_interpreter(path: str) -> str:
     if not (os.path.isfile(path) and os.access(path, os.R_OK)):
         return ""
     with open(path, "rb") as file:
-        found = _SHEBANG.match(os.fsdecode(file.readline(1_024)))
-    return found[1] if found else ""
+        shebang = _SHEBANG.match(os.fsdecode(file.readline(1_024)))
+    return shebang[1] if shebang else ""

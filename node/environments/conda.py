@@ -35,13 +35,13 @@ _TAIL_BYTES = 400
 
 def find_installer() -> Path:
     """The folder of py-rattler. Raises RunFailed without it."""
-    found = find_spec("rattler")
-    if found is None or found.origin is None:
+    module_spec = find_spec("rattler")
+    if module_spec is None or module_spec.origin is None:
         detail = (
             "the seller cannot build conda environments; its owner can `pip install py-rattler`"
         )
         raise RunFailed("unreachable", detail)
-    return Path(found.origin).parent
+    return Path(module_spec.origin).parent
 
 
 def name_archive(package: CondaPackage) -> str:
@@ -49,8 +49,10 @@ def name_archive(package: CondaPackage) -> str:
     return hashlib.sha256(f"conda {package.path} {package.sha256}".encode()).hexdigest()
 
 
-def plan_downloads(cache: Environments, wanted: Description) -> dict[str, Fill]:
-    return {name_archive(each): partial(_download, cache, each) for each in wanted.conda}
+def plan_downloads(cache: Environments, description: Description) -> dict[str, Fill]:
+    return {
+        name_archive(package): partial(_download, cache, package) for package in description.conda
+    }
 
 
 def _find_channel() -> str:

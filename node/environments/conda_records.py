@@ -27,12 +27,16 @@ def add_conda(description: Description, prefix: str, watch: Watch) -> tuple[set[
     for path in sorted(state.parent.glob("*.json")):
         record = json.loads(path.read_bytes())
         files = record.get("files", ())
-        owned.update(found[1] for found in map(_IN_SITE.search, files) if found)
-        found = _IN_CHANNEL.fullmatch(unquote(record.get("url") or ""))
-        if found and record.get("sha256"):
-            description.conda.append(CondaPackage(found[1], record["sha256"]))
-            description.programs += [x.removeprefix("bin/") for x in files if x.startswith("bin/")]
-            needed.update(re.split(r"[ <>=!\[]", each)[0] for each in record.get("depends", ()))
+        owned.update(matched[1] for matched in map(_IN_SITE.search, files) if matched)
+        matched = _IN_CHANNEL.fullmatch(unquote(record.get("url") or ""))
+        if matched and record.get("sha256"):
+            description.conda.append(CondaPackage(matched[1], record["sha256"]))
+            description.programs += [
+                file.removeprefix("bin/") for file in files if file.startswith("bin/")
+            ]
+            needed.update(
+                re.split(r"[ <>=!\[]", dependency)[0] for dependency in record.get("depends", ())
+            )
         else:
             foreign.append(record["name"])
     if missing := sorted(needed.intersection(foreign) if description.conda else foreign):

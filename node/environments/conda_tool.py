@@ -22,7 +22,9 @@ async def _link(prefix: Path, inputs: Path) -> None:
     sys.path.append(LIBRARY)
     from rattler import PackageRecord, RepoDataRecord, install
 
-    records = [await RepoDataRecord.from_package_archive(x) for x in inputs.glob("archives/*")]
+    records = [
+        await RepoDataRecord.from_package_archive(archive) for archive in inputs.glob("archives/*")
+    ]
     cache = Path.home() / "packages"
     await install(records, prefix, cache, execute_link_scripts=False, show_progress=False)
     for record in PackageRecord.sort_topologically(list(records)):
@@ -49,8 +51,8 @@ def _uninstall(info: Path) -> None:
 
 def _add_wheels(prefix: Path, inputs: Path) -> None:
     """Copy pip's packages over conda's, as pip did at the buyer's, and compile all."""
-    for site in {each.resolve() for each in prefix.glob("lib/python3*/site-packages")}:
-        replaced = {each.name.partition("-")[0].lower() for each in inputs.glob("site/*.dist-info")}
+    for site in {path.resolve() for path in prefix.glob("lib/python3*/site-packages")}:
+        replaced = {path.name.partition("-")[0].lower() for path in inputs.glob("site/*.dist-info")}
         for info in list(site.glob("*-info")):
             if info.name.partition("-")[0].lower() in replaced:
                 _uninstall(info)
@@ -69,16 +71,18 @@ def _activate(prefix: Path) -> dict[str, str]:
     variables |= {"CONDA_PREFIX": str(prefix), "CONDA_DEFAULT_ENV": prefix.name}
     for path in sorted(prefix.glob("etc/conda/env_vars.d/*.json")):
         variables |= json.loads(path.read_bytes())
-    listed = subprocess.check_output(["bash", "-c", _ACTIVATE], env=variables, text=True)
-    return dict(each.split("=", 1) for each in listed.split("\0") if each)
+    output = subprocess.check_output(["bash", "-c", _ACTIVATE], env=variables, text=True)
+    return dict(assignment.split("=", 1) for assignment in output.split("\0") if assignment)
 
 
 def _install(prefix: Path, inputs: Path) -> None:
     asyncio.run(_link(prefix, inputs))
     _add_wheels(prefix, inputs)
     changed = _activate(prefix).items() - os.environ.items()
-    kept = {name: value for name, value in changed if name not in ("_", "SHLVL", "PWD", "OLDPWD")}
-    (prefix / VARIABLES_NAME).write_text(json.dumps(kept))
+    activation = {
+        name: value for name, value in changed if name not in ("_", "SHLVL", "PWD", "OLDPWD")
+    }
+    (prefix / VARIABLES_NAME).write_text(json.dumps(activation))
 
 
 if __name__ == "__main__":

@@ -81,7 +81,7 @@ def _watch_selection(python: str, folder: str, watch: Watch) -> None:
 
 
 def _probe(program: str, folder: str, variables: Mapping[str, str]) -> _Python:
-    done = subprocess.run(
+    process = subprocess.run(
         [program, "-c", _PROBE],
         stdin=subprocess.DEVNULL,
         capture_output=True,
@@ -90,12 +90,12 @@ def _probe(program: str, folder: str, variables: Mapping[str, str]) -> _Python:
         env={**variables, "PYTHONPATH": ""},
         timeout=_PROBE_SECONDS,
     )
-    if done.returncode:
-        raise _refuse(f"{program} does not start: {done.stderr.strip()[-200:]}")
-    python = _Python(*json.loads(done.stdout.strip().rpartition("\n")[2]))
+    if process.returncode:
+        raise _refuse(f"{program} does not start: {process.stderr.strip()[-200:]}")
+    python = _Python(*json.loads(process.stdout.strip().rpartition("\n")[2]))
     if python.kind != "cpython" or python.version < [3, 8]:
-        found = "{} {}.{}".format(python.kind, *python.version)
-        raise _refuse(f"expected a standard CPython from 3.8 as {program}, got {found}")
+        actual = "{} {}.{}".format(python.kind, *python.version)
+        raise _refuse(f"expected a standard CPython from 3.8 as {program}, got {actual}")
     return python
 
 
@@ -104,11 +104,11 @@ def _add_python(description: Description, python: _Python, installed: Installed)
         installed.add_site(Path(site))
     version = "{}.{}.{}".format(*python.version)
     command, settings = package_index.make_command("compile", version)
-    index = sorted(each for each in settings.items() if each[0].startswith("UV_"))
+    index = sorted((name, value) for name, value in settings.items() if name.startswith("UV_"))
     key = (installed.versions, command, index)
     [text] = remember(key, lambda _: [lock_installed(installed.versions, version).decode()])
     lock = decode_lock(text.encode())
-    locked = {each.name for each in lock.packages}
+    locked = {package.name for package in lock.packages}
     for name in installed.versions.keys() - locked:
         installed.left_out[f"{name} {installed.versions[name]}"] = "no wheel in the index"
     description.lock = text
@@ -116,12 +116,14 @@ def _add_python(description: Description, python: _Python, installed: Installed)
     description.files = installed.files
     description.scripts = installed.scripts
     description.programs += ["python", "python3", f"python{lock.python}", *installed.scripts]
-    description.programs += [x for name in sorted(locked) for x in installed.programs[name]]
+    description.programs += [
+        program for name in sorted(locked) for program in installed.programs[name]
+    ]
 
 
 def _add_paths(description: Description, python: _Python, choice: Choice) -> None:
     if python.virtual_prefix:
         description.prefix = os.path.normpath(python.virtual_prefix)
     folders = [os.path.dirname(choice.python), *python.script_folders]
-    aliases = {os.path.normpath(each) for each in folders if os.path.isdir(each)}
+    aliases = {os.path.normpath(folder) for folder in folders if os.path.isdir(folder)}
     description.aliases = sorted(aliases - {f"{description.prefix}/bin"})

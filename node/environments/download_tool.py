@@ -17,11 +17,11 @@ def _download(url: str, path: str, expected: str) -> None:
         with urlopen(request, timeout=_SILENCE_SECONDS) as source, open(path, "x+b") as file:
             shutil.copyfileobj(source, file)
             file.seek(0)
-            found = hashlib.file_digest(file, "sha256").hexdigest()
+            actual = hashlib.file_digest(file, "sha256").hexdigest()
     except (OSError, HTTPException) as error:
         sys.exit(f"{name} cannot be downloaded from conda-forge: {error}")
-    if found != expected:
-        sys.exit(f"expected the hash {expected} for {name}, got {found}")
+    if actual != expected:
+        sys.exit(f"expected the hash {expected} for {name}, got {actual}")
 
 
 if __name__ == "__main__":

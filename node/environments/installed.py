@@ -19,8 +19,8 @@ def _read(path: Path) -> str:
 
 
 def _read_field(text: str, name: str) -> str:
-    found = re.search(rf"(?m)^{name}: *(\S+)", text)
-    return found[1] if found else ""
+    matched = re.search(rf"(?m)^{name}: *(\S+)", text)
+    return matched[1] if matched else ""
 
 
 class Installed:
@@ -49,9 +49,9 @@ class Installed:
 
     def keep_inside(self, paths: list[str]) -> list[str]:
         """Locate the paths within the folder, and note the other ones as left out."""
-        for each in paths:
-            if not self.locate(each) and Path(self._folder, each).exists():
-                self.left_out[each] = _OUTSIDE
+        for path in paths:
+            if not self.locate(path) and Path(self._folder, path).exists():
+                self.left_out[path] = _OUTSIDE
         return list(filter(None, map(self.locate, paths)))
 
     def add_site(self, site: Path) -> None:
@@ -66,24 +66,30 @@ class Installed:
                 self._add_path_file(path)
 
     def _add_path_file(self, path: Path) -> None:
-        lines = [x.rstrip() for x in _read(path).splitlines()]
-        named = [x for x in lines if x and not x.startswith(("#", "import ", "import\t"))]
-        if inside := self.keep_inside([str(path.parent / each) for each in named]):
+        lines = [line.rstrip() for line in _read(path).splitlines()]
+        entries = [
+            line for line in lines if line and not line.startswith(("#", "import ", "import\t"))
+        ]
+        if inside := self.keep_inside([str(path.parent / entry) for entry in entries]):
             self.files[path.name] = "\n".join(inside) + "\n"
 
     def _add_package(self, info: Path) -> None:
         metadata = _read(info / "METADATA") or _read(info / "PKG-INFO") or _read(info)
         name = normalize(_read_field(metadata, "Name"))
         record = [row[0] for row in csv.reader(_read(info / "RECORD").splitlines()) if row]
-        self._owned.update(each for each in record if each.endswith(".pth"))
+        self._owned.update(file for file in record if file.endswith(".pth"))
         if not name or name in self._seen:
             return
         self._seen.add(name)
-        scripts = [x for x in record if x.startswith("..") and os.path.dirname(x).endswith("/bin")]
+        scripts = [
+            entry
+            for entry in record
+            if entry.startswith("..") and os.path.dirname(entry).endswith("/bin")
+        ]
         origin = json.loads(_read(info / "direct_url.json") or "{}")
         if not origin:
             self.versions[name] = _read_field(metadata, "Version")
-            self.programs[name] = [os.path.basename(each) for each in scripts]
+            self.programs[name] = [os.path.basename(file) for file in scripts]
         elif not origin.get("dir_info", {}).get("editable"):
             self.left_out[name] = "not from an index"
         elif self.locate(unquote(urlsplit(origin["url"]).path)):
@@ -92,13 +98,13 @@ class Installed:
             self.left_out[name] = _OUTSIDE
 
     def _add_editable(self, info: Path, record: list[str], scripts: list[str]) -> None:
-        hooks = [x for x in record if "/" not in x and x.endswith((".pth", ".py"))]
-        for each in (*hooks, *(f"{info.name}/{name}" for name in _METADATA)):
-            if text := _read(info.parent / each):
-                self.files[each] = text
-        for each in scripts:
-            text = _read(info.parent / each)
+        hooks = [entry for entry in record if "/" not in entry and entry.endswith((".pth", ".py"))]
+        for file in (*hooks, *(f"{info.name}/{name}" for name in _METADATA)):
+            if text := _read(info.parent / file):
+                self.files[file] = text
+        for file in scripts:
+            text = _read(info.parent / file)
             if text.startswith("#!"):
-                self.scripts[os.path.basename(each)] = text
+                self.scripts[os.path.basename(file)] = text
             else:
-                self.left_out[os.path.basename(each)] = "compiled here"
+                self.left_out[os.path.basename(file)] = "compiled here"

@@ -18,10 +18,10 @@ Watch = Callable[[str], None]
 
 def _stamp(path: str) -> list[int]:
     try:
-        found = os.stat(path)
+        status = os.stat(path)
     except OSError:
         return []
-    return [found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns]
+    return [status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns]
 
 
 def _is_fresh(path: Path) -> bool:
@@ -35,11 +35,13 @@ def remember(key: object, compute: Callable[[Watch], list[str]]) -> list[str]:
     if not path.is_absolute():
         return compute(lambda _: None)
     with suppress(OSError, ValueError, TypeError):  # absent or damaged
-        kept, result = json.loads(path.read_bytes())
-        if _is_fresh(path) and all(_stamp(each) == stamp for each, stamp in kept):
+        stored_stamps, result = json.loads(path.read_bytes())
+        if _is_fresh(path) and all(
+            _stamp(dependency) == stamp for dependency, stamp in stored_stamps
+        ):
             return list(result)
     stamps: list[tuple[str, list[int]]] = []
-    computed = compute(lambda each: stamps.append((each, _stamp(each))))
+    computed = compute(lambda dependency: stamps.append((dependency, _stamp(dependency))))
     with suppress(OSError):  # without a cache the next command computes it again
         _keep(path, json.dumps([stamps, computed]))
     return computed

@@ -19,41 +19,41 @@ def write_scripts(target: Path, packages: Path, description: Description) -> Non
     """Fill the folder `target` with the programs of wheels and of editable packages."""
     target.mkdir(parents=True)
     python = f"{description.prefix}/bin/python"
-    start = f"#!{python}\n"
+    shebang = f"#!{python}\n"
     if not _PLAIN_PATH.fullmatch(python):
-        start = f"#!/bin/sh\n'''exec' {shlex.quote(python)} \"$0\" \"$@\"\n' '''\n"
+        shebang = f"#!/bin/sh\n'''exec' {shlex.quote(python)} \"$0\" \"$@\"\n' '''\n"
     for name, text in description.scripts.items():
         data = text.encode()
-        if found := _SHEBANG.match(data):
-            data = start.encode() + data[found.end() :]
+        if old_shebang := _SHEBANG.match(data):
+            data = shebang.encode() + data[old_shebang.end() :]
         (target / name).write_bytes(data)
         (target / name).chmod(0o755)
     for source in packages.glob("bin/*"):
         if source.is_file() and not (target / source.name).exists():
-            _copy_program(source, target / source.name, start)
+            _copy_program(source, target / source.name, shebang)
 
 
-def _copy_program(source: Path, target: Path, start: str) -> None:
+def _copy_program(source: Path, target: Path, shebang: str) -> None:
     with source.open("rb") as file:
-        found = _SHEBANG.match(file.read(4_096))
-        if found is None:
+        old_shebang = _SHEBANG.match(file.read(4_096))
+        if old_shebang is None:
             folders.link(source, target)
         else:
-            file.seek(found.end())
+            file.seek(old_shebang.end())
             with target.open("xb") as copy:
-                copy.write(start.encode())
+                copy.write(shebang.encode())
                 shutil.copyfileobj(file, copy)
     target.chmod(0o755)
 
 
 def make_readable(top: Path) -> None:
     """Let the container's user read all below `top`, whatever the node's umask is."""
-    waiting = [str(top)]
-    while waiting:
-        for entry in list(os.scandir(waiting.pop())):
+    unvisited = [str(top)]
+    while unvisited:
+        for entry in list(os.scandir(unvisited.pop())):
             mode = entry.stat(follow_symlinks=False).st_mode
             if entry.is_dir(follow_symlinks=False):
-                waiting.append(entry.path)
+                unvisited.append(entry.path)
             if not mode & 0o004 and not entry.is_symlink():
                 os.chmod(entry.path, 0o755 if mode & 0o100 else 0o644)
 
@@ -82,6 +82,11 @@ def write_virtual(top: Path, description: Description, python: Interpreter) -> N
         (top / "bin" / name).symlink_to(executable)
     (top / "lib64").symlink_to("lib")
     # Wheels' data files, such as Jupyter's kernels, are looked up below the prefix.
-    for name in ("share", "etc", "include", *(f"lib/{x.name}" for x in packages.glob("lib/*"))):
+    for name in (
+        "share",
+        "etc",
+        "include",
+        *(f"lib/{library.name}" for library in packages.glob("lib/*")),
+    ):
         if (packages / name).exists() and not os.path.lexists(top / name):
             (top / name).symlink_to(f"{description.prefix}/{site}/{name}")

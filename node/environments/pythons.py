@@ -32,8 +32,10 @@ class Pythons:
         if not self._list(python):
             async with self._searching:
                 await self._search(python)
-        if found := self._list(python):
-            return max(found, key=lambda each: (each.patch == patch, each.patch))
+        if candidates := self._list(python):
+            return max(
+                candidates, key=lambda interpreter: (interpreter.patch == patch, interpreter.patch)
+            )
         raise RunFailed(
             "unreachable",
             f"the seller has no Python {python} and cannot download it; use Python {OWN.python},"
@@ -41,15 +43,19 @@ class Pythons:
         )
 
     def _list(self, python: str) -> list[Interpreter]:
-        return [each for each in self._found.get(python, ()) if os.path.exists(each.executable)]
+        return [
+            interpreter
+            for interpreter in self._found.get(python, ())
+            if os.path.exists(interpreter.executable)
+        ]
 
     async def _search(self, python: str) -> None:
         if self._list(python) or trio.current_time() < self._retry_s.get(python, -inf):
             return
-        found = await trio.to_thread.run_sync(_find_installed, python)
-        if not found and python in PYTHONS:
-            found = await self._download(python)
-        self._found[python] = found
+        candidates = await trio.to_thread.run_sync(_find_installed, python)
+        if not candidates and python in PYTHONS:
+            candidates = await self._download(python)
+        self._found[python] = candidates
         self._retry_s[python] = trio.current_time() + _RETRY_SECONDS
 
     async def _download(self, python: str) -> list[Interpreter]:
@@ -77,9 +83,9 @@ def list_mounts(interpreter: Interpreter, empty: Path) -> list[Mount]:
     if is_system_path(interpreter.executable):
         return []
     path = Path(interpreter.executable)
-    top = path.parent.parent
-    parts = [top / name for name in ("lib", "lib64", "include")]
+    prefix = path.parent.parent
+    parts = [prefix / name for name in ("lib", "lib64", "include")]
     mounts = [Mount(path, str(locate_inside(interpreter)))]
-    mounts += [Mount(each, str(each)) for each in parts if each.is_dir()]
-    sites = [site for each in parts for site in each.glob("python*/site-packages")]
-    return mounts + [Mount(empty, str(each)) for each in sites if each.resolve() == each]
+    mounts += [Mount(folder, str(folder)) for folder in parts if folder.is_dir()]
+    sites = [site for folder in parts for site in folder.glob("python*/site-packages")]
+    return mounts + [Mount(empty, str(folder)) for folder in sites if folder.resolve() == folder]

@@ -52,7 +52,8 @@ class DashboardHandlers(Handlers):
             for path in sorted(folder.iterdir())
             if path.suffix in _TYPES
         }
-        inline = " ".join(map(_name_script, _INLINE.findall(self._files[_INDEX][0])))
+        page, _ = self._files[_INDEX]
+        inline = " ".join(map(_name_script, _INLINE.findall(page)))
         self._headers = {
             "content-security-policy": _POLICY.format(inline=inline),
             "referrer-policy": "no-referrer",
@@ -74,11 +75,11 @@ class DashboardHandlers(Handlers):
     def _give(self, name: str, request: Request) -> Response:
         if name not in self._files:
             raise not_found("file", name, "the dashboard is at /")
-        data, kind = self._files[name]
+        data, media_type = self._files[name]
         headers = self._headers | {"etag": f'"{hashlib.sha256(data).hexdigest()[:32]}"'}
         if headers["etag"] in request.headers.get("if-none-match", ""):  # proxies may add W/
             return Response(status_code=304, headers=headers)
-        return Response(data, media_type=kind, headers=headers)
+        return Response(data, media_type=media_type, headers=headers)
 
     @handles(routes.PROVE_TASK)
     async def _prove_task(

@@ -88,10 +88,10 @@ def _load(connect: "Callable[[], Connection]") -> "StreamableHTTPSessionManager"
     from econode.gateways.mcp_server import make_server
 
     server = make_server(connect)
-    guarded = TransportSecuritySettings(
+    security = TransportSecuritySettings(
         enable_dns_rebinding_protection=False
     )  # node/api/guard.py checks the Host header instead
-    server.streamable_http_app(stateless_http=True, transport_security=guarded)
+    server.streamable_http_app(stateless_http=True, transport_security=security)
     return server.session_manager
 
 

@@ -29,9 +29,9 @@ class NodeHandlers(Handlers):
     @handles(routes.PEERS)
     async def _peers(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """List the connections to other peers."""
-        found = (await self._node.peers()).peers
-        page, following = cut_page(found, lambda each: each.peer_id, limit, cursor)
-        return answer(service.Peers(peers=page, next=following))
+        peers = (await self._node.peers()).peers
+        page, next_cursor = cut_page(peers, lambda peer: peer.peer_id, limit, cursor)
+        return answer(service.Peers(peers=page, next=next_cursor))
 
     @handles(routes.PUT_BLOB)
     async def _put_blob(self, request: Request, sealed: bool = False) -> Response:
@@ -48,8 +48,8 @@ class NodeHandlers(Handlers):
 
         Each is treated as by `PUT /v1/blobs`.
         """
-        wanted = parse(await request.body(), service.Blobs)
-        return answer(await self._node.put_blobs(wanted.blobs, sealed))
+        upload = parse(await request.body(), service.Blobs)
+        return answer(await self._node.put_blobs(upload.blobs, sealed))
 
     @handles(routes.CAPABILITIES)
     async def _capabilities(
@@ -60,16 +60,16 @@ class NodeHandlers(Handlers):
     ) -> Response:
         """List the capabilities (kinds of task) that nodes offer to run, each with the nodes that
         offer it."""
-        found = (await self._node.at(committee).capabilities()).capabilities
-        page, following = cut_page(found, lambda each: each.id, limit, cursor)
-        return answer(service.Capabilities(capabilities=page, next=following))
+        capabilities = (await self._node.at(committee).capabilities()).capabilities
+        page, next_cursor = cut_page(capabilities, lambda capability: capability.id, limit, cursor)
+        return answer(service.Capabilities(capabilities=page, next=next_cursor))
 
     @handles(routes.COMMITTEES)
     async def _committees(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """The committees that this node knows of."""
-        found = (await self._node.committees()).committees
-        page, following = cut_page(found, lambda each: each.id, limit, cursor)
-        return answer(service.Committees(committees=page, next=following))
+        committees = (await self._node.committees()).committees
+        page, next_cursor = cut_page(committees, lambda committee: committee.id, limit, cursor)
+        return answer(service.Committees(committees=page, next=next_cursor))
 
     @handles(routes.FORM_COMMITTEE)
     async def _form(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:

@@ -80,10 +80,10 @@ class StakeHandlers(Handlers):
     ) -> Response:
         """Pay credits to several accounts atomically; responds once the committee has executed the
         payments."""
-        wanted = parse(await request.body(), service.Payments)
-        for index, payment in enumerate(wanted.payments):
+        body = parse(await request.body(), service.Payments)
+        for index, payment in enumerate(body.payments):
             check_peer(f"payments[{index}].to", payment.to)
-        return answer(await self._node.at(committee).pay_all(wanted.payments))
+        return answer(await self._node.at(committee).pay_all(body.payments))
 
     @handles(routes.BOND)
     async def _bond(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
@@ -121,9 +121,11 @@ class StakeHandlers(Handlers):
         if proof:
             committee_id = self._node.at(committee).get_id()
             return answer(await self._node.proofs.prove(committee_id, "members", ""))
-        found = await self._node.at(committee).members()
-        page, following = cut_page(found.members, lambda each: each.peer_id, limit, cursor)
-        return answer(msgspec.structs.replace(found, members=page, next=following))
+        membership = await self._node.at(committee).members()
+        page, next_cursor = cut_page(
+            membership.members, lambda member: member.peer_id, limit, cursor
+        )
+        return answer(msgspec.structs.replace(membership, members=page, next=next_cursor))
 
     @handles(routes.JOIN)
     async def _join(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:

@@ -26,7 +26,7 @@ class TelemetryHandlers(Handlers):
         """Readiness probe: 200 if the node is taking part in its committees, otherwise 503."""
         missing = await self._node.list_missing()
         halts = (await self._node.at(MAIN_COMMITTEE).status()).halts
-        found = Ready(ready=not missing, missing=tuple(missing), halts=halts)
-        status = 200 if found.ready else 503
-        data = msgspec.json.encode(found)
+        readiness = Ready(ready=not missing, missing=tuple(missing), halts=halts)
+        status = 200 if readiness.ready else 503
+        data = msgspec.json.encode(readiness)
         return Response(data, status_code=status, media_type="application/json")

@@ -36,7 +36,7 @@ class TokenHandlers(Handlers):
         """
         order = parse(await request.body(), TokenOrder)
         _check(order)
-        spaces = tuple(self._node.services[SpaceLookup].identify(x) for x in order.spaces)
+        spaces = tuple(self._node.services[SpaceLookup].identify(space) for space in order.spaces)
         secret, grant = await self._node.grants.make(replace(order, spaces=spaces))
         return answer(TokenMade(secret=secret, token=_describe(grant)))
 
@@ -44,9 +44,9 @@ class TokenHandlers(Handlers):
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """List the API's access tokens that are not revoked, sorted by name, with the credits that
         each has spent."""
-        found = [_describe(grant) for grant in self._node.grants.list()]
-        page, following = cut_page(found, lambda each: each.name, limit, cursor)
-        return answer(Tokens(tokens=page, next=following))
+        tokens = [_describe(grant) for grant in self._node.grants.list()]
+        page, next_cursor = cut_page(tokens, lambda token: token.name, limit, cursor)
+        return answer(Tokens(tokens=page, next=next_cursor))
 
     @handles(routes.REVOKE_TOKEN)
     async def _revoke(self, name: TokenName) -> Response:

@@ -29,5 +29,5 @@ class UpgradeHandlers(Handlers):
 
         The body is an `UpgradeRequest`. Responds once the committee has executed the request.
         """
-        wanted = parse(await request.body(), service.UpgradeRequest)
-        return answer(await self._node.at(committee).upgrades.consent(wanted.semantics))
+        upgrade = parse(await request.body(), service.UpgradeRequest)
+        return answer(await self._node.at(committee).upgrades.consent(upgrade.semantics))

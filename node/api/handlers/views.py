@@ -81,8 +81,8 @@ class ViewHandlers(Handlers):
         `capability` is the name or the id of a kind of task.
         """
         views = self._node.at(committee).views
-        wanted = (capability, score_min, bond_min, price_max)
-        return answer(await views.find_cards(*wanted, limit, cursor))
+        filters = (capability, score_min, bond_min, price_max)
+        return answer(await views.find_cards(*filters, limit, cursor))
 
     @handles(routes.CARD)
     async def _card(self, agent: PeerId, committee: CommitteeName = MAIN_COMMITTEE) -> Response:

@@ -27,7 +27,10 @@ UNSIGNED_MS_MAX = 2 * CHARGE_MS
 
 
 class Billing:
-    """The counters `calls`, `earned` and `lost` run since the node started."""
+    """Charges buyers for runs. A `Till` tracks the bills and signed total of one tab or account.
+
+    The counters `calls`, `earned` and `lost` run since the node started.
+    """
 
     def __init__(self, node: NodeContext, customers: dict[bytes, Customer]) -> None:
         self._me = node.key.public
@@ -76,6 +79,7 @@ class Billing:
         return paid
 
     def _count_backed(self, till: Till) -> int:
+        """The part of the signed total that the tab covers, or that was billed on account."""
         if till.terms.tab == ACCOUNT_TAB:
             return min(till.amount, self._debts.get(till.terms.buyer, self._me).billed)
         return min(till.amount, self._read_cover(till))
@@ -98,27 +102,29 @@ class Billing:
         return max(0, self._read_cover(till) - till.billed)
 
     def count_credit(self, buyer: bytes) -> int:
-        others = sum(each.uncovered for each in self._customers.values() if each.buyer != buyer)
+        others = sum(
+            customer.uncovered for customer in self._customers.values() if customer.buyer != buyer
+        )
         return self._debts.count_credit(buyer, others)
 
-    def admit(self, run: SoldRun, most: int) -> bool:
-        """Reserve `most` more for a run, if the buyer can pay that beside its other runs."""
+    def admit(self, run: SoldRun, amount: int) -> bool:
+        """Reserve `amount` more for a run, if the buyer can pay that beside its other runs."""
         customer = run.customer
-        lacking = customer.reserved + most - self._count_unbilled_cover(customer)
-        if lacking > 0:
+        shortfall = customer.reserved + amount - self._count_unbilled_cover(customer)
+        if shortfall > 0:
             if not (customer.has_account and self._debts.may_begin(customer.buyer)):
                 return False
             if customer.session and (account := customer.session.account):
-                lacking += account.billed - account.amount
-            if lacking > self.count_credit(customer.buyer):
+                shortfall += account.billed - account.amount
+            if shortfall > self.count_credit(customer.buyer):
                 return False
-        run.reserved += most
-        customer.reserved += most
+        run.reserved += amount
+        customer.reserved += amount
         return True
 
-    def extend(self, run: SoldRun, more: int) -> bool:
-        """Reserve `more` for an answer under way, if its buyer has signed all its charges."""
-        return not run.scope.cancel_called and run.paid >= run.billed and self.admit(run, more)
+    def extend(self, run: SoldRun, amount: int) -> bool:
+        """Reserve `amount` for an answer under way, if its buyer has signed all its charges."""
+        return not run.scope.cancel_called and run.paid >= run.billed and self.admit(run, amount)
 
     def list_unfunded(self, customer: Customer, running: list[SoldRun]) -> list[SoldRun]:
         """Those of a customer's running runs for which neither cover nor credit is left."""
@@ -133,7 +139,7 @@ class Billing:
         if unpaid < cover:
             return []
         has_credit = customer.uncovered < self.count_credit(customer.buyer)
-        return [x for x in running if x.rates.per_output and not (x.may_owe and has_credit)]
+        return [run for run in running if run.rates.per_output and not (run.may_owe and has_credit)]
 
     # --- bills ------------------------------------------------------------------------------------
 
@@ -149,13 +155,12 @@ class Billing:
             return
         inputs, run_ms = run.count_units()  # once, since the stopwatch runs on
         due = max(0, run.rates.compute_price(inputs, run_ms) - run.discount - follower.charged)
-        is_resting = run.frozen or (
-            run.ended_ms and (follower.offset is None or self.withholds(run))
-        )
-        has_news = run.frozen != follower.frozen or run_ms >= follower.charged_ms + CHARGE_MS
+        is_idle = run.frozen or (run.ended_ms and (follower.offset is None or self.withholds(run)))
+        is_report_due = run.frozen != follower.frozen or run_ms >= follower.charged_ms + CHARGE_MS
         price = self._limit(run, follower, due)
         has_ended = run.ended_ms is not None and follower.offset is None and price == due
-        if not (has_news or (is_resting and price) or has_ended > follower.knows_end):
+        is_end_unreported = has_ended and not follower.knows_end
+        if not (is_report_due or (is_idle and price) or is_end_unreported):
             return
         charged = follower.charged
         on_account = bool(price) and self._enter(run, follower, price, is_last=False)
@@ -174,11 +179,12 @@ class Billing:
         if not (ceiling and ceiling.has_asked and follower and run.work) or run.failed:
             return
         frozen: messages.Frozen | None = "ceiling" if ceiling.is_frozen else None
-        is_known = (follower.wanted, follower.frozen) == (ceiling.wanted, frozen)
-        if is_known or follower.offset != run.output_bytes:
+        is_reported = (follower.wanted, follower.frozen) == (ceiling.wanted, frozen)
+        if is_reported or follower.offset != run.output_bytes:
             return
         # Until its end, a stream is counted in events, and a server may send several for a token.
-        outputs = min(run.count_units()[1], run.work.meter.outputs_seen // BYTES_PER_TOKEN)
+        _, counted_outputs = run.count_units()
+        outputs = min(counted_outputs, run.work.meter.outputs_seen // BYTES_PER_TOKEN)
         total = max(run.billed, min(run.rates.per_output * outputs, ceiling.amount))
         charged = follower.charged
         price = self._limit(run, follower, total - charged) if run.work.meter.is_streamed else 0

@@ -20,6 +20,8 @@ FROZEN_SECONDS_MAX = 60.0
 
 
 class BoughtCeilings:
+    """Grants or refuses sellers' requests for a higher ceiling."""
+
     def __init__(self, node: NodeContext, deals: Deals, prepayments: Prepayments) -> None:
         self._node = node
         self._deals = deals
@@ -34,21 +36,21 @@ class BoughtCeilings:
         if exchange.end is not None or exchange.cancelled_at is not None or not deal.is_ready:
             return
         cap = self._node.config.calls.credits_max * MICRO
-        lacking = max(0, min(ceiling.wanted, cap) - ceiling.amount)
-        trouble = self._fund(deal, exchange, ceiling.amount - ceiling.paid + lacking)
-        if raised := ceiling.payer.hold(min(lacking, deal.tab.free)):
+        shortfall = max(0, min(ceiling.wanted, cap) - ceiling.amount)
+        funding_error = self._fund(deal, exchange, ceiling.amount - ceiling.paid + shortfall)
+        if raised := ceiling.payer.hold(min(shortfall, deal.tab.free)):
             ceiling.amount += raised
             deal.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
             if ceiling.frozen_at is not None:
                 is_enough = ceiling.amount >= ceiling.wanted
                 ceiling.frozen_at = None if is_enough else trio.current_time()
-        elif not lacking:
+        elif not shortfall:
             ceiling.refusal = (
                 f"it has cost {cap // MICRO} credits, the limit by [calls] credits_max"
             )
         elif ceiling.frozen_at is not None:
             is_overdue = trio.current_time() > ceiling.frozen_at + FROZEN_SECONDS_MAX
-            ceiling.refusal = self._find_refusal(ceiling, trouble, is_overdue=is_overdue)
+            ceiling.refusal = self._find_refusal(ceiling, funding_error, is_overdue=is_overdue)
         if raised or ceiling.refusal:
             self._deals.follow(deal, exchange)
 
@@ -62,7 +64,7 @@ class BoughtCeilings:
             return problem.detail if problem else ""
         return ""
 
-    def _find_refusal(self, ceiling: BoughtCeiling, trouble: str, *, is_overdue: bool) -> str:
+    def _find_refusal(self, ceiling: BoughtCeiling, funding_error: str, *, is_overdue: bool) -> str:
         """Why an answer that stands still must end; empty while waiting may help."""
         payer = ceiling.payer
         if objection := payer.find_objection():
@@ -72,13 +74,19 @@ class BoughtCeilings:
                 if fund.held > self._count_frozen(ceiling) and not is_overdue:
                     return ""
                 return f"the API token {payer.asker.grant.name!r} has reached its spending limit"
-        if is_overdue and not trouble:
+        if is_overdue and not funding_error:
             return f"the tab got no further cover in {FROZEN_SECONDS_MAX:.0f} s"
-        return trouble
+        return funding_error
 
     def _count_frozen(self, ceiling: BoughtCeiling) -> int:
         """The credits of this answer's token that waiting answers hold, and so will not release."""
         deals = self._deals.all.values()
-        ceilings = (each.ceiling for deal in deals for each in deal.exchanges.values())
-        waiting = (x for x in ceilings if x and x.frozen_at is not None and not x.refusal)
-        return sum(x.payer.held for x in waiting if x.payer.asker == ceiling.payer.asker)
+        ceilings = (exchange.ceiling for deal in deals for exchange in deal.exchanges.values())
+        waiting = (
+            other
+            for other in ceilings
+            if other and other.frozen_at is not None and not other.refusal
+        )
+        return sum(
+            other.payer.held for other in waiting if other.payer.asker == ceiling.payer.asker
+        )

@@ -59,6 +59,8 @@ _STALLS = {
 
 
 class BoughtRuns:
+    """Supervises this node's calls. A `Deal` holds those to one seller, each as an `Exchange`."""
+
     def __init__(self, node: NodeContext, deals: Deals, prepayments: Prepayments) -> None:
         self._node = node
         self._deals = deals
@@ -95,7 +97,9 @@ class BoughtRuns:
         return BoughtCeiling(payer, reserved, budget)
 
     def list_exchanges(self) -> list[Exchange]:
-        return [each for deal in self._deals.all.values() for each in deal.exchanges.values()]
+        return [
+            exchange for deal in self._deals.all.values() for exchange in deal.exchanges.values()
+        ]
 
     # --- programs come and go -----------------------------------------------------------------
 
@@ -104,7 +108,7 @@ class BoughtRuns:
 
     def _find_exchange(self, run: BoughtRun) -> Exchange | None:
         exchanges = self._deals.get(run.seller).exchanges.values()
-        return next((each for each in exchanges if each.run is run), None)
+        return next((exchange for exchange in exchanges if exchange.run is run), None)
 
     def is_attended(self, run: BoughtRun) -> bool:
         exchange = self._find_exchange(run)
@@ -206,10 +210,10 @@ class BoughtRuns:
                     self._watch_stall(deal, exchange)
                     self._ceilings.raise_if_wanted(deal, exchange)
             self._keep_covered(deal)
-        live = [x for x in self.list_exchanges() if x.run and x.cancelled_at is None]
-        running = [x for x in live if x.run and not x.run.has_ended]
-        runs_by_job = Counter(x.payer.job for x in running if x.payer)
-        spenders = [x.payer for x in running if x.payer and x.frozen != "ceiling"]
+        live = [call for call in self.list_exchanges() if call.run and call.cancelled_at is None]
+        running = [call for call in live if call.run and not call.run.has_ended]
+        runs_by_job = Counter(call.payer.job for call in running if call.payer)
+        spenders = [call.payer for call in running if call.payer and call.frozen != "ceiling"]
         for exchange in live:
             if (run := exchange.run) and (payer := exchange.payer) and exchange.end is None:
                 self._raise_ceiling(exchange, run, payer, runs_by_job[payer.job])
@@ -231,33 +235,45 @@ class BoughtRuns:
         if exchange.cancelled_at is not None and exchange.payer and not deal.is_ready:
             exchange.payer.release()  # the seller may never return
         is_movable = cause != "ceiling" and exchange.cancelled_at is None and exchange.may_move()
-        exchange.movable_s += _TICK_SECONDS * is_movable
-        move_s = 0.0
-        wait_s = STREAM_WAIT_SECONDS
+        if is_movable:
+            exchange.movable_s += _TICK_SECONDS
+        move_after_s = 0.0
+        give_up_after_s = STREAM_WAIT_SECONDS
         if (run := exchange.run) is not None:
             # An unreachable seller may have worked for all the time that this node was away.
             unseen_s = (read_clock_ms() - run.began_ms) / 1_000 - exchange.movable_s
-            move_s = max(MOVE_SECONDS_MIN, run.paid_ms / 1_000 if cause else unseen_s)
-            wait_s = KEPT_MS / 1_000
-        if (is_movable and exchange.movable_s >= move_s) or exchange.stalled_s > wait_s:
-            why = "it has frozen the call" if cause else "the connection was lost"
+            move_after_s = max(MOVE_SECONDS_MIN, run.paid_ms / 1_000 if cause else unseen_s)
+            give_up_after_s = KEPT_MS / 1_000
+        if (
+            is_movable and exchange.movable_s >= move_after_s
+        ) or exchange.stalled_s > give_up_after_s:
+            reason = "it has frozen the call" if cause else "the connection was lost"
             if deal.is_ready:
-                exchange.problem = Problem("seller-failed", why, status=502)
+                exchange.problem = Problem("seller-failed", reason, status=502)
                 self._deals.cancel(deal, exchange)
                 exchange.news.set()
             else:
-                self._deals.end(deal, exchange, Unpaid(why, is_outage=True))
+                self._deals.end(deal, exchange, Unpaid(reason, is_outage=True))
 
     def _keep_covered(self, deal: Deal) -> None:
         """Fund the tab ahead of the next charges, so that they need not go on account."""
-        long = (
-            each for each in deal.exchanges.values() if each.run and (each.paid or each.stalled_s)
+        long_running = (
+            exchange
+            for exchange in deal.exchanges.values()
+            if exchange.run and (exchange.paid or exchange.stalled_s)
         )
-        most = min(_COVERED_MS * sum(each.rates.per_output for each in long), _COVERED_MAX)
+        cover_needed = min(
+            _COVERED_MS * sum(exchange.rates.per_output for exchange in long_running), _COVERED_MAX
+        )
         nursery = self._deals.nursery
         can_fund = self._wire.can_reach(deal.seller) and (deal.is_ready or not deal.tab.cover)
-        if most and can_fund and nursery and not self._node.services[Debts].is_committee_away:
-            self._prepayments.cover(deal.tab, most, nursery)
+        if (
+            cover_needed
+            and can_fund
+            and nursery
+            and not self._node.services[Debts].is_committee_away
+        ):
+            self._prepayments.cover(deal.tab, cover_needed, nursery)
 
     def _raise_ceiling(self, exchange: Exchange, run: BoughtRun, payer: Payer, runs: int) -> None:
         wanted_ms = min(run.limit_ms, run.paid_ms + AHEAD_MS) - run.ceiling_ms
