@@ -37,10 +37,10 @@ def check(home: Path) -> str | None:
 
 
 def main() -> int:
-    trouble = check(Path(os.environ.get("ECONODE_HOME") or Path.home() / ".econode"))
-    if trouble is not None:
-        sys.stderr.write(f"{trouble}\n")
-    return trouble is not None
+    failure = check(Path(os.environ.get("ECONODE_HOME") or Path.home() / ".econode"))
+    if failure is not None:
+        sys.stderr.write(f"{failure}\n")
+    return failure is not None
 
 
 if __name__ == "__main__":

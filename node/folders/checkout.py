@@ -20,6 +20,7 @@ from protocols.programs.manifest import KEY_BYTES, Entry, Kind
 from protocols.programs.messages import BATCH_BYTES
 
 Entries = Mapping[bytes, Entry]
+_BYTES_PER_ENTRY = 4_096
 _CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
 
 
@@ -71,7 +72,8 @@ class Checkout:
 
     def count_missing_bytes(self, wanted: Entries) -> int:
         new = [entry for path, entry in wanted.items() if self._entries.get(path) != entry]
-        return manifest.count_bytes(b"".join(entry.recipe for entry in new)) + 4_096 * len(new)
+        content_bytes = manifest.count_bytes(b"".join(entry.recipe for entry in new))
+        return content_bytes + _BYTES_PER_ENTRY * len(new)
 
     def measure(self) -> None:
         """Find the size of a folder whose command has ended without a `collect`."""
@@ -100,7 +102,7 @@ class Checkout:
             else:
                 os.symlink(entry.content, target)
         self._entries = wanted
-        self.size = sum(stamp[1] for stamp in self._stamps.values())
+        self.size = sum(size for _, size, _, _ in self._stamps.values())
 
     def _make_folder(self, path: bytes) -> None:
         os.mkdir(path, 0o755)
@@ -116,19 +118,21 @@ class Checkout:
         else:
             os.unlink(target)
 
-    def collect(self, base: Entries, mounted: Collection[bytes], room: int, is_over: bool) -> bytes:
+    def collect(
+        self, base: Entries, mounted: Collection[bytes], bytes_max: int, is_over: bool
+    ) -> bytes:
         """Store what differs from `base`, and return the recipe of that manifest.
 
-        At most `room` bytes are read. Unless the command `is_over`, the folder is left untouched.
+        At most `bytes_max` are read. Unless the command `is_over`, the folder is left untouched.
         """
-        walk = _Walk(self._store, self._entries, self._stamps, mounted, room, is_over)
+        walk = _Walk(self._store, self._entries, self._stamps, mounted, bytes_max, is_over)
         with self._store.adding():
             walk.visit_folder(None, self._prefix[:-1], b"")
             mount_parents = {parent for path in mounted for parent in manifest.list_parents(path)}
             changed = (entry for path, entry in walk.entries.items() if base.get(path) != entry)
             changes = [entry for entry in changed if entry.path not in mount_parents]
-            gone = base.keys() - walk.entries.keys() - set(mounted)
-            changes += [Entry(path, Kind.DELETED) for path in gone]
+            deleted = base.keys() - walk.entries.keys() - set(mounted)
+            changes += [Entry(path, Kind.DELETED) for path in deleted]
             recipe, chunks = chunking.cut_bytes(manifest.encode_manifest(changes))
             self._store.put(walk.unstored | chunks)
             if changes:
@@ -141,7 +145,7 @@ class Checkout:
             for path in walk.debris:
                 self._remove(path)
                 walk.entries.pop(path, None)
-            self.size = sum(stamp[1] for stamp in walk.stamps.values())
+            self.size = sum(size for _, size, _, _ in walk.stamps.values())
         return recipe
 
 
@@ -154,14 +158,14 @@ class _Walk:
         known: Entries,
         stamps: dict[bytes, Stamp],
         mounted: Collection[bytes],
-        room: int,
+        bytes_max: int,
         is_over: bool,
     ) -> None:
         self._store = store
         self._known = known
         self._known_stamps = stamps
         self._mounted = set(mounted)
-        self._room = room
+        self._room = bytes_max
         self._is_over = is_over
         self.entries: dict[bytes, Entry] = {}
         self.stamps: dict[bytes, Stamp] = {}
@@ -175,8 +179,8 @@ class _Walk:
             os.chmod(name, 0o755, dir_fd=parent)
         folder = os.open(name, READ_FLAGS | os.O_DIRECTORY, dir_fd=parent)
         try:
-            for each in map(os.fsencode, os.listdir(folder)):
-                self._visit(folder, each, prefix + each)
+            for child in map(os.fsencode, os.listdir(folder)):
+                self._visit(folder, child, prefix + child)
         finally:
             os.close(folder)
 

@@ -50,7 +50,7 @@ class ChunkStore:
                 self._db = None
 
     def count_bytes(self) -> int:
-        return sum(each.stat().st_size for each in self._path.parent.glob(f"{self._path.name}*"))
+        return sum(file.stat().st_size for file in self._path.parent.glob(f"{self._path.name}*"))
 
     def put(self, chunks: dict[bytes, bytes]) -> None:
         with self._open() as db:
@@ -62,12 +62,12 @@ class ChunkStore:
             db.execute("PRAGMA wal_checkpoint")
 
     def get(self, keys: Sequence[bytes]) -> list[bytes]:
-        found = dict(self._select("key, data", keys))
+        chunks = dict(self._select("key, data", keys))
         for key in keys:
-            if key not in found or make_key(found[key]) != key:
+            if key not in chunks or make_key(chunks[key]) != key:
                 self._delete([key])
                 raise OSError(0, "it no longer has a part of the files; run the command again")
-        return [found[key] for key in keys]
+        return [chunks[key] for key in keys]
 
     def flag_lacking(self, keys: Sequence[bytes]) -> bytes:
         present = dict(self._select("key, NULL", keys))
@@ -75,10 +75,10 @@ class ChunkStore:
 
     def _select(self, columns: str, keys: Sequence[bytes]) -> Iterator[tuple[bytes, bytes]]:
         for start in range(0, len(keys), _KEYS_PER_QUERY):
-            some = keys[start : start + _KEYS_PER_QUERY]
-            query = f"SELECT {columns} FROM chunks WHERE key IN ({','.join('?' * len(some))})"
+            batch = keys[start : start + _KEYS_PER_QUERY]
+            query = f"SELECT {columns} FROM chunks WHERE key IN ({','.join('?' * len(batch))})"
             with self._open() as db:
-                rows = db.execute(query, some).fetchall()
+                rows = db.execute(query, batch).fetchall()
             yield from rows
 
     def _delete(self, keys: Iterable[bytes]) -> None:
@@ -111,13 +111,14 @@ class ChunkStore:
             if self._writers:
                 return
             db.execute("DELETE FROM manifests WHERE used_s < ?", (used_before_s,))
-            kept = set[bytes]()
+            referenced = set[bytes]()
             for recipe in needed | {row[0] for row in db.execute("SELECT recipe FROM manifests")}:
-                kept.update(keys := split_keys(recipe))
+                keys = split_keys(recipe)
+                referenced.update(keys)
                 if not any(self.flag_lacking(keys)):
                     with suppress(InvalidBytes):  # an invalid manifest keeps nothing
-                        kept.update(manifest.list_keys(self.read_manifest(recipe)))
+                        referenced.update(manifest.list_keys(self.read_manifest(recipe)))
             self._delete(
-                [key for (key,) in db.execute("SELECT key FROM chunks") if key not in kept]
+                [key for (key,) in db.execute("SELECT key FROM chunks") if key not in referenced]
             )
         self.close()  # this shrinks the files

@@ -35,6 +35,7 @@ UNKNOWN = "it is of no known kind of data"
 YOURS = "it would replace or delete a file of yours"
 INERT_SUFFIX = b".untrusted"
 _VERSION_CONTROL = {".git", ".hg", ".svn", ".jj"}
+_EXECUTE_BITS = 0o111
 _PLACING = threading.Lock()
 
 Download = Callable[[list[bytes]], Iterator[bytes]]
@@ -97,16 +98,19 @@ class Delivery:
         self._drop_aside()
         # What is not downloaded tells the seller what is here, so only its own files count.
         known = {entry.path for entry in changes if entry.path in base or entry.path in placed}
-        admitted = filter(self._admit, changes)
-        due = [x for x in admitted if (x.recipe and x.path not in known) or self._differs(x)]
-        if not due:
+        pending = []
+        for entry in filter(self._admit, changes):
+            is_new_file = entry.recipe and entry.path not in known
+            if is_new_file or self._differs(entry):
+                pending.append(entry)
+        if not pending:
             return self._report
         try:
             staged = self._stage(
-                [entry for entry in due if entry.kind is Kind.FILE], known, download
+                [entry for entry in pending if entry.kind is Kind.FILE], known, download
             )
             with _PLACING:
-                self._place_all(due, staged, base, placed)
+                self._place_all(pending, staged, base, placed)
         finally:
             shutil.rmtree(self._staging, ignore_errors=True)
         return self._report
@@ -123,17 +127,17 @@ class Delivery:
     def accept(self) -> Report:
         """Apply what was set aside for the job. Raises OSError."""
         stored = self._history.read(self._aside_topic)
-        sources = {x: msgspec.msgpack.decode(data, type=Entry) for x, data in stored.items()}
-        taken = set[bytes]()
+        sources = {path: msgspec.msgpack.decode(data, type=Entry) for path, data in stored.items()}
+        written = set[bytes]()
         for source, entry in sorted(sources.items(), key=lambda pair: _order(pair[1])):
-            if entry.path in taken and entry.kind is Kind.FILE:
+            if entry.path in written and entry.kind is Kind.FILE:
                 self._report.refused[source] = "several inputs have written this file"
             elif entry.kind is Kind.FILE and not os.path.lexists(self._project.prefix + source):
                 self._history.forget(self._aside_topic, source)  # the user has deleted it
             elif obstacle := self._find_obstacle(entry):
                 self._report.refused[entry.path] = obstacle
             else:
-                taken.add(entry.path)
+                written.add(entry.path)
                 self._apply(entry, self._project.prefix + source, may_execute=True)
                 self._history.put("delivered", {entry.path: _identify(entry)})
                 self._history.forget(self._aside_topic, source)
@@ -157,9 +161,9 @@ class Delivery:
         depth = link.path.count(b"/") if target == link.content else 0
         parts = target.split(b"/")
         # A ".." after a name would climb from wherever that name, as a link, leads.
-        ups = next((at for at, part in enumerate(parts) if part != b".."), len(parts))
-        is_plain = not target.startswith(b"/") and b".." not in parts[ups:]
-        return is_plain and ups <= depth and not _is_version_control(target)
+        levels_up = next((index for index, part in enumerate(parts) if part != b".."), len(parts))
+        is_plain = not target.startswith(b"/") and b".." not in parts[levels_up:]
+        return is_plain and levels_up <= depth and not _is_version_control(target)
 
     def _read_present(self, path: bytes) -> Entry | None:
         """What is at a path now; None if it cannot be read, or lies behind a link."""
@@ -170,9 +174,12 @@ class Delivery:
         return None
 
     def _is_behind_link(self, path: bytes) -> bool:
-        return any(os.path.islink(self._project.prefix + x) for x in manifest.list_parents(path))
+        return any(
+            os.path.islink(self._project.prefix + parent) for parent in manifest.list_parents(path)
+        )
 
     def _differs(self, entry: Entry) -> bool:
+        """Whether the local content differs. If not, update the time and mode where allowed."""
         present = self._read_present(entry.path)
         if present is None or _identify(present) != _identify(entry):
             return True
@@ -182,7 +189,7 @@ class Delivery:
             if modified_ns > present.modified_ns:  # `make` goes by this time
                 os.utime(path, ns=(modified_ns, modified_ns))
             if self._is_trusted:
-                os.chmod(path, present.mode & ~0o111 | entry.mode & 0o111)
+                os.chmod(path, (present.mode & ~_EXECUTE_BITS) | (entry.mode & _EXECUTE_BITS))
         return False
 
     def _may_replace(self, present: Entry) -> bool:
@@ -193,8 +200,8 @@ class Delivery:
         target = self._project.prefix + entry.path
         if self._is_behind_link(entry.path):
             return "a folder above it is a link here"
-        parents = (self._project.prefix + each for each in manifest.list_parents(entry.path))
-        if any(os.path.lexists(each) and not os.path.isdir(each) for each in parents):
+        parents = (self._project.prefix + parent for parent in manifest.list_parents(entry.path))
+        if any(os.path.lexists(parent) and not os.path.isdir(parent) for parent in parents):
             return "a folder above it is a file here"
         if entry.kind in (Kind.FILE, Kind.LINK) and _is_folder(target) and os.listdir(target):
             return "it is a folder here"
@@ -240,7 +247,9 @@ class Delivery:
             detail = f"the command's files need {size:,} bytes, and the disk has {free:,} free"
             raise Problem("no-room", detail, where=self._project.folder)
         os.mkdir(self._staging, 0o700)
-        present = filter(None, (self._read_present(x.path) for x in files if x.path in known))
+        present = filter(
+            None, (self._read_present(file.path) for file in files if file.path in known)
+        )
         local = LocalChunks(self._project, present)
         keys = manifest.split_keys(recipe)
         remote = download([key for key in keys if key not in local.places])
@@ -262,7 +271,7 @@ class Delivery:
 
     def _place_all(
         self,
-        due: list[Entry],
+        pending: list[Entry],
         staged: dict[bytes, bytes],
         base: Mapping[bytes, Entry],
         placed: dict[bytes, bytes],
@@ -270,7 +279,7 @@ class Delivery:
         delivered: dict[bytes, bytes] = {}
         aside: dict[bytes, bytes] = {}
         try:
-            for entry in sorted(due, key=_order):
+            for entry in sorted(pending, key=_order):
                 if not self._differs(entry):
                     continue
                 source = staged.get(entry.path, b"")
@@ -301,7 +310,7 @@ class Delivery:
         elif os.path.islink(target):
             os.unlink(target)
         elif os.path.exists(target):
-            mode = os.stat(target).st_mode & 0o666 | mode & 0o111
+            mode = (os.stat(target).st_mode & 0o666) | (mode & _EXECUTE_BITS)
             self._backups.keep(Path(os.fsdecode(target)))
             if entry.kind is Kind.FILE:
                 sync_path(Path(os.fsdecode(source)))

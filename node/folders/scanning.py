@@ -32,7 +32,7 @@ _SETTLED_NS = 50_000_000
 _SECOND_NS = 1_000_000_000
 
 _Known = tuple[Stamp, bytes, bool, bytes]
-"""A file's stamp, its recipe, and whether it may hold a secret, by which variables' digest."""
+"""A file's stamp, its recipe, whether it may hold a secret, and a digest of the secrets sought."""
 
 
 class FileChanged(Problem):
@@ -53,13 +53,13 @@ class Scan:
 
 
 class Project:
-    """A project's folder. The values of the variables in `named` are no secrets."""
+    """A project's folder. The values of the variables in `sent_names` are no secrets."""
 
-    def __init__(self, folder: str, named: Collection[str] = ()) -> None:
+    def __init__(self, folder: str, sent_names: Collection[str] = ()) -> None:
         self.folder = folder
         self.prefix = os.path.join(os.fsencode(folder), b"")
         self.history = History(folder)
-        self._secrets = Secrets(os.environ, named)
+        self._secrets = Secrets(os.environ, sent_names)
         self._known: dict[bytes, _Known] = {}
         self._has_news = False
         self._secrets_digest = self._secrets.compute_digest()
@@ -70,9 +70,8 @@ class Project:
 
     def scan(self, on_read: Callable[[int], None] = lambda _: None) -> Scan:
         """`on_read` gets the size of each part that is read. Raises Problem."""
-        if Path.home().resolve().is_relative_to(self.folder) or os.path.exists(
-            self.prefix + b"node.key"
-        ):
+        holds_user_home = Path.home().resolve().is_relative_to(self.folder)
+        if holds_user_home or os.path.exists(self.prefix + b"node.key"):
             detail = "this folder would be sent whole, and it is or holds a home directory"
             raise Problem(
                 "home-folder", detail, where=self.folder, remedy="go to a project's folder"
@@ -84,8 +83,8 @@ class Project:
             for name in names - _UNLISTED:
                 path = parent + name
                 try:
-                    if inner := self._add(scan, path, name, on_read):
-                        waiting.append((path + b"/", inner))
+                    if children := self._add(scan, path, name, on_read):
+                        waiting.append((path + b"/", children))
                 except FileNotFoundError:  # it was deleted meanwhile
                     continue
                 except OSError as error:
@@ -102,8 +101,10 @@ class Project:
     def _save(self, scan: Scan) -> None:
         if self._has_news:
             self._has_news = False
-            known = self._known.copy().items()
-            present = {path: x for path, x in known if path in scan.entries or path in scan.left}
+            indexed = self._known.copy().items()
+            present = {
+                path: entry for path, entry in indexed if path in scan.entries or path in scan.left
+            }
             self.history.forget("index")
             self.history.put("index", {self._version: msgspec.msgpack.encode(present)})
 
@@ -113,20 +114,21 @@ class Project:
         """Add one path to a scan. Returns the names in it, if it is a folder to send."""
         status = os.lstat(self.prefix + path)
         is_folder = stat.S_ISDIR(status.st_mode)
-        is_ignored = self._match_ignored(path + b"/" * is_folder)
+        is_ignored = self._match_ignored(path + b"/" if is_folder else path)
         reason = f"{IGNORE_FILE} names it" if is_ignored else ""
         if is_ignored is None and path not in self._known:
             reason = _judge_name(name)
-        inner = None
+        children = None
         if is_folder and not reason:
-            inner = _list_folder(self.prefix + path)
-            if not inner.isdisjoint(map(str.encode, ENVIRONMENT_MARKS)):
+            children = _list_folder(self.prefix + path)
+            if not children.isdisjoint(map(str.encode, ENVIRONMENT_MARKS)):
                 reason = "it is an environment"
-        if not (reason := reason or self._judge_kind(path, status)):
+        reason = reason or self._judge_kind(path, status)
+        if not reason:
             entry, has_secret = self._read(path, status, on_read)
             if not (has_secret and is_ignored is None):
                 scan.entries[path] = entry
-                return inner
+                return children
         scan.left[path] = reason or SECRET
         return None
 
@@ -146,12 +148,14 @@ class Project:
             raise Problem("invalid-file", str(error), where=str(path), remedy=remedy) from None
 
         def match(path: bytes) -> bool | None:
-            found = spec.check_file(os.fsdecode(path))
-            if found.include is not False or found.index is None:
-                return found.include
+            result = spec.check_file(os.fsdecode(path))
+            if result.include is not False or result.index is None:
+                return result.include
             # Only a line that spells out its name sends a hidden file or a secret.
-            named = lines[found.index].removeprefix("!").strip().rstrip("/").rpartition("/")[2]
-            if os.fsencode(named) == os.path.basename(path.rstrip(b"/")):
+            pattern_name = (
+                lines[result.index].removeprefix("!").strip().rstrip("/").rpartition("/")[2]
+            )
+            if os.fsencode(pattern_name) == os.path.basename(path.rstrip(b"/")):
                 return False
             return None
 
@@ -188,16 +192,17 @@ class Project:
             return Entry(path, Kind.LINK, os.readlink(self.prefix + path)), False
         if not stat.S_ISREG(status.st_mode):
             raise OSError(0, "it is no regular file")
-        known = self._known.get(path)
-        if known is None or known[0] != make_stamp(status):
-            known = self._hash(path, status, on_read)
-        elif known[3] != self._secrets_digest:
+        indexed = self._known.get(path)
+        if indexed is None or indexed[0] != make_stamp(status):
+            indexed = self._hash(path, status, on_read)
+        stamp, recipe, has_secret, secrets_digest = indexed
+        if secrets_digest != self._secrets_digest:
             with open(self.prefix + path, "rb") as file:
                 has_secret = self._holds_secret(path, file.read(_SEARCHED_BYTES))
-            known = self._known[path] = known[0], known[1], has_secret, self._secrets_digest
+            self._known[path] = stamp, recipe, has_secret, self._secrets_digest
             self._has_news = True
         mode = status.st_mode & 0o777
-        return Entry(path, Kind.FILE, known[1], mode, max(0, status.st_mtime_ns)), known[2]
+        return Entry(path, Kind.FILE, recipe, mode, max(0, status.st_mtime_ns)), has_secret
 
     def _holds_secret(self, path: bytes, head: bytes) -> bool:
         return bool(_judge_name(os.path.basename(path))) or holds_key(head, self._secrets)
@@ -217,16 +222,16 @@ class Project:
                     head += chunk
         finally:
             os.close(descriptor)
-        known = (
+        indexed = (
             make_stamp(status),
             bytes(recipe),
             self._holds_secret(path, head),
             self._secrets_digest,
         )
         if is_settled:
-            self._known[path] = known
+            self._known[path] = indexed
             self._has_news = True
-        return known
+        return indexed
 
 
 class LocalChunks:

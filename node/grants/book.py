@@ -80,10 +80,12 @@ class GrantBook:
         """The valid token with this secret. Raises Problem with status 401."""
         digest = hashlib.sha256(secret).digest()
         now_ms = read_clock_ms()
-        found = [each for each in self._grants.values() if hmac.compare_digest(each.digest, digest)]
-        if not found:
+        matches = [
+            grant for grant in self._grants.values() if hmac.compare_digest(grant.digest, digest)
+        ]
+        if not matches:
             raise unauthorised()
-        grant = found[0]
+        grant = matches[0]
         self.check(grant, now_ms)
         if now_ms - (grant.used_ms or 0) > USED_MS:
             self._changed.add(grant.id)
@@ -118,10 +120,10 @@ class GrantBook:
 
     def list(self) -> builtins.list[Grant]:
         """The unrevoked tokens, sorted by name, each in its current spending period."""
-        found = [grant for grant in self._grants.values() if grant.revoked_ms is None]
-        for grant in found:
+        unrevoked = [grant for grant in self._grants.values() if grant.revoked_ms is None]
+        for grant in unrevoked:
             grant.begin_period(read_clock_ms())
-        return sorted(found, key=lambda grant: grant.name)
+        return sorted(unrevoked, key=lambda grant: grant.name)
 
     async def make(self, order: TokenOrder) -> tuple[str, Grant]:
         """Create a token, replacing an expired one of that name. Raises Problem.
@@ -129,9 +131,9 @@ class GrantBook:
         Returns its secret and its record.
         """
         now_ms = read_clock_ms()
-        holding = self.list()
-        same = [grant for grant in holding if grant.name == order.name]
-        if same and not same[0].has_expired(now_ms):
+        unrevoked = self.list()
+        namesakes = [grant for grant in unrevoked if grant.name == order.name]
+        if namesakes and not namesakes[0].has_expired(now_ms):
             raise Problem(
                 "name-taken",
                 f"there is an API token {order.name!r} already",
@@ -139,14 +141,14 @@ class GrantBook:
                 remedy=f"give another name, or revoke it: econode token revoke {order.name}",
                 status=409,
             )
-        if len(holding) - len(same) >= GRANTS_MAX:
+        if len(unrevoked) - len(namesakes) >= GRANTS_MAX:
             raise Problem(
                 "too-many-tokens",
                 f"there are {GRANTS_MAX} API tokens already, which is the limit",
                 remedy="revoke those that nobody uses any more: see `econode token list`",
                 status=409,
             )
-        for grant in same:
+        for grant in namesakes:
             self._revoke(grant, now_ms)
         secret = secrets.token_urlsafe(SECRET_BYTES)
         grant = Grant(
@@ -188,21 +190,21 @@ class GrantBook:
 
         If the write fails, the token stays revoked until the node stops.
         """
-        found = [grant for grant in self.list() if grant.name == name]
-        if not found:
+        matches = [grant for grant in self.list() if grant.name == name]
+        if not matches:
             raise not_found("token", name, "`econode token list` shows all API tokens")
-        self._revoke(found[0], read_clock_ms())
+        self._revoke(matches[0], read_clock_ms())
         await self.flush()
-        return found[0]
+        return matches[0]
 
     def _revoke(self, grant: Grant, now_ms: int) -> None:
         grant.revoked_ms = now_ms
         self._changed.add(grant.id)
         logger.info("token %s: revoked", grant.name, extra=about("token_revoked", token=grant.name))
-        revoked = [each for each in self._grants.values() if each.revoked_ms is not None]
-        held = {hold.grant for holds in self.holds.values() for hold in holds}
+        revoked = [other for other in self._grants.values() if other.revoked_ms is not None]
+        with_holds = {hold.grant for holds in self.holds.values() for hold in holds}
         for old in revoked[:-REVOKED_MAX]:
-            if old.id not in held:
+            if old.id not in with_holds:
                 del self._grants[old.id]
                 self._changed.add(old.id)
 
@@ -288,11 +290,11 @@ class GrantBook:
     def _note(self, hold: Hold) -> None:
         self._changed_holds.add((hold.operation, hold.item))
 
-    def _is_news(self, grant: Grant, what: str, since_ms: int | None = None) -> bool:
-        news = (grant.id, what, since_ms)
-        if news in self._told:
+    def _is_news(self, grant: Grant, topic: str, since_ms: int | None = None) -> bool:
+        warning = (grant.id, topic, since_ms)
+        if warning in self._told:
             return False
-        self._told = {each for each in self._told if each[:2] != news[:2]} | {news}
+        self._told = {logged for logged in self._told if logged[:2] != warning[:2]} | {warning}
         return True
 
     # --- the file -----------------------------------------------------------------------------
@@ -304,10 +306,10 @@ class GrantBook:
 
     async def flush(self) -> None:
         """Write all changes to disk. Raises Problem on failure; the next flush tries them again."""
-        before = self._writes
+        writes_before = self._writes
         with trio.CancelScope(shield=True):
             async with self._turn:
-                if self._writes > before and not self._is_failing:
+                if self._writes > writes_before and not self._is_failing:
                     return  # another caller's write included these changes
                 self._writes += 1
                 changes = self._take_changes()

@@ -104,7 +104,11 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:  # noqa: C901 (one br
         case JoinCommittee() | Volunteer():
             return [Part("sum", body.bond)]
         case ConsentCommittee():
-            shares = (p.bond + p.free for p in state.proposals() if p.committee == body.committee)
+            shares = (
+                proposal.bond + proposal.free
+                for proposal in state.proposals()
+                if proposal.committee == body.committee
+            )
             return [Part("sum", share) for share in shares]
         case OpenTasks():
             tasks = (Part("task", compute_task_most(place, spec)) for spec in body.tasks)
@@ -118,11 +122,11 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:  # noqa: C901 (one br
             return [Part("sum", fees + sum(payment.amount for payment in body.payments))]
         case WriteCell(value=bytes(value)):
             former = state.books.cells.get(body.owner, body.name, state.time_ms)
-            own = former.deposit if former and former.holder == place.node.key.public else 0
+            own_deposit = former.deposit if former and former.holder == place.node.key.public else 0
             if former and former.ends_ms and body.expected is None:
-                own = 0  # the old value may expire first; a full deposit is then due
-            subject = CellShare(body.owner, body.name, own).encode()
-            return [Part("cell", max(0, compute_deposit(value) - own), subject)]
+                own_deposit = 0  # the old value may expire first; a full deposit is then due
+            subject = CellShare(body.owner, body.name, own_deposit).encode()
+            return [Part("cell", max(0, compute_deposit(value) - own_deposit), subject)]
         case Prepay():
             paid = count_prepaid(state.books.cells, place.node.key.public, body.to, body.purpose)
             return [Part("sum", body.amount + (0 if paid else PREPAID_DEPOSIT))]
@@ -130,10 +134,9 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:  # noqa: C901 (one br
             return [Part("sum", RECORD_DEPOSIT)]
         case OpenPoll(terms):
             bonded = VOTERS_MAX if place.light else len(polls.list_bonded(state.books))
-            naming = terms.voters // NAMED_MAX * state.parameters.operation_fee
-            return [
-                Part("sum", naming + sum(polls.compute_cost(state.books, terms.voters or bonded)))
-            ]
+            naming_fees = terms.voters // NAMED_MAX * state.parameters.operation_fee
+            poll_cost = sum(polls.compute_cost(state.books, terms.voters or bonded))
+            return [Part("sum", naming_fees + poll_cost)]
         case NameDelegate(bytes()):
             return [Part("sum", polls.DELEGATE_DEPOSIT)]
         case OpenVariable():
@@ -167,10 +170,10 @@ def _list_bid(
     from the winner of the right to set a variable.
     """
     state = place.chain.state
-    most = compute_bid_deposit(state.parameters, view.terms)
+    locked = compute_bid_deposit(state.parameters, view.terms)
     if view.terms.direction == "forward" and not isinstance(body, CommitAuctionBid):
-        most = body.price if isinstance(body, PlaceBid) else body.limit
-    parts = [Part("auction", most, view.auction)]
+        locked = body.price if isinstance(body, PlaceBid) else body.limit
+    parts = [Part("auction", locked, view.auction)]
     if isinstance(body, CommitAuctionBid):
         parts.append(Part("sum", state.parameters.operation_fee))
     variable = find_right(state.variables(), view.auction)

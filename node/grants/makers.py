@@ -16,10 +16,10 @@ from node.ledger import funding_notes
 from node.place import Place
 
 
-def check_maker(maker: int | None, what: str) -> None:
+def check_maker(maker: int | None, subject: str) -> None:
     """Raise Problem if the request comes with a token other than the one with the id `maker`."""
     if (asker := ASKER.get()) is not None and asker.grant.id != maker:
-        raise explain_foreign(asker.grant, what)
+        raise explain_foreign(asker.grant, subject)
 
 
 async def check_tasks(place: Place, tasks: list[bytes]) -> None:
@@ -51,7 +51,7 @@ def _list_makers(
     book: GrantBook, place: Place, kind: Kind, subjects: set[bytes]
 ) -> dict[bytes, int]:
     """For each of these subjects, the id of the token that made its newest hold."""
-    holds = (x for held in book.holds.values() for x in held if x.subject in subjects)
+    holds = (hold for group in book.holds.values() for hold in group if hold.subject in subjects)
     fitting = (hold for hold in holds if (hold.committee, hold.kind) == (place.id, kind))
     ordered = sorted(fitting, key=lambda hold: hold.nonce)
     return {hold.subject: hold.grant for hold in ordered}
@@ -61,10 +61,10 @@ async def _list_funders(book: GrantBook, place: Place) -> dict[bytes, int]:
     """The id of the requesting token for each task that was paid with another committee's
     credits.
     """
-    found: dict[bytes, int] = {}
+    funders: dict[bytes, int] = {}
     for data in await place.node.ledger.read_fundings(only_open=True, count_max=NOTES_MAX):
         with suppress(InvalidBytes):  # a damaged note is reported at the start
             note = funding_notes.decode(data)
             for hold in book.holds.get(note.id, ()):
-                found |= dict.fromkeys(note.opened, hold.grant)
-    return found
+                funders |= dict.fromkeys(note.opened, hold.grant)
+    return funders

@@ -62,7 +62,7 @@ async def cancel(place: Place, body: AnyBody, book: GrantBook, grant: int | None
     If that token is revoked, expired or at its limit, the task is cancelled without charging it,
     since letting the task run would cost the account more.
     """
-    before = ASKER.set(None)
+    reset_token = ASKER.set(None)
     try:
         if grant is not None:
             with suppress(Problem):
@@ -70,7 +70,7 @@ async def cancel(place: Place, body: AnyBody, book: GrantBook, grant: int | None
                 return await submit(place, body)
         return await place.account.submit(body)
     finally:
-        ASKER.reset(before)
+        ASKER.reset(reset_token)
 
 
 @asynccontextmanager
@@ -110,7 +110,7 @@ async def _keep_nothing(_: Ordered) -> None:
 
 def _make_holds(place: Place, grant: Grant, parts: list[Part], ordered: Ordered) -> Iterator[Hold]:
     operation = ordered.request.operation
-    counted = Counter[str]()
+    counts_by_kind = Counter[str]()
     for item, part in enumerate(parts):
         yield Hold(
             operation=ordered.request.digest,
@@ -120,7 +120,7 @@ def _make_holds(place: Place, grant: Grant, parts: list[Part], ordered: Ordered)
             nonce=operation.nonce,
             position=place.chain.get_position(),
             kind=part.kind,
-            subject=name_subject(place, part, operation.nonce, counted[part.kind]),
+            subject=name_subject(place, part, operation.nonce, counts_by_kind[part.kind]),
             most=part.most,
         )
-        counted[part.kind] += 1
+        counts_by_kind[part.kind] += 1

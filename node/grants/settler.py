@@ -69,9 +69,12 @@ class Settler(Woken):
         """
         changed = {(fact.owner, fact.name) for fact in facts}
         seen = set()
-        holds = [x for holds in self._book.holds.values() for x in holds if x.kind == "cell"]
-        for hold in sorted(holds, key=lambda each: -each.nonce):
-            is_changed = CellShare.decode(hold.subject)[:2] in changed
+        holds = [
+            hold for holds in self._book.holds.values() for hold in holds if hold.kind == "cell"
+        ]
+        for hold in sorted(holds, key=lambda hold: -hold.nonce):
+            share = CellShare.decode(hold.subject)
+            is_changed = (share.owner, share.name) in changed
             if hold.executed and hold.committee == place.id and is_changed:
                 if (hold.subject, hold.grant) in seen or self._is_free(place, hold):
                     self._book.settle(hold, 0)
@@ -89,8 +92,10 @@ class Settler(Woken):
             return False
         bodies = (operation.body for operation in place.account.get_pending())
         return not any(
-            isinstance(x, WriteCell) and (x.owner, x.name) == (owner, name) and x.value is not None
-            for x in bodies
+            isinstance(body, WriteCell)
+            and (body.owner, body.name) == (owner, name)
+            and body.value is not None
+            for body in bodies
         )
 
     async def run(self) -> None:
@@ -105,7 +110,7 @@ class Settler(Woken):
             self._news = trio.Event()
 
     async def _look(self) -> None:
-        former = self._unseen
+        previously_unseen = self._unseen
         self._unseen = set()
         for operation in list(self._book.holds):
             holds = self._book.holds.get(operation, [])  # it may be settled meanwhile
@@ -113,7 +118,7 @@ class Settler(Woken):
             if place is None or place.seat.catch_up.is_behind():
                 continue
             if not holds[0].executed:
-                if operation in former:
+                if operation in previously_unseen:
                     await self._recall(place, holds[0])
                 elif self._is_past(place, holds[0]):
                     self._unseen.add(operation)
@@ -165,11 +170,11 @@ class Settler(Woken):
         if position is not None or is_unknown:
             self._close(operation, is_refused=operation in rejected)
             return
-        for each in list(self._book.holds[operation]):
+        for sibling in list(self._book.holds[operation]):
             # A funding (a payment for tasks in another committee) keeps its hold, because the node
             # signs that payment again.
-            if each.kind != "funding":
-                self._book.settle(each, 0)
+            if sibling.kind != "funding":
+                self._book.settle(sibling, 0)
         self._book.note_executed(self._book.holds.get(operation, ()))
 
     # --- what has ended -----------------------------------------------------------------------
@@ -184,12 +189,12 @@ class Settler(Woken):
             case "cell":
                 return self._is_free(place, hold)
             case "pool":
-                return all(each.kind != "task" for each in holds)
+                return all(sibling.kind != "task" for sibling in holds)
             case "auction":
                 view = state.get_auction(hold.subject)
                 return view is None or (view.opener != me and not _is_bound(view, me))
             case "variable":
-                return all(each.id != hold.subject for each in state.variables())
+                return all(variable.id != hold.subject for variable in state.variables())
             case "deposit":
                 variable = find_right(state.variables(), hold.subject)
                 return variable is None or (variable.stage != "auction" and variable.holder != me)
@@ -226,34 +231,35 @@ class Settler(Woken):
             filters = {"kind": "pool_split", "account": self._node.key.public}
         elif hold.kind == "deposit":
             filters = {"kind": "term_ended"}
-        found: list[Fact] = []
+        matches: list[Fact] = []
         after: tuple[int, int] | None = (hold.position, 0)
         while after is not None:
             rows = await self._node.ledger.read_facts(
                 place.id, count_max=FACTS_PAGE, after=after, **filters
             )
             facts = (decode_fact(row.data) for row in rows)
-            found += [fact for fact in facts if _is_about(fact, hold.subject)]
+            matches += [fact for fact in facts if _is_about(fact, hold.subject)]
             after = (rows[-1].position, rows[-1].item) if len(rows) == FACTS_PAGE else None
-        return found
+        return matches
 
     async def _read_funding(self, hold: Hold) -> int | None:
         """The net credits that a funding (a payment for tasks in another committee) has cost: those
         sent there minus those returned. None until the funding has ended.
         """
         notes = await self._node.ledger.read_fundings(only_open=False, count_max=NOTES_MAX)
-        found = []
+        matches = []
         for data in notes:
             with suppress(InvalidBytes):  # a damaged note is reported at the start
-                found += [
-                    note for note in [funding_notes.decode(data)] if note.id == hold.operation
-                ]
-        if not found:
+                note = funding_notes.decode(data)
+                if note.id == hold.operation:
+                    matches.append(note)
+        if not matches:
             return hold.most
-        if found[0].stage not in funding_notes.ENDED:
+        funding = matches[0]
+        if funding.stage not in funding_notes.ENDED:
             return None
-        back = found[0].returned if found[0].returned_position else 0
-        return found[0].amount - back if found[0].exported_position else 0
+        returned = funding.returned if funding.returned_position else 0
+        return funding.amount - returned if funding.exported_position else 0
 
 
 def _is_bound(view: AuctionView, me: bytes) -> bool:
@@ -285,4 +291,6 @@ def _sum_paid(fact: Fact, me: bytes) -> int:
     """
     has_fee = isinstance(fact, KeyGiven)
     moves = [move for move in fact.moves if has_fee or move.target_bucket != "treasury"]
-    return sum(move.amount * ((move.source == me) - (move.target == me)) for move in moves)
+    paid = sum(move.amount for move in moves if move.source == me)
+    received = sum(move.amount for move in moves if move.target == me)
+    return paid - received

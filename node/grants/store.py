@@ -79,13 +79,13 @@ class GrantStore:
             holds = self._db.execute(
                 "SELECT * FROM holds ORDER BY position, nonce, item"
             ).fetchall()
-            named = [_name(Grant, row) for row in grants]
-            for each in named:
+            grant_fields = [_name(Grant, row) for row in grants]
+            for fields in grant_fields:
                 for table in _LISTS:
                     query = f"SELECT name FROM {table} WHERE holder = ?"
-                    each[table] = [name for (name,) in self._db.execute(query, (each["id"],))]
+                    fields[table] = [name for (name,) in self._db.execute(query, (fields["id"],))]
             return (
-                [msgspec.convert(each, Grant) for each in named],
+                [msgspec.convert(fields, Grant) for fields in grant_fields],
                 [msgspec.convert(_name(Hold, row), Hold, strict=False) for row in holds],
             )
         except (sqlite3.Error, msgspec.ValidationError) as error:
@@ -97,16 +97,20 @@ class GrantStore:
             return
         self._db.execute("BEGIN IMMEDIATE")
         try:
-            gone = [(id_,) for id_, grant in changes.grants.items() if grant is None]
-            self._db.executemany("DELETE FROM grants WHERE id = ?", gone)
-            lost = [key for key, hold in changes.holds.items() if hold is None]
-            self._db.executemany("DELETE FROM holds WHERE operation = ? AND item = ?", lost)
-            kept = [grant for grant in changes.grants.values() if grant]
+            deleted_grants = [(id_,) for id_, grant in changes.grants.items() if grant is None]
+            self._db.executemany("DELETE FROM grants WHERE id = ?", deleted_grants)
+            deleted_holds = [key for key, hold in changes.holds.items() if hold is None]
+            self._db.executemany(
+                "DELETE FROM holds WHERE operation = ? AND item = ?", deleted_holds
+            )
+            updated = [grant for grant in changes.grants.values() if grant]
             columns = Grant.__struct_fields__.index("reserved")
-            self._replace("grants", [astuple(grant)[:columns] for grant in kept])
+            self._replace("grants", [astuple(grant)[:columns] for grant in updated])
             for table in _LISTS:
                 self._db.executemany(f"DELETE FROM {table} WHERE holder = ?", zip(changes.grants))
-                self._replace(table, [(x.id, name) for x in kept for name in getattr(x, table)])
+                self._replace(
+                    table, [(grant.id, name) for grant in updated for name in getattr(grant, table)]
+                )
             self._replace("holds", [astuple(hold) for hold in changes.holds.values() if hold])
             self._db.execute("COMMIT")
         except sqlite3.Error:
@@ -119,8 +123,8 @@ class GrantStore:
 
     def _replace(self, table: str, rows: Sequence[Sequence[object]]) -> None:
         if rows:
-            marks = ", ".join("?" * len(rows[0]))
-            self._db.executemany(f"INSERT OR REPLACE INTO {table} VALUES ({marks})", rows)
+            placeholders = ", ".join("?" * len(rows[0]))
+            self._db.executemany(f"INSERT OR REPLACE INTO {table} VALUES ({placeholders})", rows)
 
     def _explain(self, error: Exception) -> Problem:
         return explain_damage(error, self._path, "tokens", "econode token new")

@@ -31,21 +31,24 @@ def explain_end(grant: Grant) -> Problem:
 
 def explain_right(grant: Grant, needed: str) -> Problem:
     """The error for a token that lacks the right `needed`: see node/api/rights.py."""
-    who = "the owner's token, in api.token" if needed == "owner" else f"one that may {needed}"
+    needed_token = (
+        "the owner's token, in api.token" if needed == "owner" else f"one that may {needed}"
+    )
     return Problem(
         "not-allowed",
-        f"the API token {grant.name!r} has only the right to {grant.may}; this request needs {who}",
+        f"the API token {grant.name!r} has only the right to {grant.may};"
+        f" this request needs {needed_token}",
         remedy="ask the node's owner",
         status=403,
     )
 
 
-def explain_foreign(grant: Grant, what: str) -> Problem:
-    """The error for a request to change `what`, which this token did not begin."""
+def explain_foreign(grant: Grant, subject: str) -> Problem:
+    """The error for a request to change `subject`, which this token did not begin."""
     return Problem(
         "not-own-work",
         f"the API token {grant.name!r} may change only what it began itself, and it did not begin"
-        f" {what}",
+        f" {subject}",
         remedy="use the token that began it, or the owner's token, in api.token",
         status=403,
     )
@@ -56,16 +59,18 @@ def explain_limit(grant: Grant, amount: int) -> Problem:
     limit = grant.limit or 0
     per = f" per {grant.period}" if grant.period else " in all"
     left = max(0, limit - grant.spent - grant.reserved)
-    aside = f", {grant.reserved} are reserved for work in progress" if grant.reserved else ""
+    reserved = f", {grant.reserved} are reserved for work in progress" if grant.reserved else ""
     next_ms = grant.get_next_ms()
     remedy = "ask the node's owner for a token with a higher limit"
     if next_ms is not None and amount <= limit:
         remedy = f"try again then, or {remedy}"
-    following = "" if next_ms is None else f"; the next {grant.period} begins at "
+    next_period = ""
+    if next_ms is not None:
+        next_period = f"; the next {grant.period} begins at {render_time(next_ms)}"
     return Problem(
         "limit-reached",
         f"this request may cost {amount} credits, and the API token {grant.name!r} has {left} left"
-        f" of {limit}{per}{aside}{following}{'' if next_ms is None else render_time(next_ms)}",
+        f" of {limit}{per}{reserved}{next_period}",
         remedy=remedy,
         status=403,
     )

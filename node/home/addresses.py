@@ -83,21 +83,22 @@ def read_address(text: str) -> str:
     forms 192.0.2.7:4710, [2001:db8::7]:4710, node.example:4710 and wss://node.example.
     """
     plain = tidy(text)
-    above = ""
+    suffix = ""
     if plain.startswith("/"):
-        found = _TCP.fullmatch(plain)
-        if found is None:
+        match = _TCP.fullmatch(plain)
+        if match is None:
             raise Unclear(
                 f"{text!r} is not an address: only TCP is supported, /ip4/HOST/tcp/PORT, and"
                 " WebSocket, with /ws or /wss after that"
             )
-        kind = found[1]
-        host = found[2]
-        port = found[3]
-        above = found[4] or ""
+        kind = match[1]
+        host = match[2]
+        port = match[3]
+        suffix = match[4] or ""
     elif url := _URL.fullmatch(plain):
-        above = f"/{url[1].lower()}"
-        kind, host, port = _split(url[2] + (url[3] or (":80" if above == "/ws" else ":443")), text)
+        suffix = f"/{url[1].lower()}"
+        default_port = ":80" if suffix == "/ws" else ":443"
+        kind, host, port = _split(url[2] + (url[3] or default_port), text)
     else:
         kind, host, port = _split(plain, text)
     if kind in _FAMILIES:
@@ -116,23 +117,24 @@ def read_address(text: str) -> str:
         raise Unclear(
             f"{text!r} is not an address: {port} is not a port from 0 to {PORT_MAX}"
         ) from None
-    return f"/{kind}/{host}/tcp/{number}{above}"
+    return f"/{kind}/{host}/tcp/{number}{suffix}"
 
 
 def _split(plain: str, text: str) -> tuple[str, str, str]:
     """Split `host:port` into its multiaddr protocol (ip4, ip6 or dns4), host and port."""
-    found = _HOST_PORT.fullmatch(plain)
-    if found is None:
+    match = _HOST_PORT.fullmatch(plain)
+    if match is None:
         reason = ""
         if plain.count(":") > 1 and "//" not in plain:
             reason = ": an IPv6 address goes in brackets before its port, [2001:db8::7]:4710"
         elif ":" not in plain and _HOST.fullmatch(plain):
             reason = ": it has no port"
         raise Unclear(f"{text!r} is not an address{reason}")
-    if found[1] is not None:
-        return "ip6", found[1], found[3]
-    is_number = found[2].replace(".", "").isdecimal()
-    return "ip4" if is_number else "dns4", found[2], found[3]
+    ipv6_host, host, port = match.groups()
+    if ipv6_host is not None:
+        return "ip6", ipv6_host, port
+    is_number = host.replace(".", "").isdecimal()
+    return "ip4" if is_number else "dns4", host, port
 
 
 def check_address(text: str, where: str) -> str:
@@ -169,15 +171,19 @@ def list_dialable(listen: Iterable[str]) -> tuple[str, ...]:
 
     A wildcard that resolves only to the loopback is left out, unless nothing else remains.
     """
-    found = [(address, find_dialable(address)) for address in listen]
-    open_ = [there for here, there in found if here == there or not _ALONE.match(there)]
-    return tuple(dict.fromkeys(open_ or [there for _, there in found]))
+    pairs = [(address, find_dialable(address)) for address in listen]
+    usable = [
+        dialable for bound, dialable in pairs if bound == dialable or not _ALONE.match(dialable)
+    ]
+    return tuple(dict.fromkeys(usable or [dialable for _, dialable in pairs]))
 
 
 def find_outward_port(listen: Iterable[str]) -> int:
     """The port of the first plain TCP listener that other machines reach; 0 if there is none."""
-    outward = (each for each in listen if not _ALONE.match(each) and not is_websocket(each))
-    return next((int(each.split("/")[4]) for each in outward), 0)
+    outward = (
+        address for address in listen if not _ALONE.match(address) and not is_websocket(address)
+    )
+    return next((int(address.split("/")[4]) for address in outward), 0)
 
 
 def find_dialable(listen: str) -> str:
@@ -189,25 +195,27 @@ def find_dialable(listen: str) -> str:
     return listen
 
 
-def _find_own_address(family: socket.AddressFamily, alone: str) -> str:
-    """This machine's IP address on its default route; else that of any interface; else `alone`."""
+def _find_own_address(family: socket.AddressFamily, loopback: str) -> str:
+    """This machine's IP address on its default route, or else of any interface, or `loopback`."""
     try:
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
             probe.connect((_SOMEWHERE[family], 9))
             return str(probe.getsockname()[0])
     except OSError:
-        return next(_list_interfaces(family), alone)
+        return next(_list_interfaces(family), loopback)
 
 
 def _list_interfaces(family: socket.AddressFamily) -> Iterator[str]:
     import ifaddr
 
     for adapter in ifaddr.get_adapters():
-        for each in adapter.ips:
-            found = ipaddress.ip_address(each.ip if isinstance(each.ip, str) else each.ip[0])
-            is_wanted = (found.version == 4) == (family == socket.AF_INET)
-            if is_wanted and not found.is_loopback and not found.is_link_local:
-                yield str(found)
+        for interface in adapter.ips:
+            address = ipaddress.ip_address(
+                interface.ip if isinstance(interface.ip, str) else interface.ip[0]
+            )
+            is_wanted = (address.version == 4) == (family == socket.AF_INET)
+            if is_wanted and not address.is_loopback and not address.is_link_local:
+                yield str(address)
 
 
 def is_public(address: str) -> bool:
@@ -230,13 +238,13 @@ def describe_reach(address: str) -> str:
 
 def read_relay(text: str) -> tuple[bytes, str]:
     """The key and the multiaddr in a relay's `PEERID@ADDRESS`. Raises Unclear."""
-    peer, _, place = tidy(text).partition("@")
+    peer, _, location = tidy(text).partition("@")
     try:
         key = keys.parse_peer_id(peer)
         keys.check_public_key(key)
     except InvalidKey:
         raise Unclear(f"{text!r} is not PEERID@ADDRESS, as `econode relay` prints it") from None
-    address = read_address(place)
+    address = read_address(location)
     if is_wildcard(address) or has_any_port(address):
         raise Unclear(f"nobody can connect to a relay at {address}")
     return key, address
@@ -249,9 +257,9 @@ def parse_identity(text: str, address: str | None) -> tuple[str, str]:
     """
     plain = tidy(text)
     if "/p2p/" in plain and "@" not in plain:
-        given, _, peer = plain.rpartition("/p2p/")
+        embedded, _, peer = plain.rpartition("/p2p/")
     else:
-        peer, _, given = plain.partition("@")
+        peer, _, embedded = plain.partition("@")
     peer = peer.strip()
     try:
         keys.check_public_key(keys.parse_peer_id(peer))
@@ -262,21 +270,23 @@ def parse_identity(text: str, address: str | None) -> tuple[str, str]:
             where="PEERID",
             remedy="give the line that `econode id` prints on the peer's machine",
         ) from None
-    told = {
-        check_dialable(each, "the address of the new member") for each in (given, address) if each
+    addresses = {
+        check_dialable(candidate, "the address of the new member")
+        for candidate in (embedded, address)
+        if candidate
     }
-    if len(told) > 1:
+    if len(addresses) > 1:
         raise Problem(
             "invalid-address",
-            f"the new member was given two addresses: {given} and {address}",
+            f"the new member was given two addresses: {embedded} and {address}",
             where="--address",
             remedy="give one of them",
         )
-    if not told:
+    if not addresses:
         raise Problem(
             "invalid-address",
             f"no address for {peer}",
             where="--address",
             remedy="give PEERID@MULTIADDR as `econode id` prints it, or --address MULTIADDR",
         )
-    return peer, told.pop()
+    return peer, addresses.pop()

@@ -33,7 +33,8 @@ def load_rules(path: Path) -> Sequence[Rule]:
         document = tomllib.loads(text)
     except (ValueError, RecursionError) as error:
         typeset = find_typeset(text)
-        raise _refuse(f"{error}" + f": it holds {typeset}" * bool(typeset), str(path)) from None
+        detail = f"{error}: it holds {typeset}" if typeset else str(error)
+        raise _refuse(detail, str(path)) from None
     rows = document.pop("rules", None)
     if document or not isinstance(rows, list) or not rows:
         raise _refuse("the file must contain only `rules`, a list of rows", str(path))

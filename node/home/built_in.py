@@ -46,7 +46,7 @@ WASM = Capability(
     specification=wasm.SPECIFICATION,
     price_per_second=1,
 )
-BUILT_IN = {each.name: each for each in (FILE_STATS, PYTHON, WASM)}
+BUILT_IN = {capability.name: capability for capability in (FILE_STATS, PYTHON, WASM)}
 """The built-in capabilities whose results are checked by running them again (`exact`).
 
 They are offered to all buyers, unless the owner lists the buyers.
@@ -81,10 +81,10 @@ def list_new_offers(
     `buyers` is the value of the option --buyers. Raises Problem, for example for a name that is
     neither built in nor in config.toml.
     """
-    known: set[str] = set()
+    configured: set[str] = set()
     if config_path.exists():
         config = load_config(config_path)
-        known = {each.name for each in config.capability}
+        configured = {capability.name for capability in config.capability}
         if not config.agent.enabled:
             raise Problem(
                 "agent-disabled",
@@ -95,8 +95,8 @@ def list_new_offers(
                 status=409,
             )
     names = list(dict.fromkeys(names))
-    chosen = None if buyers is None else split_buyers([buyers])
-    if chosen and (offered := [name for name in names if name in known]):
+    buyer_names = None if buyers is None else split_buyers([buyers])
+    if buyer_names and (offered := [name for name in names if name in configured]):
         raise Problem(
             "already-configured",
             f"config.toml already offers {', '.join(offered)}, so --buyers would change nothing",
@@ -104,8 +104,8 @@ def list_new_offers(
             remedy="edit the key `buyers` of its [[capability]] there",
             status=409,
         )
-    wanted = [name for name in names if name not in known]
-    if NATIVE.name in wanted and not chosen:
+    new_names = [name for name in names if name not in configured]
+    if NATIVE.name in new_names and not buyer_names:
         raise Problem(
             "buyers-missing",
             "native runs buyers' own machine code, behind a weaker wall than WebAssembly, so you"
@@ -113,7 +113,7 @@ def list_new_offers(
             where="--buyers",
             remedy="add --buyers PEERID,PEERID or --buyers all",
         )
-    for name in wanted:
+    for name in new_names:
         if name not in OFFERABLE:
             raise Problem(
                 "unknown-capability",
@@ -122,7 +122,7 @@ def list_new_offers(
                 remedy=f"built in: {', '.join(OFFERABLE)}; offer one of your own with `econode "
                 "serve` once the node runs",
             )
-    return [msgspec.structs.replace(OFFERABLE[name], buyers=chosen) for name in wanted]
+    return [msgspec.structs.replace(OFFERABLE[name], buyers=buyer_names) for name in new_names]
 
 
 def price_offers(offers: Iterable[Capability], home: Home) -> list[Capability]:
@@ -132,12 +132,12 @@ def price_offers(offers: Iterable[Capability], home: Home) -> list[Capability]:
         or get_rules(home.load_genesis().semantics or 0).drawn_bidders
     ):
         return list(offers)
-    return [msgspec.structs.replace(each, price_base=NEWCOMER_PRICE) for each in offers]
+    return [msgspec.structs.replace(capability, price_base=NEWCOMER_PRICE) for capability in offers]
 
 
 def add_offers(config_path: Path, offers: Iterable[Capability]) -> None:
     """Append these offers to config.toml. Raises Problem."""
-    tables = [render_table("capability", each) for each in offers]
+    tables = [render_table("capability", capability) for capability in offers]
     text = "".join([read_text(config_path, CONFIG_BYTES_MAX), *tables])
     try:
         tomllib.loads(text)

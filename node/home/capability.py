@@ -133,8 +133,8 @@ class CapabilitySpec:
         check_tolerance(self.name, self.verification, self.tolerance)
         if self.tolerance is not None:
             object.__setattr__(self, "verification", "judged")
-        is_twin = (self.name, self.verification) == (ACCEPTED_CAPABILITY, "accepted")
-        fines_nobody = is_twin or self.tolerance is not None
+        is_unchecked_native = (self.name, self.verification) == (ACCEPTED_CAPABILITY, "accepted")
+        fines_nobody = is_unchecked_native or self.tolerance is not None
         if self.target == native.TARGET and (self.kind != "python" or not fines_nobody):
             raise self._wrong("native code needs kind python and a tolerance")
         if self.kind == "python":
@@ -146,8 +146,8 @@ class CapabilitySpec:
             self._check_url()
         else:
             raise self._wrong(f"kind must be python, command or http, got {self.kind!r}")
-        promised = (self.name, self.version, self.specification, self.verification, self.form)
-        object.__setattr__(self, "_id", compute_id(*promised, encode_tolerance(self.tolerance)))
+        description = (self.name, self.version, self.specification, self.verification, self.form)
+        object.__setattr__(self, "_id", compute_id(*description, encode_tolerance(self.tolerance)))
 
     def _wrong(self, reason: str) -> InvalidCapability:
         return InvalidCapability(f"capability {self.name}: {reason}")
@@ -187,17 +187,17 @@ def compute_id(
     form: AnswerForm | None,
     tolerance: int | UnsetType = UNSET,
 ) -> bytes:
-    promised: list[Any] = [
+    description: list[Any] = [
         name,
         version,
         hashlib.sha256(specification.encode()).digest(),
         verification,
     ]
     if form is not None:
-        promised.append(write_form(form))
+        description.append(write_form(form))
     if tolerance is not UNSET:
-        promised.append(tolerance)
-    return hashlib.sha256(cbor.encode(promised)).digest()
+        description.append(tolerance)
+    return hashlib.sha256(cbor.encode(description)).digest()
 
 
 def make_spec(item: Capability) -> CapabilitySpec:

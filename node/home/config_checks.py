@@ -87,7 +87,7 @@ def check_config(config: Config, place: Place) -> None:
         _check_on_demand(config, number, place)
 
 
-def _check_rules(config: Config, place: Place) -> None:
+def _check_rules(config: Config, locate: Place) -> None:
     for name, (least, most) in config.rules.consent.items():
         from protocols.economy.amendment_model import BOUNDS
 
@@ -96,30 +96,30 @@ def _check_rules(config: Config, place: Place) -> None:
                 "invalid-config",
                 "rules.consent: expected a changeable parameter with its least and highest value,"
                 f" got {name!r} = [{least}, {most}]",
-                where=place(("rules", "consent")),
+                where=locate(("rules", "consent")),
                 remedy=f"members can change {', '.join(BOUNDS)}",
             )
 
 
-def _check_light(config: Config, place: Place) -> None:
-    needing: dict[tuple[str | int, ...], object] = {
+def _check_light(config: Config, locate: Place) -> None:
+    full_node_settings: dict[tuple[str | int, ...], object] = {
         ("want", 0): config.want,
         ("sell", 0): config.sell,
         ("committees", "follow"): config.committees.follow,
         **{("growth", role): getattr(config.growth, role) for role in ("serve", "work", "buy")},
     }
-    for trail, value in needing.items():
+    for key_path, value in full_node_settings.items():
         if config.network.light and value:
             raise Problem(
                 "invalid-config",
                 "a light node takes no part in general auctions or further committees, because"
                 " they need the whole log",
-                where=place(trail),
+                where=locate(key_path),
                 remedy="remove this, or use a node that joined without --light",
             )
 
 
-def _check_api(api: ApiSection, place: Place) -> None:
+def _check_api(api: ApiSection, locate: Place) -> None:
     for key in ("address", "watch_address", "models_address"):
         try:
             ipaddress.ip_address(getattr(api, key))
@@ -127,59 +127,62 @@ def _check_api(api: ApiSection, place: Place) -> None:
             raise Problem(
                 "invalid-config",
                 f"api.{key}: {getattr(api, key)!r} is not an IP address",
-                where=place(("api", key)),
+                where=locate(("api", key)),
                 remedy="use 127.0.0.1, or 0.0.0.0 if the node runs in a container",
             ) from None
     if not (ipaddress.ip_address(api.address).is_loopback or api.remote):
         raise Problem(
             "invalid-config",
             f"api.address: {api.address} can be reached from other machines",
-            where=place(("api", "address")),
+            where=locate(("api", "address")),
             remedy="use 127.0.0.1 and a tunnel, or allow remote access: [api] remote = true",
         )
 
 
-def _check_peer_id(peer: str, trail: tuple[str, str, str | int], place: Place, remedy: str) -> None:
+def _check_peer_id(
+    peer: str, key_path: tuple[str, str, str | int], locate: Place, remedy: str
+) -> None:
     try:
         keys.parse_peer_id(peer)
     except EconodeError as error:
-        detail = f"{trail[0]}.{trail[1]}: {error}"
-        raise Problem("invalid-config", detail, where=place(trail), remedy=remedy) from None
+        detail = f"{key_path[0]}.{key_path[1]}: {error}"
+        raise Problem("invalid-config", detail, where=locate(key_path), remedy=remedy) from None
 
 
-def _check_resources(config: Config, place: Place) -> None:
+def _check_resources(config: Config, locate: Place) -> None:
     """Refuse memory sizes so small that a unit was probably forgotten, and invalid `buyers`."""
     for name, section in (("limits", config.limits), ("agent", config.agent)):
         if 0 < section.memory_bytes < MEMORY_BYTES_MIN:
             raise Problem(
                 "invalid-config",
                 f"{name}.memory_bytes: expected 0 or at least 16 MiB, got {section.memory_bytes}",
-                where=place((name, "memory_bytes")),
+                where=locate((name, "memory_bytes")),
                 remedy='give a size with its unit, such as "2 GiB"',
             )
     served = 0
     for number, item in enumerate(config.capability):
         if item.buyers is not None:
-            where = place(("capability", number, "buyers"))
+            where = locate(("capability", number, "buyers"))
             served += len(read_buyers(item.buyers, where, served, "invalid-config") or ())
 
 
-def _check_growth(config: Config, place: Place) -> None:
+def _check_growth(config: Config, locate: Place) -> None:
     """Refuse a [growth] section that enables `serve`, `work` or `buy` in further committees, but
     names too few peers or credits for that.
     """
     growth = config.growth
     for number, peer in enumerate(growth.peers):
         remedy = "give PeerIds, as `econode id` prints them"
-        _check_peer_id(peer, ("growth", "peers", number), place, remedy)
+        _check_peer_id(peer, ("growth", "peers", number), locate, remedy)
     role = next((key for key in ("serve", "work", "buy") if getattr(growth, key)), None)
     if role is None:
         return
-    if len(set(growth.peers)) < (needed := 3 if growth.serve else 4):
+    needed = 3 if growth.serve else 4  # a serving node is itself one of the four members
+    if len(set(growth.peers)) < needed:
         raise Problem(
             "invalid-config",
             f"growth.{role} needs at least {needed} peers, got {len(set(growth.peers))}",
-            where=place(("growth", role)),
+            where=locate(("growth", role)),
             remedy="name the nodes that form further committees, of four each, in [growth] peers",
         )
     needed = growth.bond + config.committees.keep_free if growth.serve or growth.work else 1
@@ -187,27 +190,27 @@ def _check_growth(config: Config, place: Place) -> None:
         raise Problem(
             "invalid-config",
             f"growth.{role} needs a credits_max of at least {needed}, got {growth.credits_max}",
-            where=place(("growth", role)),
+            where=locate(("growth", role)),
             remedy="raise [growth] credits_max; a member or a worker takes [growth] bond and"
             " [committees] keep_free to each committee",
         )
 
 
-def _check_trades(name: str, items: Sequence[Want | Sell], place: Place) -> None:
+def _check_trades(name: str, items: Sequence[Want | Sell], locate: Place) -> None:
     for number, item in enumerate(items):
         if any(other.lots == item.lots for other in items[:number]):
             raise Problem(
                 "invalid-config",
                 f"two [[{name}]] entries of the configuration name the same goods to trade:"
                 f" {', '.join(item.lots)}",
-                where=place((name, number, "lots")),
+                where=locate((name, number, "lots")),
                 remedy="merge the two entries into one",
             )
 
 
-def _check_sale(item: Sell, number: int, place: Place) -> None:
+def _check_sale(item: Sell, number: int, locate: Place) -> None:
     def refuse(key: str, detail: str, remedy: str) -> Problem:
-        where = place(("sell", number, key))
+        where = locate(("sell", number, key))
         return Problem("invalid-config", f"sell.{key}: {detail}", where=where, remedy=remedy)
 
     if item.every is None:
@@ -216,29 +219,30 @@ def _check_sale(item: Sell, number: int, place: Place) -> None:
         return
     from crdt.facts.auctions import UNITS_MAX
 
-    _check_duration(item.every, place(("sell", number, "every")))
+    _check_duration(item.every, locate(("sell", number, "every")))
     if len(item.lots) > 1 or set(item.lots[0]) & set("*?"):
         detail = f"expected one name without wildcards, got {', '.join(item.lots)}"
         raise refuse("lots", detail, "write one [[sell]] with `every` for each lot")
     if item.units_max > UNITS_MAX:
         detail = f"expected at most {UNITS_MAX} units in a sale, got {item.units_max}"
         raise refuse("units_max", detail, "sell larger units, or more often")
-    if (item.cost if item.cap is None else item.cap) < max(1, item.cost):
+    cap = item.cost if item.cap is None else item.cap
+    if cap < max(1, item.cost):
         detail = f"expected at least {max(1, item.cost)}, got {item.cap or 0}"
         raise refuse("cap", detail, "set `cap` to the highest bid that you expect")
 
 
-def _check_on_demand(config: Config, number: int, place: Place) -> None:
+def _check_on_demand(config: Config, number: int, locate: Place) -> None:
     item = config.capability[number]
     if item.on_demand and config.network.light:
         raise Problem(
             "invalid-config",
             "a light node cannot offer on demand, because it does not receive others' wishes",
-            where=place(("capability", number, "on_demand")),
+            where=locate(("capability", number, "on_demand")),
             remedy="remove this, or use a node that joined without --light",
         )
     if item.linger is not None:
-        where = place(("capability", number, "linger"))
+        where = locate(("capability", number, "linger"))
         _check_duration(item.linger, where)
         if not item.on_demand:
             detail = "only an offer on demand lingers"
@@ -254,7 +258,7 @@ def _check_duration(text: str, where: str) -> None:
         raise Problem("invalid-config", str(error), where=where, remedy=remedy) from None
 
 
-def _check_capability(item: Capability, number: int, place: Place) -> None:
+def _check_capability(item: Capability, number: int, locate: Place) -> None:
     """Validate a capability by building it as a starting node does, so that both agree."""
     from node.home.capability import (
         InvalidCapability,
@@ -265,12 +269,12 @@ def _check_capability(item: Capability, number: int, place: Place) -> None:
     )
 
     if item.target == native.TARGET:
-        _check_native(item, number, place)
+        _check_native(item, number, locate)
     elif item.programs is not None:
         raise Problem(
             "invalid-config",
             f"capability {item.name}: `programs` applies only to the capability native",
-            where=place(("capability", number, "programs")),
+            where=locate(("capability", number, "programs")),
             remedy="remove the key",
         )
     key = "answers"
@@ -293,25 +297,25 @@ def _check_capability(item: Capability, number: int, place: Place) -> None:
         raise Problem(
             "invalid-config",
             f"{'judge of ' if key == 'judge' else ''}{hide_secrets(str(error))}",
-            where=place(("capability", number, key)),
+            where=locate(("capability", number, key)),
             remedy=f"set {key} to {form}",
         ) from None
 
 
-def _check_native(item: Capability, number: int, place: Place) -> None:
+def _check_native(item: Capability, number: int, locate: Place) -> None:
     if item.tolerance is None:
         raise Problem(
             "invalid-config",
             f"capability {item.name} needs a tolerance. Native code can read clocks and randomness,"
             " so without one a buyer could have honest nodes fined",
-            where=place(("capability", number, "target")),
+            where=locate(("capability", number, "target")),
             remedy='set verification = "judged" and tolerance = 1e-9',
         )
     if item.buyers is None:
         raise Problem(
             "invalid-config",
             f"capability {item.name} runs buyers' native code, so it must say whose",
-            where=place(("capability", number, "target")),
+            where=locate(("capability", number, "target")),
             remedy='set buyers to a list of PeerIds, or to ["all"]',
         )
 
@@ -349,9 +353,9 @@ def find_missing(
 def check_machine(config: Config, place: Place) -> None:
     """Raise Problem for an address that no program can listen on here."""
     _check_apart(config, place)
-    found = [("network", "listen", address) for address in config.network.listen]
-    found.append(("api", "address", f"/ip4/{config.api.address}/tcp/{config.api.port}"))
-    for section, key, address in found:
+    listeners = [("network", "listen", address) for address in config.network.listen]
+    listeners.append(("api", "address", f"/ip4/{config.api.address}/tcp/{config.api.port}"))
+    for section, key, address in listeners:
         parts = _LISTEN.fullmatch(address)
         reason = None if parts is None else _try_listening(parts[1], int(parts[2]))
         if reason is not None:
@@ -363,22 +367,25 @@ def check_machine(config: Config, place: Place) -> None:
             )
 
 
-def _check_apart(config: Config, place: Place) -> None:
+def _check_apart(config: Config, locate: Place) -> None:
     """Raise Problem if two listening addresses overlap on one port."""
-    taken: dict[str, set[str]] = {}
+    hosts_by_port: dict[str, set[str]] = {}
     for address in config.network.listen:
         parts = _LISTEN.fullmatch(address)
         if parts is None or parts[2] == "0":
             continue
-        others = taken.setdefault(f"{address[:4]} {parts[2]}", set())
-        if others and (others | {parts[1]}) & {"0.0.0.0", "::", *others & {parts[1]}}:
+        host, port = parts.groups()
+        family = address.split("/")[1]
+        others = hosts_by_port.setdefault(f"{family} {port}", set())
+        has_wildcard = not {"0.0.0.0", "::"}.isdisjoint({host, *others})
+        if others and (host in others or has_wildcard):
             raise Problem(
                 "invalid-config",
                 f"network.listen: {address} overlaps another address in the list",
-                where=place(("network", "listen")),
+                where=locate(("network", "listen")),
                 remedy="remove one: 0.0.0.0 and :: cover every address of this machine",
             )
-        others.add(parts[1])
+        others.add(host)
 
 
 def _try_listening(host: str, port: int) -> str | None:

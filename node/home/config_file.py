@@ -58,12 +58,10 @@ def render_config(overrides: Mapping[tuple[str, str], Any] | None = None) -> str
 
     `overrides` holds other values by (section, key).
     """
-    flat = (
-        {("agent", "price_per_run_second"): 0.0}
-        if ("agent", "price_base") in (overrides or {})
-        else {}
-    )
-    overrides = {**NEW_HOME, **flat, **(overrides or {})}
+    overrides = overrides or {}
+    if ("agent", "price_base") in overrides:  # a flat price replaces the price by time
+        overrides = {("agent", "price_per_run_second"): 0.0, **overrides}
+    overrides = {**NEW_HOME, **overrides}
     lines = [
         "# Econode's configuration. Each key is listed with its description.",
         "# A flag (--set SECTION.KEY=VALUE) wins over the environment (ECONODE_SECTION_KEY),",
@@ -92,8 +90,8 @@ def render_config(overrides: Mapping[tuple[str, str], Any] | None = None) -> str
 
 def render_table(name: str, content: Section) -> str:
     """One [[name]] table, for the end of a config.toml."""
-    told = msgspec.to_builtins(content).items()
-    lines = [f"{key} = {_to_toml(value)}" for key, value in told if value is not None]
+    fields = msgspec.to_builtins(content).items()
+    lines = [f"{key} = {_to_toml(value)}" for key, value in fields if value is not None]
     return "\n".join(["", f"[[{name}]]", *lines, ""])
 
 
@@ -128,7 +126,7 @@ def load_runnable(
 
     Raises Problem as `load_config` does, and also for addresses that cannot be listened on.
     """
-    config, _ = _load(path, environment, flags, here=True)
+    config, _ = _load(path, environment, flags, checks_machine=True)
     return config, list_missing(path, config)
 
 
@@ -139,7 +137,7 @@ def list_missing(path: Path, config: Config) -> list[Problem]:
         find_missing(item, path.parent, partial(_place_capability, path, text, number))
         for number, item in enumerate(config.capability)
     ]
-    return [each for each in missing if each]
+    return [problem for problem in missing if problem]
 
 
 def load_settings(
@@ -174,18 +172,18 @@ def _load(
     path: Path,
     environment: Mapping[str, str] | None,
     flags: Iterable[str],
-    here: bool = False,
+    checks_machine: bool = False,
 ) -> tuple[Config, dict[tuple[str, str], str]]:
     text = _read(path)
     values = parse_toml(path, text)
 
-    def place(trail: Trail) -> str:
+    def locate(trail: Trail) -> str:
         return _place(path, text, trail)
 
-    _check_keys(values, Config, (), place)
+    _check_keys(values, Config, (), locate)
     drop_untouched(values, text)
-    _read_values(values, place)
-    config = _convert(values, place)
+    _read_values(values, locate)
+    config = _convert(values, locate)
     origins: dict[Any, str] = {
         (section, key): _FILE
         for section, keys in values.items()
@@ -196,18 +194,18 @@ def _load(
     layers += [_read_flag(flag) for flag in flags]
     for section, key, raw, where in layers:
         hint = typing.get_type_hints(_get_sections()[section])[key]
-        given = {section: {key: read_raw(hint, raw)}}
-        _read_values(given, lambda _: where)  # noqa: B023 - called before `where` changes
-        values.setdefault(section, {}).update(given[section])
+        override = {section: {key: read_raw(hint, raw)}}
+        _read_values(override, lambda _: where)  # noqa: B023 - called before `where` changes
+        values.setdefault(section, {}).update(override[section])
         origins[section, key] = where
         config = _convert(values, lambda _: where)  # noqa: B023 - called before `where` changes
 
     def find_origin(trail: Trail) -> str:
         origin = origins.get(trail[:2], _FILE)
-        return place(trail) if origin == _FILE else origin
+        return locate(trail) if origin == _FILE else origin
 
     check_config(config, find_origin)  # after all overrides: keys are checked against each other
-    if here:
+    if checks_machine:
         check_machine(config, find_origin)
     return config, origins
 
@@ -274,78 +272,80 @@ def parse_toml(path: Path, text: str) -> dict[str, Any]:
 
 def _explain_syntax(path: Path, text: str, message: str) -> Problem:
     """The Problem for a TOML syntax error, with its likely cause if one is recognized."""
-    found = re.search(r"at line (\d+)", message)
-    line = text.split("\n")[int(found[1]) - 1] if found else ""
+    match = re.search(r"at line (\d+)", message)
+    line = text.split("\n")[int(match[1]) - 1] if match else ""
     remedy = "correct that line; strings need quotation marks"
     if typeset := find_typeset(line):
         message += f": the line holds {typeset}"
         remedy = 'use plain spaces and straight quotation marks ("), with nothing around the text'
     elif re.search(r"=\s*(True|False)\b", line):
         remedy = "write true and false in lower case"
-    where = f"{path}, line {found[1]}" if found else f"{path}, at its end"
+    where = f"{path}, line {match[1]}" if match else f"{path}, at its end"
     return Problem(
         _INVALID, f"{path.name} is not valid TOML: {message}", where=where, remedy=remedy
     )
 
 
-def _read_values(values: dict[str, Any], place: Place) -> None:
+def _read_values(values: dict[str, Any], locate: Place) -> None:
     """Convert values such as "512 MiB" to their keys' types, in place. Raises Problem."""
     kinds: dict[str, type[Section]] = {**_get_sections(), **_TABLES}
-    for section, given in values.items():
+    for section, content in values.items():
         hints = typing.get_type_hints(kinds[section])
-        if isinstance(given, list):
-            for number, table in enumerate(given):
-                _read_table(table, section, (section, number), hints, place)
+        if isinstance(content, list):
+            for number, table in enumerate(content):
+                _read_table(table, section, (section, number), hints, locate)
         else:
-            _read_table(given, section, (section,), hints, place)
+            _read_table(content, section, (section,), hints, locate)
 
 
 def _read_table(
-    table: Any, section: str, trail: Trail, hints: dict[str, Any], place: Place
+    table: Any, section: str, trail: Trail, hints: dict[str, Any], locate: Place
 ) -> None:
-    for key, value in table.items() if isinstance(table, dict) else ():
+    if not isinstance(table, dict):
+        return
+    for key, value in table.items():
         name = f"{section}.{key}"
-        here = (*trail, key)
+        key_path = (*trail, key)
         try:
             if isinstance(value, dict | list):
                 for item in value if isinstance(value, dict) else range(len(value)):
-                    here = (*trail, key, item)
+                    key_path = (*trail, key, item)
                     value[item] = read_value(name, hints[key], value[item])
             else:
                 table[key] = read_value(name, hints[key], value)
         except Unclear as error:
             raise Problem(
-                _INVALID, f"{name}: {error}", where=place(here), remedy=_explain(here)
+                _INVALID, f"{name}: {error}", where=locate(key_path), remedy=_explain(key_path)
             ) from None
 
 
-def _check_keys(values: dict[str, Any], kind: Any, trail: Trail, place: Place) -> None:
+def _check_keys(values: dict[str, Any], kind: Any, trail: Trail, locate: Place) -> None:
     """Refuse unknown keys, also inside sections, and suggest the nearest known one."""
     hints = typing.get_type_hints(kind)
     for key, value in values.items():
-        here = (*trail, key)
+        key_path = (*trail, key)
         if key not in hints:
             raise Problem(
                 _INVALID,
-                f"unknown key {_format_trail(here)!r}",
-                where=place(here),
+                f"unknown key {_format_trail(key_path)!r}",
+                where=locate(key_path),
                 remedy=f"{_suggest(key, hints)}valid keys: {', '.join(hints)}",
             )
         hint = hints[key]
         if isinstance(hint, type) and issubclass(hint, Section) and isinstance(value, dict):
-            _check_keys(value, hint, here, place)
+            _check_keys(value, hint, key_path, locate)
         elif not trail and key in _TABLES and isinstance(value, list):
             for number, item in enumerate(value):
                 if isinstance(item, dict):
-                    _check_keys(item, _TABLES[key], (*here, number), place)
+                    _check_keys(item, _TABLES[key], (*key_path, number), locate)
 
 
 def _suggest(name: str, known: Iterable[str]) -> str:
-    near = difflib.get_close_matches(name, list(known), n=1, cutoff=0.5)
-    return f"did you mean {near[0]!r}? " if near else ""
+    closest = difflib.get_close_matches(name, list(known), n=1, cutoff=0.5)
+    return f"did you mean {closest[0]!r}? " if closest else ""
 
 
-def _convert(values: dict[str, Any], place: Place) -> Config:
+def _convert(values: dict[str, Any], locate: Place) -> Config:
     try:
         return msgspec.convert(values, Config)
     except msgspec.ValidationError as error:
@@ -354,7 +354,7 @@ def _convert(values: dict[str, Any], place: Place) -> Config:
         raise Problem(
             _INVALID,
             f"{_format_trail(trail)}: {message}",
-            where=place(trail),
+            where=locate(trail),
             remedy=_explain(trail),
         ) from None
 
@@ -384,7 +384,10 @@ def _parse_path(path: str) -> Trail:
 def _format_trail(trail: Trail) -> str:
     text = ""
     for part in trail:
-        text += f"[{part + 1}]" if isinstance(part, int) else f".{part}" if text else part
+        if isinstance(part, int):
+            text += f"[{part + 1}]"
+        else:
+            text += f".{part}" if text else part
     return text or "the file"
 
 
@@ -423,14 +426,14 @@ def _check_not_meant(name: str, known: Iterable[str], where: str) -> None:
 
     Other unknown variables are ignored, because they may belong to other programs.
     """
-    plain = {each.replace("_", ""): each for each in known}
-    near = difflib.get_close_matches(name.replace("_", ""), list(plain), n=1, cutoff=0.8)
-    if near:
+    plain = {variable.replace("_", ""): variable for variable in known}
+    closest = difflib.get_close_matches(name.replace("_", ""), list(plain), n=1, cutoff=0.8)
+    if closest:
         raise Problem(
             _INVALID,
             f"unknown environment variable {ENVIRONMENT_PREFIX}{name}",
             where=where,
-            remedy=f"did you mean {ENVIRONMENT_PREFIX}{plain[near[0]]}?",
+            remedy=f"did you mean {ENVIRONMENT_PREFIX}{plain[closest[0]]}?",
         )
 
 

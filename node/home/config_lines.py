@@ -13,33 +13,34 @@ def find_lines(text: str) -> dict[Trail, int]:
 
     Elements of arrays are included only if they are tables, such as [[capability]].
     """
-    found: dict[Trail, int] = {}
-    counts: dict[Trail, int] = {}
+    lines: dict[Trail, int] = {}
+    array_lengths: dict[Trail, int] = {}
     table: Trail = ()
     for line, statement, values in _split(text):
         if not statement.lstrip().startswith("["):
             for trail in _walk(values):
-                found.setdefault((*table, *trail), line)
+                lines.setdefault((*table, *trail), line)
             continue
         names = list(_walk(values))[-1]
         table = ()
         for name in names:
             table = (*table, name)
             if statement.lstrip().startswith("[[") and len(names) == len(_drop_numbers(table)):
-                counts[table] = counts.get(table, 0) + 1
-            found.setdefault(table, line)
-            if table in counts:
-                table = (*table, counts[table] - 1)
-                found.setdefault(table, line)
-    return found
+                array_lengths[table] = array_lengths.get(table, 0) + 1
+            lines.setdefault(table, line)
+            if table in array_lengths:
+                table = (*table, array_lengths[table] - 1)
+                lines.setdefault(table, line)
+    return lines
 
 
 def find_line(text: str, trail: Trail) -> int | None:
     """The line of the key at `trail`, or else of the nearest enclosing key or table in the text."""
-    found = find_lines(text)
-    return next(
-        (found[trail[:end]] for end in range(len(trail), 0, -1) if trail[:end] in found), None
-    )
+    lines = find_lines(text)
+    for end in range(len(trail), 0, -1):
+        if trail[:end] in lines:
+            return lines[trail[:end]]
+    return None
 
 
 def _split(text: str) -> Iterator[tuple[int, str, dict[str, Any]]]:
@@ -68,9 +69,7 @@ def _walk(values: dict[str, Any]) -> Iterator[Trail]:
     """The paths to all tables and keys. If there is only one branch, the deepest comes last."""
     for name, value in values.items():
         yield (name,)
-        inner = (
-            value[0] if isinstance(value, list) and value and isinstance(value[0], dict) else value
-        )
+        inner = value[0] if isinstance(value, list) and value else value
         if isinstance(inner, dict):
             yield from ((name, *trail) for trail in _walk(inner))
 

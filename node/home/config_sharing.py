@@ -108,5 +108,7 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     def list_folders(self, peer: str) -> dict[str, str]:
         """The folders that an account may read, by name."""
-        own = (each.partition(":")[2] for each in self.folders if each.startswith(f"{peer}:"))
-        return dict(each.split("=", 1) for each in own)
+        granted = (
+            grant.partition(":")[2] for grant in self.folders if grant.startswith(f"{peer}:")
+        )
+        return dict(grant.split("=", 1) for grant in granted)

@@ -34,5 +34,6 @@ def drop_untouched(values: dict[str, Any], text: str) -> None:
         number = numbers.get((section, key))
         if number is None or not isinstance(values[section], dict):
             continue
-        if lines[number + 1] == f"{key} = {value}" and lines[number].endswith(comment):
+        line_above, key_line = lines[number : number + 2]
+        if key_line == f"{key} = {value}" and line_above.endswith(comment):
             del values[section][key]

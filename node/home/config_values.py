@@ -56,7 +56,7 @@ def read_value(name: str, hint: Any, value: Any) -> Any:
     for kind in kinds or (hint,):
         if typing.get_origin(kind) is Literal:
             return next(
-                (word for word in typing.get_args(kind) if word == tidy(value).lower()), value
+                (choice for choice in typing.get_args(kind) if choice == tidy(value).lower()), value
             )
         if kind is bool:
             return _read_switch(value)
@@ -74,7 +74,7 @@ def _read_switch(text: str) -> bool:
 def _read_number(name: str, kind: type, text: str) -> int | float:
     if "_bytes" in name:
         return read_size(text)
-    unit_ms = next((ms for end, ms in _UNITS_MS.items() if name.endswith(end)), 0)
+    unit_ms = next((ms for suffix, ms in _UNITS_MS.items() if name.endswith(suffix)), 0)
     if unit_ms and not name.endswith("_per_s") and re.search("[a-z]", text):
         value_ms = read_duration(text, 0, 1 << 62)
         if kind is int and value_ms % unit_ms:

@@ -37,20 +37,20 @@ class _File(msgspec.Struct, frozen=True):
 
 def read_contacts(home: Path) -> tuple[KeptContact, ...]:
     """The contacts, newest first. Raises Problem for a damaged file."""
-    loss = "then give this home an invitation again, with `econode join LINE`"
-    found = read_json(home / FILE, _File, FILE_BYTES_MAX, loss)
-    return () if found is None else found.contacts
+    effect_of_deleting = "then give this home an invitation again, with `econode join LINE`"
+    stored = read_json(home / FILE, _File, FILE_BYTES_MAX, effect_of_deleting)
+    return () if stored is None else stored.contacts
 
 
 def add_contacts(home: Path, contacts: Iterable[KeptContact]) -> None:
     """Add contacts at the front of the file, and drop the oldest over the limit. Raises Problem."""
-    kept: list[KeptContact] = []
+    merged: list[KeptContact] = []
     for contact in (*contacts, *read_contacts(home)):
-        known = [
-            each.address
-            for each in kept
-            if (each.peer, each.invitation) == (contact.peer, contact.invitation)
+        addresses = [
+            other.address
+            for other in merged
+            if (other.peer, other.invitation) == (contact.peer, contact.invitation)
         ]
-        if contact.address not in known and len(known) < CONTACT_ADDRESSES_MAX:
-            kept.append(contact)
-    write_json(home / FILE, _File(tuple(kept[:CONTACTS_MAX])))
+        if contact.address not in addresses and len(addresses) < CONTACT_ADDRESSES_MAX:
+            merged.append(contact)
+    write_json(home / FILE, _File(tuple(merged[:CONTACTS_MAX])))

@@ -44,9 +44,9 @@ def find_host_distance(text: str) -> Distance:
         host = ip_address(text)
     except ValueError:
         return Distance.UNUSABLE
-    if host.is_loopback or any(host in each for each in _LAN):
+    if host.is_loopback or any(host in network for network in _LAN):
         return Distance.LAN
-    if any(host in each for each in _VPN):
+    if any(host in network for network in _VPN):
         return Distance.VPN
     if host.version == 6:
         if host in _GLOBAL_IPV6 and "%" not in text:
@@ -58,9 +58,9 @@ def find_host_distance(text: str) -> Distance:
 
 def choose_varied(addresses: Sequence[str], count: int) -> list[str]:
     """Keep `count` addresses, in their order. The first of each distance is dropped last."""
-    firsts = {find_distance(each): each for each in reversed(addresses)}.values()
-    kept = sorted(addresses, key=lambda each: each not in firsts)[:count]
-    return [each for each in addresses if each in kept]
+    firsts = {find_distance(address): address for address in reversed(addresses)}.values()
+    chosen = sorted(addresses, key=lambda address: address not in firsts)[:count]
+    return [address for address in addresses if address in chosen]
 
 
 def find_internet_hosts(addresses: Iterable[str]) -> dict[Distance, str]:

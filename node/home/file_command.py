@@ -27,7 +27,7 @@ def is_file_command(words: Sequence[str]) -> bool:
 
     One alone may be a program's own syntax, as in `jq {input}`.
     """
-    return {found[2] for found in map(_FILE.fullmatch, words[1:]) if found} == {"input", "output"}
+    return {match[2] for match in map(_FILE.fullmatch, words[1:]) if match} == {"input", "output"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,29 +45,31 @@ class FileCommand:
     def describe(self, specification: str) -> str:
         """Add the parameters to `specification`, and so make them part of the capability's id."""
         params = (f"{name}={value}:{rule}" for name, (value, rule) in sorted(self.params.items()))
-        told = f"Takes a file and returns a file. Parameters: {'; '.join(params) or 'none'}"
-        return f"{specification}\n{told}".lstrip("\n")
+        summary = f"Takes a file and returns a file. Parameters: {'; '.join(params) or 'none'}"
+        return f"{specification}\n{summary}".lstrip("\n")
 
-    def fill(self, extension: str, given: Mapping[str, str]) -> tuple[list[str], str, str]:
+    def fill(self, extension: str, overrides: Mapping[str, str]) -> tuple[list[str], str, str]:
         """Return the command line for one run, and the names of its input and output files.
 
-        `given` has the buyer's parameters. A file for which the seller set no extension gets
+        `overrides` has the buyer's parameters. A file for which the seller set no extension gets
         `extension`, the input's. Raises InvalidParameter.
         """
-        for name, value in given.items():
+        for name, value in overrides.items():
             if name not in self.params:
                 known = ", ".join(self.params) or "none"
                 raise InvalidParameter(f"unknown parameter {name[:32]!r}; the command has {known}")
-            _check(name, value, self.params[name][1])
-        values = {name: given.get(name, default) for name, (default, _) in self.params.items()}
+            _, rule = self.params[name]
+            _check(name, value, rule)
+        values = {name: overrides.get(name, default) for name, (default, _) in self.params.items()}
         words = [self.words[0]]
         names = dict[str, str]()
         for word in self.words[1:]:
             file = _FILE.fullmatch(word)
             text = file[3] if file else word
-            text = re.sub(rf"\{{({_NAME})\}}", lambda x: values.get(x[1], x[0]), text)
+            text = re.sub(rf"\{{({_NAME})\}}", lambda match: values.get(match[1], match[0]), text)
             if file:
-                text = (file[1] or "") + names.setdefault(file[2], file[2] + (text or extension))
+                option, role, _ = file.groups(default="")
+                text = option + names.setdefault(role, role + (text or extension))
             words.append(text)
         return words[:-1] if self.is_redirected else words, names["input"], names["output"]
 
@@ -83,40 +85,43 @@ def parse_command(words: Sequence[str], declared: Sequence[str]) -> FileCommand 
         return None
     params: dict[str, tuple[str, str]] = {}
     for text in declared:
-        found = _DECLARED.fullmatch(text)
-        if found is None or found[1] in ("input", "output", "folder", *params):
+        match = _DECLARED.fullmatch(text)
+        if match is None or match[1] in ("input", "output", "folder", *params):
             raise InvalidParameter(
                 "expected a new NAME=DEFAULT:RULE, such as crf=23:18..35, format=mp4:mp4,webm or"
                 f" title=none:/[a-z]+/, got {text!r}"
             )
-        if not any(f"{{{found[1]}}}" in word for word in words[1:]):
-            raise InvalidParameter(f"no argument of the command contains {{{found[1]}}}")
-        _check(*found.groups())
-        params[found[1]] = found[2], found[3]
+        name, default, rule = match.groups()
+        if not any(f"{{{name}}}" in word for word in words[1:]):
+            raise InvalidParameter(f"no argument of the command contains {{{name}}}")
+        _check(name, default, rule)
+        params[name] = default, rule
     is_redirected = words[-2] == ">" and words[-1].startswith("{output}")
-    return FileCommand(
-        (*words[:-2], words[-1]) if is_redirected else (*words,), params, is_redirected
-    )
+    if is_redirected:
+        words = [*words[:-2], words[-1]]  # without the ">"
+    return FileCommand(tuple(words), params, is_redirected)
 
 
 def _check(name: str, value: str, rule: str) -> None:
     if bounds := re.fullmatch(rf"({_NUMBER})\.\.({_NUMBER})", rule):
         low, high = map(Decimal, bounds.groups())
         is_whole = "." not in bounds[1] + bounds[2]
-        wanted = f"a {'whole ' * is_whole}number from {low} to {high}"
-        is_valid = bool(re.fullmatch(_NUMBER, value)) and low <= Decimal(value) <= high
-        is_valid &= not (is_whole and "." in value) and (low < 0 or not value.startswith("-"))
+        kind = "whole number" if is_whole else "number"
+        expected = f"a {kind} from {low} to {high}"
+        is_in_range = bool(re.fullmatch(_NUMBER, value)) and low <= Decimal(value) <= high
+        has_stray_point = is_whole and "." in value
+        has_stray_minus = low >= 0 and value.startswith("-")
+        is_valid = is_in_range and not (has_stray_point or has_stray_minus)
     elif len(rule) > 2 and rule[0] == rule[-1] == "/":
-        wanted = f"a text that matches {rule} and is like no option or path"
+        expected = f"a text that matches {rule} and is like no option or path"
         is_valid = len(value) <= VALUE_CHARS_MAX and value.isprintable() and value != ""
         try:
-            is_valid = is_valid and bool(re.fullmatch(rule[1:-1], value)) > bool(
-                _UNSAFE.search(value)
-            )
+            if is_valid:
+                is_valid = bool(re.fullmatch(rule[1:-1], value)) and not _UNSAFE.search(value)
         except re.error as error:
             raise InvalidParameter(f"{name}: the pattern {rule} is invalid: {error}") from None
     else:
-        wanted = f"one of {rule}"
+        expected = f"one of {rule}"
         is_valid = value in rule.split(",")
     if not is_valid:
-        raise InvalidParameter(f"{name}: expected {wanted}, got {value[:64]!r}")
+        raise InvalidParameter(f"{name}: expected {expected}, got {value[:64]!r}")

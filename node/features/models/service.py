@@ -72,10 +72,10 @@ class ModelService:
     def list_models(self) -> tuple[schemas.Model, ...]:
         return add_aliases(self._node.config.api.model_aliases, self._list_offered())
 
-    def show_model(self, asked: str) -> schemas.Model:
+    def show_model(self, name: str) -> schemas.Model:
         aliases = self._node.config.api.model_aliases
-        if (model := find_model(aliases, self._list_offered(), asked)) is None:
-            raise self.explain_absence(strip_requirements(resolve_alias(aliases, asked)))
+        if (model := find_model(aliases, self._list_offered(), name)) is None:
+            raise self.explain_absence(strip_requirements(resolve_alias(aliases, name)))
         return model
 
     def _list_offered(self) -> tuple[schemas.Model, ...]:
@@ -95,9 +95,9 @@ class ModelService:
                 model.per_output,
                 details.per_cached if details else model.per_input,
             )
-        context = max((each.context for each in sources.values()), default=0) or None
+        context = max((source.context for source in sources.values()), default=0) or None
         sellers = len(listings) + bool(own)
-        described = tuple(_describe_source(key, each) for key, each in sources.items())
+        described = tuple(_describe_source(key, source) for key, source in sources.items())
         created = self._node.genesis.created_ms // 1000
         return schemas.Model(
             name, "model", created, "econode", sellers, *prices, context, context, described
@@ -116,7 +116,9 @@ class ModelService:
             )
             return Problem("model-unavailable", detail, remedy="try again later", status=503)
         names = [model.id for model in self.list_models()]
-        listed = ", ".join(names[:_NAMED_MAX]) + ", ..." * (len(names) > _NAMED_MAX)
+        listed = ", ".join(names[:_NAMED_MAX])
+        if len(names) > _NAMED_MAX:
+            listed += ", ..."
         return Problem(
             "model-not-found",
             f"no seller offers the model {name[:128]!r}",
@@ -147,9 +149,9 @@ class ModelService:
             return name
         if (tagged := f"{name}:latest") in others or tagged in self._shelf.own:  # as in Ollama
             return tagged
-        for each in (name, tagged):
-            if self._shelf.list_unconfirmed(each):
-                return each
+        for candidate in (name, tagged):
+            if self._shelf.list_unconfirmed(candidate):
+                return candidate
         raise self.explain_absence(tagged if self._shelf.is_expected(tagged) else name)
 
     async def answer(self, meter: TokenMeter) -> Receipt:
@@ -158,14 +160,16 @@ class ModelService:
         if len(batches) < 2:
             return await self.call(meter, None)
         self._check_budget(meter)
-        done = list[tuple[int, Receipt]]()
+        receipts = list[tuple[int, Receipt]]()
         size = 0
-        for first, body in batches:
-            done.append((first, await self.call(TokenMeter(join_request(meter.path, body)), None)))
-            if (size := size + len(done[-1][1].pieces[0])) > ANSWER_BYTES_MAX:
+        for first_index, body in batches:
+            receipt = await self.call(TokenMeter(join_request(meter.path, body)), None)
+            receipts.append((first_index, receipt))
+            size += len(receipt.pieces[0])
+            if size > ANSWER_BYTES_MAX:
                 detail = f"the embeddings have more than {ANSWER_BYTES_MAX} bytes"
                 raise Problem("too-large", detail, remedy="send fewer texts at once", status=413)
-        return join_vectors(done)
+        return join_vectors(receipts)
 
     def _check_budget(self, meter: TokenMeter) -> None:
         """Raise Problem before the first batch if the API token is unlikely to afford all
@@ -174,17 +178,18 @@ class ModelService:
         asker = ASKER.get()
         listings = self._shelf.list_others().get(name)
         if asker is not None and listings and name not in self._shelf.own:
-            likely = round_up(meter.estimate_inputs() * min(x.model.per_input for x in listings))
+            lowest_rate = min(listing.model.per_input for listing in listings)
+            estimated_cost = round_up(meter.estimate_inputs() * lowest_rate)
             grant = asker.grant
             grant.begin_period(read_clock_ms())
-            if grant.limit is not None and grant.spent + likely > grant.limit:
-                raise explain_limit(grant, likely)
+            if grant.limit is not None and grant.spent + estimated_cost > grant.limit:
+                raise explain_limit(grant, estimated_cost)
 
     async def count_tokens(self, meter: TokenMeter) -> int | None:
         """The number of tokens in a chat's prompt; None if no seller's server can count them."""
         name = strip_requirements(meter.asked.model)
         listings = self._shelf.list_others().get(name, ())
-        if name not in self._shelf.own and not any(x.details for x in listings):
+        if name not in self._shelf.own and not any(listing.details for listing in listings):
             return None
         receipt = await self.call(meter, None)
         try:
@@ -202,7 +207,7 @@ class ModelService:
         choice = Choice(meter, sources, self._node.key.public, own, partial(self._is_asking, name))
         has_delivered = False
 
-        async def pass_on(lines: list[bytes]) -> None:
+        async def forward(lines: list[bytes]) -> None:
             nonlocal has_delivered
             assert deliver is not None
             has_delivered = has_delivered or bool(lines)
@@ -210,7 +215,7 @@ class ModelService:
 
         if not choice.is_own_best():
             try:
-                return await self._buy(name, meter, pass_on if deliver else None, choice)
+                return await self._buy(name, meter, forward if deliver else None, choice)
             except OwnServerChosen:
                 pass
             except Problem as problem:
@@ -231,19 +236,23 @@ class ModelService:
             if not choice.sellers or (deliver and meter.size) or problem.status == 401:
                 raise
             choice.own = None
-            unused = TokenMeter(join_request(meter.path, meter.body))
+            fresh_meter = TokenMeter(join_request(meter.path, meter.body))
             try:
-                return await self._buy(name, unused, deliver, choice)
-            except Problem as second:
-                raise (second if second.type == "seller-failed" else problem) from None
+                return await self._buy(name, fresh_meter, deliver, choice)
+            except Problem as seller_problem:
+                raise (
+                    seller_problem if seller_problem.type == "seller-failed" else problem
+                ) from None
         if choice.sellers:
             self._buyer.note_conversation(_name_conversation(meter), receipt.seller)
         return receipt
 
     def _list_sources(self, name: str) -> dict[bytes, Source]:
         sources = dict.fromkeys(self._shelf.list_unconfirmed(name), Source(0, None))
-        for each in self._shelf.list_others(afresh=True).get(name, ()):
-            sources[each.seller] = Source(each.details.context if each.details else 0, each.traits)
+        for listing in self._shelf.list_others(afresh=True).get(name, ()):
+            sources[listing.seller] = Source(
+                listing.details.context if listing.details else 0, listing.traits
+            )
         if (own := self._shelf.own.get(name)) is not None:
             sources[self._node.key.public] = Source(own.context, self._shelf.get_traits(name))
         return sources
@@ -257,7 +266,7 @@ class ModelService:
     ) -> Receipt:
         message = join_request(meter.path, meter.body) if meter.path == "messages" else None
         meter = _translate_to_chat(meter)
-        is_open = meter.outputs_max > 0 and meter.asked.get_limit() is None
+        is_unlimited = meter.outputs_max > 0 and meter.asked.get_limit() is None
         order = Order(
             compute_model_id(name),
             name,
@@ -265,7 +274,7 @@ class ModelService:
             join_request(meter.path, meter.body),
             TokenMeter,
             conversation=_name_conversation(meter),
-            shorten=partial(_shorten, meter) if is_open else None,
+            shorten=partial(_shorten, meter) if is_unlimited else None,
             judge=partial(self._judge, name, choice),
             choose=choice.choose,
             message=message,
@@ -283,27 +292,31 @@ class ModelService:
 
     def _allow_silence(self, meter: TokenMeter) -> float:
         """The seconds without output after which a seller has failed."""
-        shares = 1 + meter.estimate_inputs() / _READ_TOKENS
+        factor = 1 + meter.estimate_inputs() / _READ_TOKENS
         if not meter.is_streamed:
-            shares += min(meter.outputs_max, OUTPUT_TOKENS_USUAL) / _WRITTEN_TOKENS
-        return self._node.config.calls.silence_s * shares
+            factor += min(meter.outputs_max, OUTPUT_TOKENS_USUAL) / _WRITTEN_TOKENS
+        return self._node.config.calls.silence_s * factor
 
     def _list_sellers(self, name: str) -> list[bytes]:
-        listed = [each.seller for each in self._shelf.list_others(afresh=True).get(name, ())]
+        listed = [listing.seller for listing in self._shelf.list_others(afresh=True).get(name, ())]
         return listed + self._shelf.list_unconfirmed(name)
 
     def _judge(self, name: str, choice: Choice, seller: bytes, rates: Rates) -> str:
+        """Why the request may not go to this seller at these rates; empty if it may."""
+
         def is_posted(listed: dict[str, list[Listing]]) -> bool:
-            models = (each.model for each in listed.get(name, ()) if each.seller == seller)
-            return any(rates.is_within(Rates(0, x.per_input, x.per_output)) for x in models)
+            models = (listing.model for listing in listed.get(name, ()) if listing.seller == seller)
+            return any(
+                rates.is_within(Rates(0, model.per_input, model.per_output)) for model in models
+            )
 
         if seller not in choice.sellers:
             return "its model does not fit this request, or is withdrawn"
         price = max(rates.per_input, rates.per_output)
-        others = self._shelf.list_others
+        list_others = self._shelf.list_others
         if price > self._node.config.calls.token_price_max:
             return f"its price of {price} is above [calls] token_price_max in config.toml"
-        if is_posted(others()) or is_posted(others(afresh=True)):
+        if is_posted(list_others()) or is_posted(list_others(afresh=True)):
             return ""
         if seller in self._shelf.list_unconfirmed(name):
             return ""
@@ -325,9 +338,9 @@ class ModelService:
             except InvalidBytes:
                 scope.cancel()
             else:
-                await pass_on(lines)
+                await forward(lines)
 
-        async def pass_on(lines: list[bytes]) -> None:
+        async def forward(lines: list[bytes]) -> None:
             if deliver is None:
                 collected.extend(lines)
             else:
@@ -342,7 +355,7 @@ class ModelService:
 
         work = Work(me, meter.body, meter, emit)
         detail = "its answer is unreadable or overdue"
-        work.announce = partial(pass_on, [])
+        work.announce = partial(forward, [])
         # The call is free, so its output is not capped.
         if meter.outputs_max and meter.asked.get_limit() is None:
             meter.outputs_max = BODY_BYTES_MAX
@@ -417,5 +430,9 @@ def _shorten(meter: TokenMeter, tokens: int) -> bytes:
 
 def _change_request(meter: TokenMeter, **changes: object) -> bytes:
     """The call's input with other values of some fields; None removes a field."""
-    fields = {key: x for key, x in (read_fields(meter.body) | changes).items() if x is not None}
+    fields = {
+        key: value
+        for key, value in (read_fields(meter.body) | changes).items()
+        if value is not None
+    }
     return join_request(meter.path, msgspec.json.encode(fields))

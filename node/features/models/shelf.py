@@ -128,56 +128,63 @@ class Shelf:
             if url not in self.permanent
         ]
 
-    def offer(self, wanted: ModelOfferRequest, *, is_permanent: bool = False) -> ModelOffer:
+    def offer(self, request: ModelOfferRequest, *, is_permanent: bool = False) -> ModelOffer:
         """Make, renew or withdraw the offer of a server. Raises Problem."""
         check_agent(self._node)
         require_tabs(self._node.main, "models can be sold")
-        if wanted.url in self.permanent and not is_permanent:
-            detail = f"this node offers the models of {wanted.url} permanently"
+        if request.url in self.permanent and not is_permanent:
+            detail = f"this node offers the models of {request.url} permanently"
             remedy = "change that offer with --permanent, or end it with --withdraw"
             raise Problem("already-offered", detail, remedy=remedy, status=409)
-        buyers = read_buyers(wanted.buyers)
-        server = self._servers.get(wanted.url)
-        wanted, problems = self._make_room(wanted)
+        buyers = read_buyers(request.buyers)
+        server = self._servers.get(request.url)
+        request, problems = self._make_room(request)
         if server is None:
             if len(self._servers) >= SERVERS_MAX:
                 raise _explain_full()
-            if problems and not wanted.models:
+            if problems and not request.models:
                 raise problems[0]
-            server = self._servers[wanted.url] = Server(
-                wanted, buyers, _make_client(wanted.url), rules=self._rules
+            server = self._servers[request.url] = Server(
+                request, buyers, _make_client(request.url), rules=self._rules
             )
-        server.offer = wanted
+        server.offer = request
         server.buyers = buyers
         server.until = trio.current_time() + LEASE_SECONDS
-        server.stocked_until = server.until if wanted.models else server.stocked_until
+        if request.models:
+            server.stocked_until = server.until
         self._update()
         counts = (server.under_way, server.done, server.failed, server.tokens_in, server.tokens_out)
-        left_out = tuple(dict.fromkeys(f"{each.detail}; {each.remedy}" for each in problems))
+        left_out = tuple(
+            dict.fromkeys(f"{problem.detail}; {problem.remedy}" for problem in problems)
+        )
         return ModelOffer(*counts, server.failure, left_out)
 
-    def _make_room(self, wanted: ModelOfferRequest) -> tuple[ModelOfferRequest, list[Problem]]:
+    def _make_room(self, request: ModelOfferRequest) -> tuple[ModelOfferRequest, list[Problem]]:
         """Remove from an offer the models that another of this node's servers already offers, and
         those beyond MODELS_MAX. Returns the reduced offer, and a Problem for each removed model.
         """
-        others = {name for name, sold in self.own.items() if sold.server.offer.url != wanted.url}
-        kept = list[ServedModel]()
+        others = {name for name, sold in self.own.items() if sold.server.offer.url != request.url}
+        accepted = list[ServedModel]()
         problems = list[Problem]()
-        for model in sorted(wanted.models, key=lambda each: each.name not in self.own):
+        for model in sorted(request.models, key=lambda model: model.name not in self.own):
             if model.name in others:
                 detail = f"another server of this node offers {model.name} already"
                 remedy = "give it another name with --name, or choose others with --model"
                 problems.append(Problem("already-offered", detail, remedy=remedy, status=409))
-            elif len(kept) + len(others) >= MODELS_MAX:
+            elif len(accepted) + len(others) >= MODELS_MAX:
                 problems.append(_explain_full())
             else:
-                kept.append(model)
-        return replace(wanted, models=tuple(kept)), problems
+                accepted.append(model)
+        return replace(request, models=tuple(accepted)), problems
 
     def _update(self) -> None:
         servers = () if self._is_leaving else self._servers.values()
-        lent = (each for each in servers if trio.current_time() < each.until)
-        self.own = {x.name: SoldModel(server, x) for server in lent for x in server.offer.models}
+        leased = (server for server in servers if trio.current_time() < server.until)
+        self.own = {
+            model.name: SoldModel(server, model)
+            for server in leased
+            for model in server.offer.models
+        }
         self._wares.models = {compute_model_id(name): sold for name, sold in self.own.items()}
         listed = self._list_own()
         details = self._list_own_details()
@@ -196,14 +203,14 @@ class Shelf:
         model = self.own[name].model
         return ModelTraits(name, model.quantization, model.digest, model.abilities)
 
-    def _list_change(self, place: Place, wanted: bytes | None) -> list[Data]:
+    def _list_change(self, key: Place, value: bytes | None) -> list[Data]:
         me = self._node.key.public
         directory = self._node.logs.directory
-        known = directory.get_data(me, *place)
-        is_current = wanted == (None if known is None else known.value)
-        if is_current or not directory.has_room(me, place, len(wanted or b"")):
+        published = directory.get_data(me, *key)
+        is_current = value == (None if published is None else published.value)
+        if is_current or not directory.has_room(me, key, len(value or b"")):
             return []
-        return [Data(*place, wanted)]
+        return [Data(*key, value)]
 
     def _list_own_details(self) -> tuple[ModelDetails, ...]:
         """The details to publish: of the models on offer, and then of those withdrawn recently, so
@@ -211,19 +218,19 @@ class Shelf:
         """
         now_ms = read_clock_ms()
         own = sorted(self.own.items())
-        before = self._read_details(self._node.key.public).values()
-        gone = [
-            replace(each, withdrawn_ms=each.withdrawn_ms or now_ms)
-            for each in before
-            if each.name not in self.own and _is_expected(each, now_ms)
+        published = self._read_details(self._node.key.public).values()
+        withdrawn = [
+            replace(details, withdrawn_ms=details.withdrawn_ms or now_ms)
+            for details in published
+            if details.name not in self.own and _is_expected(details, now_ms)
         ]
-        gone.sort(key=lambda each: -each.withdrawn_ms)
+        withdrawn.sort(key=lambda details: -details.withdrawn_ms)
         offered = [ModelDetails(name, sold.context, sold.per_cached, 0) for name, sold in own]
-        return (*offered, *gone[:WITHDRAWN_MAX])
+        return (*offered, *withdrawn[:WITHDRAWN_MAX])
 
     def _read_details(self, seller: bytes) -> dict[str, ModelDetails]:
-        told = self._node.logs.directory.get_data(seller, *DETAILS)
-        return {} if told is None else _decode_details(told.value)
+        published = self._node.logs.directory.get_data(seller, *DETAILS)
+        return {} if published is None else _decode_details(published.value)
 
     def is_expected(self, name: str) -> bool:
         """Whether this node, or a seller that it may call, has offered the model lately."""
@@ -253,29 +260,32 @@ class Shelf:
 
     def _list_own(self) -> tuple[ListedModel, ...]:
         rates = ((name, sold.rates) for name, sold in sorted(self.own.items()))
-        return tuple(ListedModel(name, each.per_input, each.per_output) for name, each in rates)
+        return tuple(ListedModel(name, rate.per_input, rate.per_output) for name, rate in rates)
 
     def list_others(self, *, afresh: bool = False) -> dict[str, list[Listing]]:
         """The listings of the sellers that this node may call, by model, the cheapest first."""
         age = trio.current_time() - self._listed_at
         # On a light node `afresh` always reads the lists again, since it has just fetched new ones.
-        soon = -1.0 if self._node.main.light else _LOOK_SECONDS / 10
-        if age > (soon if afresh else 10 * _LOOK_SECONDS):
+        fresh_age_max = -1.0 if self._node.main.light else _LOOK_SECONDS / 10
+        age_max = fresh_age_max if afresh else 10 * _LOOK_SECONDS
+        if age > age_max:
             directory = self._node.logs.directory
             self._listings = {}
             for seller in directory.get_authors():
-                told = directory.get_data(seller, *MODELS)
-                if told is not None and self._scout.allows(seller):
+                models_entry = directory.get_data(seller, *MODELS)
+                if models_entry is not None and self._scout.allows(seller):
                     details = self._read_details(seller)
-                    stated = directory.get_data(seller, *TRAITS)
-                    traits = {} if stated is None else _decode_traits(stated.value)
-                    for model in _decode(told.value):
+                    traits_entry = directory.get_data(seller, *TRAITS)
+                    traits = {} if traits_entry is None else _decode_traits(traits_entry.value)
+                    for model in _decode(models_entry.value):
                         listing = Listing(
                             seller, model, details.get(model.name), traits.get(model.name)
                         )
                         self._listings.setdefault(model.name, []).append(listing)
             for listings in self._listings.values():
-                listings.sort(key=lambda each: each.model.per_input + each.model.per_output)
+                listings.sort(
+                    key=lambda listing: listing.model.per_input + listing.model.per_output
+                )
             self._listed_at = trio.current_time()
         return self._listings
 
@@ -314,7 +324,7 @@ def _decode(data: bytes) -> tuple[ListedModel, ...]:
 @lru_cache(LISTS_KEPT_MAX)
 def _decode_details(data: bytes) -> dict[str, ModelDetails]:
     try:
-        return {each.name: each for each in decode_details(data)}
+        return {details.name: details for details in decode_details(data)}
     except InvalidBytes:  # a seller's invalid list is ignored
         return {}
 
@@ -322,6 +332,6 @@ def _decode_details(data: bytes) -> dict[str, ModelDetails]:
 @lru_cache(LISTS_KEPT_MAX)
 def _decode_traits(data: bytes) -> dict[str, ModelTraits]:
     try:
-        return {each.name: each for each in decode_traits(data)}
+        return {traits.name: traits for traits in decode_traits(data)}
     except InvalidBytes:  # a seller's invalid list is ignored
         return {}

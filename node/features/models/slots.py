@@ -38,11 +38,11 @@ class Slots:
 
     def count_others(self, buyer: bytes) -> int:
         """The calls of other buyers that would go before a new one of this buyer."""
-        waiting = {each.buyer for each in self._waiting} - {buyer}
+        waiting = {waiter.buyer for waiter in self._waiting} - {buyer}
         if self._rules.is_owner(buyer):
             waiting = set(filter(self._rules.is_owner, waiting))
-        running = sum(each.buyer != buyer for each in self._running)
-        return running + sum(each.buyer in waiting for each in self._waiting)
+        running = sum(waiter.buyer != buyer for waiter in self._running)
+        return running + sum(waiter.buyer in waiting for waiter in self._waiting)
 
     def count_calls(self, buyer: bytes) -> int:
         return self._calls[buyer]
@@ -78,11 +78,11 @@ class Slots:
         self._rules.on_change()
 
     def _choose_next(self) -> _Waiter:
-        held = Counter(each.buyer for each in self._running)
+        slots_by_buyer = Counter(waiter.buyer for waiter in self._running)
 
         def rank(waiter: _Waiter) -> tuple[bool, int, int]:
             buyer = waiter.buyer
-            return not self._rules.is_owner(buyer), held[buyer], self._last_turns[buyer]
+            return not self._rules.is_owner(buyer), slots_by_buyer[buyer], self._last_turns[buyer]
 
         return min(self._waiting, key=rank)
 

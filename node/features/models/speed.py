@@ -25,9 +25,9 @@ class _Average:
         self._expires_s = float("-inf")
 
     def add(self, seconds: float, units: int) -> None:
-        kept = _KEPT_SHARE if trio.current_time() < self._expires_s else 0.0
-        self._seconds = kept * self._seconds + seconds
-        self._units = kept * self._units + units
+        decay = _KEPT_SHARE if trio.current_time() < self._expires_s else 0.0
+        self._seconds = decay * self._seconds + seconds
+        self._units = decay * self._units + units
         self._expires_s = trio.current_time() + _MEMORY_SECONDS
 
     def read_us(self) -> int:
@@ -54,24 +54,24 @@ class Speed:
     def measure(self, work: Work, usage: Usage, *, is_streamed: bool) -> Iterator[None]:
         """Time the call that the block makes, unless it fails."""
         began_s = trio.current_time()
-        first_s: float | None = None
+        first_output_s: float | None = None
         emit = work.emit
 
-        async def note_first(data: bytes) -> None:
-            nonlocal first_s
+        async def emit_and_time(data: bytes) -> None:
+            nonlocal first_output_s
             await emit(data)
-            if first_s is None and work.meter.outputs_seen:
-                first_s = trio.current_time()
+            if first_output_s is None and work.meter.outputs_seen:
+                first_output_s = trio.current_time()
 
-        work.emit = note_first
+        work.emit = emit_and_time
         yield
         ended_s = trio.current_time()
         self._call.add(ended_s - began_s, 1)
         inputs = max(0, usage.inputs - usage.cached) + OVERHEAD_TOKENS
         if usage.outputs < _TELLING_OUTPUTS:
-            self._input.add((first_s or ended_s) - began_s, inputs)
-        elif is_streamed and first_s is not None:
-            self._input.add(first_s - began_s, inputs)
-            self._output.add(ended_s - first_s, usage.outputs)
+            self._input.add((first_output_s or ended_s) - began_s, inputs)
+        elif is_streamed and first_output_s is not None:
+            self._input.add(first_output_s - began_s, inputs)
+            self._output.add(ended_s - first_output_s, usage.outputs)
         else:  # a whole answer does not show when the reading ended
             self._output.add(ended_s - began_s, usage.outputs)

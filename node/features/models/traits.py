@@ -30,19 +30,23 @@ def describe_at_ollama(model: ServedModel, tag: Any, capabilities: Any) -> Serve
 def describe_at_llamacpp(model: ServedModel, properties: Any) -> ServedModel:
     """llama.cpp reports no digest. The quantisation is read from the model's file name."""
     file_name = str(_get(properties, "model_path") or model.id).rpartition("/")[2]
-    named = _IN_FILE_NAME.findall(file_name)
+    matches = _IN_FILE_NAME.findall(file_name)
     abilities = None
     if isinstance(modalities := _get(properties, "modalities"), dict):
         has_tools = _get(properties, "chat_template_caps", "supports_tools") is not False
         abilities = _list_known(
-            [x for x, has in (modalities | {"tools": has_tools}).items() if has]
+            [
+                ability
+                for ability, is_supported in (modalities | {"tools": has_tools}).items()
+                if is_supported
+            ]
         )
-    quantization = named[-1].upper()[:32] if named else ""
+    quantization = matches[-1].upper()[:32] if matches else ""
     return replace(model, engine="llamacpp", quantization=quantization, abilities=abilities)
 
 
 def _list_known(names: list[Any]) -> tuple[Ability, ...]:
-    return tuple(each for each in get_args(Ability) if each in names)
+    return tuple(ability for ability in get_args(Ability) if ability in names)
 
 
 def _keep(pattern: str, value: Any) -> str:
@@ -50,7 +54,7 @@ def _keep(pattern: str, value: Any) -> str:
     return str(value) if is_valid else ""
 
 
-def _get(found: Any, *keys: str) -> Any:
+def _get(value: Any, *keys: str) -> Any:
     for key in keys:
-        found = found.get(key) if isinstance(found, dict) else None
-    return found
+        value = value.get(key) if isinstance(value, dict) else None
+    return value

@@ -165,13 +165,15 @@ class SoldModel:
             raise CallFailed("failed", detail)
         if not meter.outputs_max:
             return
-        paid = meter.outputs_max // asked.count_choices()
-        is_open = asked.get_limit() is None
+        paid_outputs = meter.outputs_max // asked.count_choices()
+        is_unlimited = asked.get_limit() is None
         if pace and (not is_trusted or pace.may_outrun_budget()):
             ask_for_stream(request)
-        if not (is_trusted or pace) or (self.server.needs_max_tokens and not is_open):
-            request["max_tokens"] = paid
-        elif is_open and (paid < OUTPUT_TOKENS_USUAL or request.get("ignore_eos")):
+        needs_strict_limit = not is_trusted and not pace
+        would_ignore_limit = self.server.needs_max_tokens and not is_unlimited
+        if needs_strict_limit or would_ignore_limit:
+            request["max_tokens"] = paid_outputs
+        elif is_unlimited and (paid_outputs < OUTPUT_TOKENS_USUAL or request.get("ignore_eos")):
             ask_for_stream(request)
 
     def _tally(self, work: Work, meter: TokenMeter, usage: Usage) -> None:
@@ -197,11 +199,8 @@ class SoldModel:
         # Cached tokens cost the seller next to nothing.
         unpaid = max(0, min(usage.inputs - usage.cached, meter.inputs_possible) - inputs)
         excess = max(0, usage.outputs - meter.outputs_max)
-        if (
-            excess
-            and asked.max_completion_tokens
-            and not (asked.max_tokens or server.needs_max_tokens)
-        ):
+        has_sent_max_tokens = asked.max_tokens or server.needs_max_tokens
+        if excess and asked.max_completion_tokens and not has_sent_max_tokens:
             server.needs_max_tokens = True
             excess = 0
         server.shortfalls.note(work.buyer, unpaid + excess, inputs + outputs)
@@ -248,7 +247,8 @@ class SoldModel:
     def _open(self, path: str, request: Json) -> AbstractAsyncContextManager[httpx.Response]:
         offer = self.server.offer
         headers = {"content-type": "application/json", "accept-encoding": "identity"}
-        headers |= {"authorization": f"Bearer {offer.key}"} if offer.key else {}
+        if offer.key:
+            headers["authorization"] = f"Bearer {offer.key}"
         if request.get("stream") and self.model.engine == "llamacpp":
             headers["connection"] = "close"  # it hangs up after a stream, and a reuse would fail
         url = f"{offer.url.rstrip('/')}/{path}"

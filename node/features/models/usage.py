@@ -48,26 +48,26 @@ class Usage:
         of zero, which Ollama puts into every event, are ignored. Raises ValueError.
         """
         present = (key for key in _PARTS if bytes(fields.get(key, b"")).startswith(b"{"))
-        told = {key: decode_object(fields[key]) for key in present}
-        if not told:
+        reported = {key: decode_object(fields[key]) for key in present}
+        if not reported:
             return
-        outputs = read_count(told.get("usage"), "completion_tokens")
-        inputs = read_count(told.get("usage"), "prompt_tokens")
-        inputs = inputs or read_count(told.get("usage"), "total_tokens") - outputs
-        if inputs > 0 or (outputs and told["usage"].get("prompt_tokens") == 0):
+        outputs = read_count(reported.get("usage"), "completion_tokens")
+        inputs = read_count(reported.get("usage"), "prompt_tokens")
+        inputs = inputs or read_count(reported.get("usage"), "total_tokens") - outputs
+        if inputs > 0 or (outputs and reported["usage"].get("prompt_tokens") == 0):
             self.inputs = max(inputs, 0)
         elif not outputs:
-            told.pop("usage", None)
+            reported.pop("usage", None)
         if outputs:
             # llama.cpp counts each choice of a stream on its own; the others send running totals.
-            is_part = "timings" in told and bytes(fields.get("choices", b"")) == b"[]"
-            self._counted = outputs + (self._counted if is_part else 0)
+            is_one_choice = "timings" in reported and bytes(fields.get("choices", b"")) == b"[]"
+            self._counted = outputs + (self._counted if is_one_choice else 0)
             self._guessed_at_count = self._guessed
             self._is_final = is_whole
-        self._told |= told
-        timed = read_count(self._told.get("timings"), "cache_n")
+        self._told |= reported
+        cached_in_timings = read_count(self._told.get("timings"), "cache_n")
         details = self._told.get("usage", {}).get("prompt_tokens_details")
-        self.cached = read_count(details, "cached_tokens") or timed
+        self.cached = read_count(details, "cached_tokens") or cached_in_timings
 
     def take_from_message(self, usage: object, *, is_last: bool) -> None:
         """Record the counts of a `usage` in Anthropic's form, whose input excludes the cache.
@@ -100,22 +100,22 @@ class Usage:
         return report if len(report) <= REPORT_BYTES_MAX else b""
 
 
-def read_count(found: object, key: str) -> int:
+def read_count(untrusted: object, key: str) -> int:
     """Read a count from an untrusted object; 0 if it is missing or invalid."""
-    value = _read_object(found).get(key)
+    value = _read_object(untrusted).get(key)
     return value if type(value) is int and 0 <= value <= _COUNT_MAX else 0
 
 
-def _read_object(found: object) -> Json:
-    return found if isinstance(found, dict) else {}
+def _read_object(untrusted: object) -> Json:
+    return untrusted if isinstance(untrusted, dict) else {}
 
 
-def read_report(receipt: Receipt, told: Any = None) -> Json:
+def read_report(receipt: Receipt, answer_usage: Any = None) -> Json:
     """Build the fields `usage` and `timings` of the response to the buyer's program.
 
     `usage` has the counts and details that the seller has reported, but never fewer tokens than
     were billed, and also the `cost` and the `seller`. If the seller has sent no report, the details
-    are taken from `told`, the `usage` within the answer itself.
+    are taken from `answer_usage`, the `usage` within the answer itself.
     """
     paid = receipt.paid
     report = dict[str, Any]()
@@ -124,7 +124,7 @@ def read_report(receipt: Receipt, told: Any = None) -> Json:
     parts = {key: report[key] for key in _PARTS if isinstance(report.get(key), dict)}
     inputs = max(paid.inputs, read_count(parts.get("usage"), "prompt_tokens"))
     outputs = max(paid.outputs, read_count(parts.get("usage"), "completion_tokens"))
-    usage = _read_object(parts.get("usage", told)) | {
+    usage = _read_object(parts.get("usage", answer_usage)) | {
         "prompt_tokens": inputs,
         "completion_tokens": outputs,
         "total_tokens": inputs + outputs,
@@ -132,8 +132,8 @@ def read_report(receipt: Receipt, told: Any = None) -> Json:
         "seller": compute_peer_id(receipt.seller),
     }
     if report.get("cut"):
-        why = paid.refusal or "its seller got no further payment in time"
-        usage["cut_short"] = f"the answer was ended early: {why}"
+        reason = paid.refusal or "its seller got no further payment in time"
+        usage["cut_short"] = f"the answer was ended early: {reason}"
     return parts | {"usage": usage}
 
 

@@ -23,14 +23,21 @@ def _add_offers(node: NodeContext) -> None:
     services = node.services
     places = node.places.values()
     offers = services.add(
-        Offers(node.config, node.executor, node.key.public, lambda: [x.chain.state for x in places])
+        Offers(
+            node.config,
+            node.executor,
+            node.key.public,
+            lambda: [place.chain.state for place in places],
+        )
     )
     offers.holds_back = services.add(Trials(node, offers)).holds_back
     samples = services.add(Samples(node, offers))
     services.warnings.append(lambda: samples.warnings.values())
     card_writer = services.add(CardWriter(node, offers.costs, node.executor.list_specs))
     node.transport.reach.on_change = card_writer.look
-    services.leaves.append(lambda: depart(offers, [(x, x.services[Agent]) for x in places]))
+    services.leaves.append(
+        lambda: depart(offers, [(place, place.services[Agent]) for place in places])
+    )
 
 
 def _add_agent(place: Place) -> None:

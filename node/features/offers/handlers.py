@@ -27,16 +27,16 @@ class OfferHandlers(Handlers):
 
         To renew it, repeat the request before it expires, without an Idempotency-Key.
         """
-        wanted = parse(await request.body(), schemas.OfferRequest)
-        return answer(await self._node.offers.lend(wanted))
+        body = parse(await request.body(), schemas.OfferRequest)
+        return answer(await self._node.offers.lend(body))
 
     @handles(routes.LIST)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """List the kinds of task (capabilities) that local programs currently offer through this
         node."""
-        found = await self._node.offers.list()
-        page, following = cut_page(found, lambda each: each.name, limit, cursor)
-        return answer(schemas.Offers(offers=page, next=following))
+        offers = await self._node.offers.list()
+        page, next_cursor = cut_page(offers, lambda offer: offer.name, limit, cursor)
+        return answer(schemas.Offers(offers=page, next=next_cursor))
 
     @handles(routes.WITHDRAW)
     async def _withdraw(self, name: OfferName) -> Response:
@@ -55,5 +55,5 @@ class OfferHandlers(Handlers):
 
         The capability may be served by a program or come from config.toml.
         """
-        wanted = parse(await request.body(), schemas.ReofferRequest)
-        return answer(await self._node.offers.reoffer(name, wanted.risk_bond))
+        body = parse(await request.body(), schemas.ReofferRequest)
+        return answer(await self._node.offers.reoffer(name, body.risk_bond))

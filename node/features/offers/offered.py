@@ -15,33 +15,38 @@ from protocols.economy.model import Agent
 def list_offered(
     offers: Iterable[tuple[bytes, Iterable[OfferedCapability]]],
     directory: Directory,
-    stated: Mapping[bytes, Agent] | None = None,
+    agent_records: Mapping[bytes, Agent] | None = None,
 ) -> Capabilities:
-    known: dict[bytes, tuple[OfferedCapability, list[bytes]]] = {}
+    by_id: dict[bytes, tuple[OfferedCapability, list[bytes]]] = {}
     for agent, offered in offers:
-        for item in offered:
-            known.setdefault(item.id, (item, []))[1].append(agent)
+        for capability in offered:
+            _, sellers = by_id.setdefault(capability.id, (capability, []))
+            sellers.append(agent)
     return Capabilities(
         capabilities=tuple(
             OfferedBy(
-                id=item.id.hex(),
-                name=item.name,
-                version=item.version,
+                id=capability.id.hex(),
+                name=capability.name,
+                version=capability.version,
                 agents=tuple(map(compute_peer_id, agents)),
-                specification=find_specification(directory, item, agents),
-                resources=_tell_most(stated[key].resources for key in agents) if stated else "",
+                specification=find_specification(directory, capability, agents),
+                resources=_tell_most(agent_records[key].resources for key in agents)
+                if agent_records
+                else "",
             )
-            for item, agents in known.values()
+            for capability, agents in by_id.values()
         )
     )
 
 
-def _tell_most(stated: Iterable[Resources | None]) -> str:
-    machines = [Resources(), *filter(None, stated)]
-    most = Resources(
-        memory_bytes=max(each.memory_bytes for each in machines),
-        cores=max(each.cores for each in machines),
-        gpus=max(each.gpus for each in machines),
-        labels=tuple(sorted({label for each in machines for label in each.labels}))[:LABELS_MAX],
+def _tell_most(resources: Iterable[Resources | None]) -> str:
+    machines = [Resources(), *filter(None, resources)]
+    largest = Resources(
+        memory_bytes=max(machine.memory_bytes for machine in machines),
+        cores=max(machine.cores for machine in machines),
+        gpus=max(machine.gpus for machine in machines),
+        labels=tuple(sorted({label for machine in machines for label in machine.labels}))[
+            :LABELS_MAX
+        ],
     )
-    return tell_amounts(most)
+    return tell_amounts(largest)

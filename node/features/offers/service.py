@@ -70,24 +70,28 @@ class OfferService:
         if name in loans and self._offers.is_running(loans[name]):
             check_maker(self._lenders.get(name), f"the offer {name}")
         self._check_answers(wanted)
-        way = "votes" if wanted.answers else wanted.verification
+        verification = "votes" if wanted.answers else wanted.verification
         if wanted.tolerance is not None:
-            self._check_tolerance(wanted, way)
-            way = "judged"
-        if way is None:
+            self._check_tolerance(wanted, verification)
+            verification = "judged"
+        if verification is None:
             await self._node.main.look_at_market()
-        item = _make_item(wanted, way or self._choose(wanted, loans.get(name)))
-        if name in loans and loans[name].item == item:
+        entry = _make_item(wanted, verification or self._choose(wanted, loans.get(name)))
+        if name in loans and loans[name].item == entry:
             await trio.lowlevel.checkpoint()
         else:
             async with self._lock:
-                await self._check_new(item, loans.get(name))
+                await self._check_new(entry, loans.get(name))
         limits = replace(self._limits, **msgspec.to_builtins(wanted.limits or {}))
-        loan = self._offers.lend(item, wanted.jobs, limits)
-        self._lenders = {x: y for x, y in self._lenders.items() if x in loans and x != name}
+        loan = self._offers.lend(entry, wanted.jobs, limits)
+        self._lenders = {
+            other: token_id
+            for other, token_id in self._lenders.items()
+            if other in loans and other != name
+        }
         if asker := ASKER.get():
             self._lenders[name] = asker.grant.id
-        if wanted.sample is not None and WAYS[item.verification].reruns:
+        if wanted.sample is not None and WAYS[entry.verification].reruns:
             digests = map(bytes.fromhex, (wanted.sample.input, wanted.sample.output))
             loan.sample = Sample(loan.spec.id, *digests)
         if difference := self._node.services[Trials].get_difference(loan.spec.id):
@@ -98,15 +102,15 @@ class OfferService:
         """Offer a capability again in spite of its strikes (wrong results). Problems: not-found,
         bond-at-risk, results-differ, cannot-run, and those of `check_agent`."""
         check_agent(self._node)
-        struck = [
-            each
-            for each in self._list_struck()
-            if self._offers.get_name(each[1].capability) == name
+        strikes = [
+            (place, strike)
+            for place, strike in self._list_struck()
+            if self._offers.get_name(strike.capability) == name
         ]
-        if not struck:
+        if not strikes:
             remedy = "`econode status` shows the strikes; a served program must be running"
             raise not_found("capability with a strike", name, remedy)
-        until = tell_clock(max(strike.time_ms for _, strike in struck) + STRIKE_MS)
+        until = tell_clock(max(strike.time_ms for _, strike in strikes) + STRIKE_MS)
         warning = (
             f"if {name} is outvoted again before {until}, this account loses its whole bond and "
             "its seat, and is banned"
@@ -114,15 +118,16 @@ class OfferService:
         if not risk_bond:
             remedy = f"nothing was offered; to take that risk: econode reoffer {name} --risk-bond"
             raise Problem("bond-at-risk", warning, remedy=remedy, status=409)
-        ids = {strike.capability for _, strike in struck}
+        ids = {strike.capability for _, strike in strikes}
         for id_ in ids:
             await self._check_corrected(id_)
-        for place, strike in struck:
-            wanted = select_offerable(place.chain.state, self._offers.list_offered())
-            stated = (self._offers.resources, self._offers.buyers)
-            offer = make_offer(place.chain.state, wanted, (), *stated)
+        for place, strike in strikes:
+            offerable = select_offerable(place.chain.state, self._offers.list_offered())
+            offer = make_offer(
+                place.chain.state, offerable, (), self._offers.resources, self._offers.buyers
+            )
             await order(place, msgspec.structs.replace(offer, again=(strike.capability,)))
-        return schemas.Reoffered(name, tuple(place.name for place, _ in struck), warning)
+        return schemas.Reoffered(name, tuple(place.name for place, _ in strikes), warning)
 
     def _list_struck(self) -> Sequence[tuple[Place, Strike]]:
         return [
@@ -136,9 +141,9 @@ class OfferService:
         trials = self._node.services[Trials]
         if difference := trials.get_difference(capability) or await trials.compare(capability):
             raise _results_differ(difference)
-        if all(each.id != capability for each in self._offers.list_offered()):
-            why = self._node.executor.health.get_obstacle(capability) or "it is not ready"
-            detail = f"capability {self._offers.get_name(capability)} cannot run now: {why}"
+        if all(offered.id != capability for offered in self._offers.list_offered()):
+            obstacle = self._node.executor.health.get_obstacle(capability) or "it is not ready"
+            detail = f"capability {self._offers.get_name(capability)} cannot run now: {obstacle}"
             raise Problem("cannot-run", detail, remedy="try again once it runs", status=409)
 
     def _find_obstacle(self, capability: bytes) -> str:
@@ -164,20 +169,20 @@ class OfferService:
         self._offers.withdraw(loan)
         return self._describe(loan)
 
-    def _check_answers(self, wanted: schemas.OfferRequest) -> None:
-        way = wanted.verification or ("votes" if wanted.answers else "exact")
+    def _check_answers(self, request: schemas.OfferRequest) -> None:
+        verification = request.verification or ("votes" if request.answers else "exact")
         try:
-            check_answers(wanted.name, way, wanted.answers)
+            check_answers(request.name, verification, request.answers)
         except InvalidCapability as error:
             remedy = "see `econode serve --help`"
             raise Problem("invalid-answers", str(error), where="answers", remedy=remedy) from None
-        if way == "votes":
+        if verification == "votes":
             newest = max(self._node.places.values(), key=lambda place: place.committee.semantics)
             require_rules(newest, SINCE.voted_results, "agents may vote on results")
 
-    def _check_tolerance(self, wanted: schemas.OfferRequest, way: str | None) -> None:
+    def _check_tolerance(self, request: schemas.OfferRequest, verification: str | None) -> None:
         try:
-            check_tolerance(wanted.name, way, wanted.tolerance)
+            check_tolerance(request.name, verification, request.tolerance)
         except InvalidCapability as error:
             remedy = "leave out the verification and the answers, or the tolerance"
             raise Problem(
@@ -186,63 +191,66 @@ class OfferService:
         newest = max(self._node.places.values(), key=lambda place: place.committee.semantics)
         require_rules(newest, SINCE.tolerances, "a capability may have a tolerance")
 
-    def _choose(self, wanted: schemas.OfferRequest, known: Loan | None) -> schemas.Verification:
+    def _choose(self, request: schemas.OfferRequest, existing: Loan | None) -> schemas.Verification:
         """Choose the default verification: `exact` if other sellers offer the capability that way,
         and so can repeat its runs; otherwise `accepted`."""
-        if known is not None and _make_item(wanted, known.spec.verification) == known.item:
-            return known.spec.verification
-        id_ = make_spec(_make_item(wanted, "exact")).id
+        if (
+            existing is not None
+            and _make_item(request, existing.spec.verification) == existing.item
+        ):
+            return existing.spec.verification
+        id_ = make_spec(_make_item(request, "exact")).id
         me = self._node.key.public
         is_common = any(
             list_bidders(place.chain.state, id_, me) for place in self._node.places.values()
         )
         return "exact" if is_common else "accepted"
 
-    async def _check_new(self, item: Capability, known: Loan | None) -> None:
-        if WAYS[item.verification].is_scored and item.judge is None and item.tolerance is None:
+    async def _check_new(self, entry: Capability, existing: Loan | None) -> None:
+        if WAYS[entry.verification].is_scored and entry.judge is None and entry.tolerance is None:
             raise Problem(
                 "no-judge",
-                f"capability {item.name}: judged verification needs a judge to score other agents'"
+                f"capability {entry.name}: judged verification needs a judge to score other agents'"
                 " results",
                 where="judges",
                 remedy="give a judge, or let the requester decide what a result is worth: accepted",
             )
-        configured = {(each.name, each.version) for each in self._node.config.capability}
-        if (item.name, item.version) in configured:
-            raise _already_offered(item, "config.toml offers it", "remove it there, or choose")
-        if known is not None and await self._is_served_elsewhere(item, known):
+        configured = {(offered.name, offered.version) for offered in self._node.config.capability}
+        if (entry.name, entry.version) in configured:
+            raise _already_offered(entry, "config.toml offers it", "remove it there, or choose")
+        if existing is not None and await self._is_served_elsewhere(entry, existing):
             raise _already_offered(
-                item, "another program offers it", "stop that program, or choose"
+                entry, "another program offers it", "stop that program, or choose"
             )
-        if known is None and len(self._offers.costs) >= CAPABILITIES_MAX:
+        if existing is None and len(self._offers.costs) >= CAPABILITIES_MAX:
             raise Problem(
                 "too-many-offers",
                 f"an agent offers at most {CAPABILITIES_MAX} capabilities (kinds of task)",
                 remedy="withdraw another one first",
                 status=409,
             )
-        silence = await find_silence(str(item.target))
-        replaced = None if known is None else known.spec.id
-        served = sum(len(keys) for id_, keys in self._offers.buyers.items() if id_ != replaced)
-        read_buyers(item.buyers, others=served)
-        if silence is not None:
+        connect_error = await find_silence(str(entry.target))
+        replaced = None if existing is None else existing.spec.id
+        buyer_count = sum(len(keys) for id_, keys in self._offers.buyers.items() if id_ != replaced)
+        read_buyers(entry.buyers, others=buyer_count)
+        if connect_error is not None:
             raise Problem(
                 "no-service",
-                f"capability {item.name} cannot be offered: {silence}",
+                f"capability {entry.name} cannot be offered: {connect_error}",
                 where="port",
                 remedy="the program must listen on 127.0.0.1 of the node's own machine (or "
                 "container) before it offers anything",
                 status=409,
             )
 
-    async def _is_served_elsewhere(self, item: Capability, known: Loan) -> bool:
-        """Whether the offer `known`, which has the same name, belongs to another program that is
+    async def _is_served_elsewhere(self, entry: Capability, existing: Loan) -> bool:
+        """Whether the offer `existing`, which has the same name, belongs to another program that is
         still running. Its port is probed, because an offer stays valid briefly after its program
         ends.
         """
-        if item.target == known.item.target or not self._offers.is_running(known):
+        if entry.target == existing.item.target or not self._offers.is_running(existing):
             return False
-        return await find_silence(str(known.item.target)) is None
+        return await find_silence(str(existing.item.target)) is None
 
     def _describe(self, loan: Loan) -> schemas.Offer:
         cost = self._offers.make_cost(loan.item)
@@ -265,7 +273,7 @@ class OfferService:
             committees=tuple(
                 place.name
                 for place in self._node.places.values()
-                if any(each.id == id_ for each in place.chain.state.get_offer(me) or ())
+                if any(offered.id == id_ for offered in place.chain.state.get_offer(me) or ())
             ),
             under_way=self._offers.count_under_way(loan),
             withdrawn=loan.is_withdrawn,
@@ -278,34 +286,36 @@ class OfferService:
         )
 
 
-def _make_item(wanted: schemas.OfferRequest, verification: schemas.Verification) -> Capability:
+def _make_item(request: schemas.OfferRequest, verification: schemas.Verification) -> Capability:
     """Convert the request into the equivalent capability entry of config.toml."""
-    url = f"http://node:{wanted.secret}@127.0.0.1:{wanted.port}/"
-    priced = wanted.price is not None
-    return (HostedFileCommand if wanted.files else Capability)(
-        name=wanted.name,
-        version=wanted.version,
+    url = f"http://node:{request.secret}@127.0.0.1:{request.port}/"
+    priced = request.price is not None
+    entry_type = HostedFileCommand if request.files else Capability
+    return entry_type(
+        name=request.name,
+        version=request.version,
         kind="http",
         target=url,
         verification=verification,
-        answers=wanted.answers,
-        tolerance=wanted.tolerance,
-        judge=f"{url}judge" if wanted.judges else None,
-        specification=wanted.specification,
+        answers=request.answers,
+        tolerance=request.tolerance,
+        judge=f"{url}judge" if request.judges else None,
+        specification=request.specification,
         strategy="cost_plus" if priced else None,
-        price_base=wanted.price,
-        price_per_run_second=wanted.per_second,
+        price_base=request.price,
+        price_per_run_second=request.per_second,
         price_per_kib=0 if priced else None,
         price_per_mib=0 if priced else None,
         margin_ppm=0 if priced else None,
-        buyers=wanted.buyers,
+        buyers=request.buyers,
     )
 
 
-def _already_offered(item: Capability, by_whom: str, remedy: str) -> Problem:
+def _already_offered(entry: Capability, by_whom: str, remedy: str) -> Problem:
     return Problem(
         "already-offered",
-        f"capability {item.name} version {item.version} cannot be offered twice: {by_whom} already",
+        f"capability {entry.name} version {entry.version} cannot be offered twice:"
+        f" {by_whom} already",
         where="name",
         remedy=f"{remedy} another name",
         status=409,

@@ -35,22 +35,22 @@ class Overviews:
 
     async def show(self, describe: Describe) -> Overview:
         places = list(self._node.places.values())
-        takings = [place.services[Takings] for place in places]
+        readers = [place.services[Takings] for place in places]
         with trio.move_on_after(_COUNTING_SECONDS) as counting:
-            for each in takings:
-                await each.read()
-        periods = join_periods(each.tally for each in takings)
+            for reader in readers:
+                await reader.read()
+        periods = join_periods(reader.tally for reader in readers)
         free, bonded, locked, escrow = (
             sum(place.chain.state.stake.get(self._me, bucket) for place in places)
             for bucket in ("free", "bonded", "locked", "escrow")
         )
         failed = [
             (-time_ms, place, task)
-            for place, each in zip(places, takings, strict=True)
-            for task, time_ms in each.tally.failed.items()
+            for place, reader in zip(places, readers, strict=True)
+            for task, time_ms in reader.tally.failed.items()
         ]
-        awaiting = [found for place in places for found in self._list_awaiting(place)]
-        gaps = [await each.find_whole_since_ms() for each in takings]
+        awaiting = [task for place in places for task in self._list_awaiting(place)]
+        gaps = [await reader.find_whole_since_ms() for reader in readers]
         return Overview(
             free=free,
             bonded=bonded,
@@ -80,19 +80,23 @@ class Overviews:
 
     def _list_sold(self, places: list[Place]) -> Iterator[Sold]:
         states = [place.chain.state for place in places]
-        names = {x.id: x.name for state in states for x in state.get_offer(self._me) or ()}
+        names = {
+            capability.id: capability.name
+            for state in states
+            for capability in state.get_offer(self._me) or ()
+        }
         tasks = (task for state in states for task in state.books.tasks.values())
         won = Counter(task.capability for task in tasks if task.executor == self._me)
         for name in sorted(set(names.values())):  # `native` has an id for each Python version
             ids = [id_ for id_ in names if names[id_] == name]
-            load = max(map(self._node.executor.get_load, ids), key=lambda each: len(each.runs_ms))
+            load = max(map(self._node.executor.get_load, ids), key=lambda load: len(load.runs_ms))
             count = sum(won[id_] for id_ in ids)
             yield Sold(name, count, load.held, load.workers, load.mean_ms or None)
         for name, model in sorted(self._node.services[Shelf].own.items()):
             yield Sold(name, 0, model.server.under_way, model.jobs, None)
 
 
-async def _describe_first(found: list[_Found], describe: Describe) -> tuple[Concern, ...]:
-    first = sorted(found, key=lambda each: each[0])[:_SHOWN]
+async def _describe_first(candidates: list[_Found], describe: Describe) -> tuple[Concern, ...]:
+    first = sorted(candidates, key=lambda candidate: candidate[0])[:_SHOWN]
     tasks = [(place.name, await describe(place.name, id_)) for _, place, id_ in first]
     return tuple(Concern(name, task) for name, task in tasks if task)

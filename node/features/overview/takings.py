@@ -39,17 +39,17 @@ class Takings:
             self.tally.forget(now_ms)
             if self._newest is None:
                 self._newest = self._oldest = position, U63_MAX
-            while last := await self._add(self._newest, now_ms, is_back=False):
+            while last := await self._add(self._newest, now_ms, backwards=False):
                 self._newest = last
             while self._oldest:
-                self._oldest = await self._add(self._oldest, now_ms, is_back=True)
+                self._oldest = await self._add(self._oldest, now_ms, backwards=True)
 
     async def _add(
-        self, after: tuple[int, int], now_ms: int, *, is_back: bool
+        self, after: tuple[int, int], now_ms: int, *, backwards: bool
     ) -> tuple[int, int] | None:
         """Add to the tally a batch of the facts that follow `after`, or that precede it if
-        `is_back`. Returns the log position and item number of the last one, or None if no more need
-        to be read.
+        `backwards`. Returns the log position and item number of the last one, or None if no more
+        need to be read.
         """
         node = self._place.node
         rows = await node.ledger.read_facts(
@@ -57,12 +57,12 @@ class Takings:
             count_max=_FACTS_AT_ONCE,
             after=after,
             account=node.key.public,
-            newest_first=is_back,
+            newest_first=backwards,
         )
         recent = [row for row in rows if row.time_ms >= now_ms - KEPT_MS]
         for row in recent:
             self.tally.add(load_own_fact(row.data), row.time_ms)
-        is_over = not rows or (is_back and len(recent) < len(rows))
+        is_over = not rows or (backwards and len(recent) < len(rows))
         return None if is_over else (rows[-1].position, rows[-1].item)
 
     async def find_whole_since_ms(self) -> int | None:
@@ -73,7 +73,8 @@ class Takings:
         ledger = self._place.node.ledger
         if not (gaps := await ledger.read_gaps(place.id)):
             return None
-        following = await ledger.read_headers(place.id, gaps[-1][1] + 1, U63_MAX, count_max=1)
+        _, gap_end = gaps[-1]
+        following = await ledger.read_headers(place.id, gap_end + 1, U63_MAX, count_max=1)
         time_ms = following[0].time_ms if following else place.chain.get_time_ms()
         if time_ms > place.estimate_agreed_ms() - KEPT_MS:
             return time_ms

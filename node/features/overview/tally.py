@@ -43,7 +43,9 @@ class Tally:
             if (move.source == me) != (move.target == me):
                 self.sums[time_ms - time_ms % PERIOD_MS][self._name(fact, move)] += move.amount
         is_failure = isinstance(fact, facts.TaskEnded) and fact.outcome == "failed"
-        if is_failure and any((x.source, x.source_bucket) == (me, "escrow") for x in fact.moves):
+        if is_failure and any(
+            (move.source, move.source_bucket) == (me, "escrow") for move in fact.moves
+        ):
             self.failed[fact.subject or b""] = time_ms
 
     def _name(self, fact: Fact, move: Move) -> str:
@@ -58,21 +60,29 @@ class Tally:
         return "spent"
 
     def forget(self, now_ms: int) -> None:
-        for start_ms in [each for each in self.sums if each < now_ms - KEPT_MS - PERIOD_MS]:
+        for start_ms in [start for start in self.sums if start < now_ms - KEPT_MS - PERIOD_MS]:
             del self.sums[start_ms]
-        self.failed = {task: at for task, at in self.failed.items() if at > now_ms - DAY_MS}
+        self.failed = {
+            task: failed_ms
+            for task, failed_ms in self.failed.items()
+            if failed_ms > now_ms - DAY_MS
+        }
 
 
 def join_periods(tallies: Iterable[Tally]) -> tuple[Period, ...]:
     """Add up the tallies of several committees into one list of periods, the oldest first."""
     sums: defaultdict[int, Counter[str]] = defaultdict(Counter)
     for tally in tallies:
-        for start_ms, each in tally.sums.items():
-            sums[start_ms].update(each)
+        for start_ms, amounts in tally.sums.items():
+            sums[start_ms].update(amounts)
     return tuple(Period(start_ms, **sums[start_ms]) for start_ms in sorted(sums))
 
 
 def compute_lasting_ms(free: int, periods: Iterable[Period], now_ms: int) -> int | None:
     """How long `free` credits last if each day costs what the last 24 hours did."""
-    cost = sum(x.spent + x.fined - x.earned for x in periods if x.start_ms > now_ms - DAY_MS)
+    cost = sum(
+        period.spent + period.fined - period.earned
+        for period in periods
+        if period.start_ms > now_ms - DAY_MS
+    )
     return free * DAY_MS // cost if cost > 0 else None

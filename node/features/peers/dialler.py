@@ -47,16 +47,16 @@ class Dialler:
         """
         now = trio.current_time()
         self._attempts = {
-            peer: each
-            for peer, each in self._attempts.items()
-            if now < each.last_s + FORGET_SECONDS
+            peer: attempts
+            for peer, attempts in self._attempts.items()
+            if now < attempts.last_s + FORGET_SECONDS
         }
-        known = {peer: self._attempts.get(peer) or _Attempts() for peer in candidates}
-        for peer in sorted(known, key=lambda each: known[each].count):
-            attempts = known[peer]
+        history = {peer: self._attempts.get(peer) or _Attempts() for peer in candidates}
+        for peer in sorted(history, key=lambda peer: history[peer].count):
+            attempts = history[peer]
             addresses = candidates[peer]
-            is_resting = attempts.count and now < attempts.last_s + attempts.pause_s
-            if is_resting or peer in self._dialling or not addresses:
+            is_backing_off = attempts.count and now < attempts.last_s + attempts.pause_s
+            if is_backing_off or peer in self._dialling or not addresses:
                 continue
             if len(self._dialling) >= wanted or not self._rate.take(now):
                 return

@@ -42,8 +42,8 @@ class PeerFiles:
     async def load(self) -> None:
         self._read_contacts()
         try:
-            found = read_json(self._path, _File, FILE_BYTES_MAX, _LOSS)
-            for data in found.records if found else ():
+            stored = read_json(self._path, _File, FILE_BYTES_MAX, _LOSS)
+            for data in stored.records if stored else ():
                 self._node.note_account(self._node.addresses.take(data))
         except (Problem, InvalidBytes) as error:
             self._troubles[FILE] = f"{FILE} is damaged, and will be written again: {error}"
@@ -80,8 +80,8 @@ class PeerFiles:
         """Read contacts.json if it has changed. Returns whether new contacts were loaded."""
         home = self._node.home.path
         try:
-            found = (home / contacts.FILE).stat()
-            stamp = found.st_ino, found.st_mtime_ns
+            status = (home / contacts.FILE).stat()
+            stamp = status.st_ino, status.st_mtime_ns
         except OSError:  # if the file is there, reading it names the cause
             stamp = 0, 0
         if stamp == self._stamp:

@@ -69,12 +69,16 @@ class Finder:
         present = sum(key in connected or key == node.key.public for key in committee.members)
         has_quorum = present >= committee.q
         node.main.seat.catch_up.guides = frozenset() if has_quorum else self._list_guides(connected)
-        lacking = (REACHABLE_WANTED if has_quorum else REACHABLE_MAX) - self._count_reachable()
-        candidates = {} if has_quorum and lacking <= 0 else self._list_candidates(lacking > 0)
-        if not (has_quorum or self._count_reachable()):
+        if has_quorum:
+            lacking = REACHABLE_WANTED - self._count_reachable()
+            candidates = self._list_candidates(with_records=True) if lacking > 0 else {}
+            self._dialler.dial(nursery, candidates, lacking)
+            return
+        lacking = REACHABLE_MAX - self._count_reachable()
+        candidates = self._list_candidates(with_records=lacking > 0)
+        if not self._count_reachable():
             candidates |= self._list_last_resorts()
-        wanted = lacking if has_quorum else max(lacking, 1)
-        self._dialler.dial(nursery, candidates, wanted)
+        self._dialler.dial(nursery, candidates, max(lacking, 1))
 
     def _count_reachable(self) -> int:
         """Count the directly connected peers that this node dialled, or that claim to be
@@ -112,7 +116,11 @@ class Finder:
         """
         node = self._node
         confirmed = [peer for _, peer, entry in node.addresses.list_confirmed() if entry.addresses]
-        peers = (x for x in confirmed if x != node.key.public and node.transport.needs_dialling(x))
+        peers = (
+            peer
+            for peer in confirmed
+            if peer != node.key.public and node.transport.needs_dialling(peer)
+        )
         return {peer: node.list_direct_addresses(peer) for peer in islice(peers, REACHABLE_MAX)}
 
     def _list_guides(self, connected: Collection[bytes]) -> frozenset[bytes]:
@@ -131,9 +139,9 @@ class Finder:
                 return peer in node.contacts
             return entry.record.epoch > committee.epoch
 
-        found = [peer for peer in connected if not committee.is_member(peer) and is_ahead(peer)]
-        found.sort(key=lambda peer: peer not in node.contacts)
-        return frozenset(found[:GUIDES_MAX])
+        ahead = [peer for peer in connected if not committee.is_member(peer) and is_ahead(peer)]
+        ahead.sort(key=lambda peer: peer not in node.contacts)
+        return frozenset(ahead[:GUIDES_MAX])
 
     async def _meet_reachable(self, light: Following) -> None:
         """While a light node has too few connections, ask members whether a reachable node has an

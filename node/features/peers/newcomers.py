@@ -31,4 +31,5 @@ class Newcomers:
         if self._answered_ms.get(reply.peer) == reply.given_ms:
             return False
         age_ms = read_clock_ms() - reply.given_ms
-        return node.is_account(key) and age_ms < (START_MS if key == reply.peer else REPLY_MS)
+        age_max_ms = START_MS if key == reply.peer else REPLY_MS
+        return node.is_account(key) and age_ms < age_max_ms

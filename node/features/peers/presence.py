@@ -45,8 +45,8 @@ class Presence:
         peers = sorted(connected)[:PRESENT_MAX]
         frame = b"".join(peers)
         for peer in peers:
-            is_news = frame != self._sent.get(connected[peer], peer)
-            if is_news and self._streams.send(peer, frame):
+            has_changed = frame != self._sent.get(connected[peer], peer)
+            if has_changed and self._streams.send(peer, frame):
                 self._sent[connected[peer]] = frame
 
     async def _take(self, peer: bytes, frame: bytes) -> int:

@@ -33,17 +33,24 @@ class Publisher:
         """
         node = self._node
         now_ms = read_clock_ms()
-        own = [each for each in node.list_own_addresses() if len(each) <= ADDRESS_CHARS_MAX]
+        own = [
+            address for address in node.list_own_addresses() if len(address) <= ADDRESS_CHARS_MAX
+        ]
         addresses = tuple(own[:ADDRESSES_MAX])
-        known = node.addresses.get(node.key.public)
+        previous = node.addresses.get(node.key.public)
         is_dialable = node.transport.reach.is_dialable
         if is_dialable is None:  # nobody has tried since the start
-            is_dialable = bool(known and known.record.reachable and known.addresses == addresses)
+            is_dialable = bool(
+                previous and previous.record.reachable and previous.addresses == addresses
+            )
         is_reachable = is_dialable and node.main.light is None
-        wanted = AddressRecord(addresses, is_reachable, node.main.committee.epoch, now_ms)
-        if known is not None:
-            before_ms = known.record.time_ms
-            if replace(wanted, time_ms=before_ms) == known.record and now_ms < before_ms + RENEW_MS:
+        record = AddressRecord(addresses, is_reachable, node.main.committee.epoch, now_ms)
+        if previous is not None:
+            previous_ms = previous.record.time_ms
+            if (
+                replace(record, time_ms=previous_ms) == previous.record
+                and now_ms < previous_ms + RENEW_MS
+            ):
                 return
-            wanted = replace(wanted, time_ms=min(max(now_ms, before_ms + 1), U63_MAX))
-        node.addresses.take(sign_record(node.key, node.network, wanted))
+            record = replace(record, time_ms=min(max(now_ms, previous_ms + 1), U63_MAX))
+        node.addresses.take(sign_record(node.key, node.network, record))

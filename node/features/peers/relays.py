@@ -42,4 +42,8 @@ class RelayChoice:
             if entry := node.addresses.get(member):
                 used.update(filter(None, map(read_circuit, entry.addresses)))
         # Only nodes sign address records.
-        return {x for x in used if not node.is_account(x[0]) and not node.addresses.get(x[0])}
+        return {
+            (relay, address)
+            for relay, address in used
+            if not node.is_account(relay) and not node.addresses.get(relay)
+        }

@@ -43,37 +43,43 @@ class Bids:
         """Each seller's posted price of a second. Commands cost what functions do."""
         offers = self._node.services[Listings].list_offers()
         return {
-            seller: each.second_price
+            seller: capability.second_price
             for seller, offered in offers.items()
-            for each in offered
-            if each.name == CAPABILITY and each.second_price
+            for capability in offered
+            if capability.name == CAPABILITY and capability.second_price
         }
 
     def _list_sellers(self) -> list[bytes]:
         prices = self._read_prices()
         return sorted(
-            prices, key=lambda x: (x != self._named, not self._wire.can_reach(x), prices[x])
+            prices,
+            key=lambda seller: (
+                seller != self._named,
+                not self._wire.can_reach(seller),
+                prices[seller],
+            ),
         )
 
-    async def collect(self, named: bytes | None = None) -> CommandBids:
-        """Raises Problem."""
+    async def collect(self, only_seller: bytes | None = None) -> CommandBids:
+        """Get the bids of all sellers, or only of the one given. Raises Problem."""
         require_tabs(self._node.main, "commands can be paid")
         await self._buyer.look_at_market(is_known=WARE in self._buyer.markets)
-        self._named = named
+        self._named = only_seller
         connected = set(filter(self._wire.can_reach, self._list_sellers()))
         deadline = trio.current_time() + _RECONNECT_SECONDS
         while True:
-            found = await self._ask_once(named)
+            result = await self._ask_once(only_seller)
             # After a move or a sleep, it is this request that shows a link to be dead.
             is_lost = any(
-                x.obstacle == UNREACHED and parse_peer_id(x.peer) in connected for x in found.bids
+                bid.obstacle == UNREACHED and parse_peer_id(bid.peer) in connected
+                for bid in result.bids
             )
-            has_bid = any(not each.obstacle for each in found.bids)
+            has_bid = any(not bid.obstacle for bid in result.bids)
             if has_bid or not is_lost or trio.current_time() >= deadline:
-                return found
+                return result
             await trio.sleep(_AGAIN_SECONDS)
 
-    async def _ask_once(self, named: bytes | None) -> CommandBids:
+    async def _ask_once(self, only_seller: bytes | None) -> CommandBids:
         market = self.get_market()
         if market.is_asking:  # an earlier round still waits for absent sellers
             for seller in filter(self._wire.can_reach, market.invited):
@@ -81,17 +87,21 @@ class Bids:
                 self._wire.send(seller, Ask(WARE))
         self._buyer.start_asking(market)
         began = trio.current_time()
-        while market.is_asking and self._is_waiting(market, named, trio.current_time() - began):
+        while market.is_asking and self._is_waiting(
+            market, only_seller, trio.current_time() - began
+        ):
             await trio.sleep(_POLL_SECONDS)
         names = self._node.services[Naming].list_shown()
-        asked = (seller for seller in market.invited if named in (None, seller))
-        return CommandBids(tuple(self._describe(market.records[x], names) for x in asked))
+        asked = (seller for seller in market.invited if only_seller in (None, seller))
+        return CommandBids(tuple(self._describe(market.records[seller], names) for seller in asked))
 
-    def _is_waiting(self, market: Market, named: bytes | None, waited_s: float) -> bool:
-        if named is not None:
-            return named in market.waiting
-        is_coming = waited_s < _CONNECTED_SECONDS and any(map(self._wire.can_reach, market.waiting))
-        return bool(market.waiting) and (market.is_deciding or is_coming)
+    def _is_waiting(self, market: Market, only_seller: bytes | None, waited_s: float) -> bool:
+        if only_seller is not None:
+            return only_seller in market.waiting
+        expects_reply = waited_s < _CONNECTED_SECONDS and any(
+            map(self._wire.can_reach, market.waiting)
+        )
+        return bool(market.waiting) and (market.is_deciding or expects_reply)
 
     def find_obstacle(self, record: Record) -> str:
         quote = record.quote
@@ -105,7 +115,8 @@ class Bids:
         if rates.per_call or rates.per_input:
             return ABOVE_POSTED
         usual = median_low(self._read_prices().values() or [0])
-        if rates.per_output > -(-RATE_FACTOR * usual // 1_000):
+        rate_max = (RATE_FACTOR * usual + 999) // 1_000  # per millisecond, rounded up
+        if rates.per_output > rate_max:
             return f"it asks more than {RATE_FACTOR} times the usual price of a second"
         return ""
 

@@ -111,8 +111,9 @@ class CommandPurchases:
         bids = self._node.services[Bids]
         records = bids.get_market().records
         if purchase.seller not in records or bids.find_obstacle(records[purchase.seller]):
-            found = (await bids.collect(purchase.seller)).bids
-            if obstacle := found[0].obstacle if found else UNREACHED:
+            fresh_bids = (await bids.collect(purchase.seller)).bids
+            obstacle = fresh_bids[0].obstacle if fresh_bids else UNREACHED
+            if obstacle:
                 raise Problem("seller-failed", obstacle, status=502)
         if not order.is_one_of_many:
             folder = order.path.decode(errors="replace")
@@ -145,7 +146,7 @@ class CommandPurchases:
         return await self._node.services[Channel].ask(seller, job.record.id, request)
 
     async def read_log(self, prefix: str) -> CommandLog:
-        """Raises Problem."""
+        """Fetch the output of a job's command from its seller. Raises Problem."""
         job = self._jobs.get_own(prefix)
         if (command := job.record.command) is None:
             raise Problem("not-found", "only a single command has a log", status=404)

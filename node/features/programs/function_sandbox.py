@@ -68,11 +68,11 @@ class ContainedSandbox(Sandbox):
     async def start(self, packages: Path, bytecode: Path, executable: str) -> None:
         spec = await trio.to_thread.run_sync(self._make_spec, packages, bytecode, executable)
         tether = self._cleanup.enter_context(Tether(programs=False))
-        with ExitStack() as passed:
-            pipes = self._open_pipes(passed)
+        with ExitStack() as child_ends:
+            pipes = self._open_pipes(child_ends)
             tether.send([pipes.requests, pipes.replies, pipes.failures])
             await self._nursery.start(self._host, spec, tether.descriptors[0], pipes.output)
-            installed = [each.target for each in (*spec.mounts, *spec.caches)]
+            installed = [mount.target for mount in (*spec.mounts, *spec.caches)]
             reports = os.dup(pipes.reports)
             watch = ContainerWatch(spec.path, HOME, installed, reports, self.files.gate.admit)
             tether.attach(self.pid, watch)
@@ -95,10 +95,10 @@ class ContainedSandbox(Sandbox):
             mounts.append(Mount(Path(package.__path__[0]), f"{_TOP}/source/{package.__name__}"))
         mounts += [Mount(packages, f"{_TOP}/packages"), *grants.folders]
         path = self._path
-        if not _is_free(path, [_TOP, *(each.target for each in mounts)]):
+        if not _is_free(path, [_TOP, *(mount.target for mount in mounts)]):
             path = _NEUTRAL_PATH
         for alias in aliases:
-            if _is_free(alias, [path, *(each.target for each in mounts)]):
+            if _is_free(alias, [path, *(mount.target for mount in mounts)]):
                 mounts.append(Mount(code, alias))
         config = {
             "is_container": True,
@@ -144,7 +144,7 @@ class ContainedSandbox(Sandbox):
             self.function_path.with_name(name).symlink_to(inside)
         empty = self._folder / "empty"
         empty.mkdir()
-        aliases = [os.path.dirname(each) for each in (executable, real.executable)]
+        aliases = [os.path.dirname(path) for path in (executable, real.executable)]
         return str(inside), pythons.list_mounts(real, empty), aliases
 
     async def _host(self, spec: Spec, channel: int, output: int, *, task_status: Any) -> None:
@@ -171,8 +171,8 @@ class ContainedSandbox(Sandbox):
         nursery.start_soon(self._watch, self._look, LOOK_S)
 
     async def _look(self) -> None:
-        present = self._terms.read_grants()
-        if present is None or not present.covers(self._terms.grants):
+        current_grants = self._terms.read_grants()
+        if current_grants is None or not current_grants.covers(self._terms.grants):
             detail = "its owner has withdrawn a right that the function had"
             raise RunFailed("unreachable", detail, is_passing=True)
         self._check_usage(has_replied=False)
@@ -205,5 +205,5 @@ class ContainedSandbox(Sandbox):
 
 
 def _is_free(path: str, taken: list[str]) -> bool:
-    overlaps = is_within(path, *taken) or any(is_within(each, path) for each in taken)
+    overlaps = is_within(path, *taken) or any(is_within(other, path) for other in taken)
     return not (check_path(path) or overlaps)

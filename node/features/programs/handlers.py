@@ -23,8 +23,8 @@ class CommandHandlers(Handlers):
     @handles(routes.BIDS)
     async def _list_bids(self, seller: _Seller = None) -> Response:
         """Ask the sellers whether they take a command now, and at which price."""
-        named = read_peer_id(seller, "seller") if seller else None
-        return answer(await self._node.services[Bids].collect(named))
+        only_seller = read_peer_id(seller, "seller") if seller else None
+        return answer(await self._node.services[Bids].collect(only_seller))
 
     @handles(routes.LOG)
     async def _show_log(self, prefix: Prefix) -> Response:

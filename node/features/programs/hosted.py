@@ -36,7 +36,8 @@ class Record(msgspec.Struct):
 
 
 class HostedCommand:
-    """Methods raise OSError. `news` is set at each change that a waiting buyer should see."""
+    """A buyer's command on this machine. `news` is set at each change that a waiting buyer should
+    see. Methods raise OSError."""
 
     def __init__(self, folder: Path, record: Record) -> None:
         self.folder = folder
@@ -91,20 +92,20 @@ class HostedCommand:
             return b"", True
         with self._log.open("rb") as log:
             data = os.pread(log.fileno(), BATCH_BYTES, offset)
-        size = sum(LOG_HEAD.size + len(each) for _, each in split_log(data))
+        size = sum(LOG_HEAD.size + len(chunk) for _, chunk in split_log(data))
         # A crash may have left half a record, or zeros.
         return data[:size], not size or len(data) < BATCH_BYTES
 
-    def wants_input(self, given: Input) -> bool:
-        return given.is_spooled or given.offset - self._consumed_bytes < INPUT_AHEAD_BYTES_MAX
+    def wants_input(self, message: Input) -> bool:
+        return message.is_spooled or message.offset - self._consumed_bytes < INPUT_AHEAD_BYTES_MAX
 
-    def take_input(self, given: Input) -> None:
-        if given.offset != self.input_bytes or self._has_all_input or self.record.outcome:
+    def take_input(self, message: Input) -> None:
+        if message.offset != self.input_bytes or self._has_all_input or self.record.outcome:
             return  # it is a repeat, or too late
         with (self.folder / "input").open("ab") as spool:
-            spool.write(given.data)
-        self.input_bytes += len(given.data)
-        self._has_all_input = given.is_last
+            spool.write(message.data)
+        self.input_bytes += len(message.data)
+        self._has_all_input = message.is_last
         self.announce()
 
     async def read_input(self) -> bytes:

@@ -91,9 +91,9 @@ class CommandServer:
 
     async def _probe(self, probe: Probe) -> str:
         program = os.fsdecode(probe.program)
-        if probe.machine not in ("", own := platform.machine()):
+        if probe.machine not in ("", arch := platform.machine()):
             remedy = "build it there, as by `econode exec -- make -B`"
-            return f"the program is built for {probe.machine}, and it has Linux on {own}; {remedy}"
+            return f"the program is built for {probe.machine}, and it has Linux on {arch}; {remedy}"
         builder = self._node.services[CommandSales].builder
         return check_path(os.fsdecode(probe.path)) or await builder.find_obstacle(
             probe.environment, program
@@ -156,9 +156,9 @@ class CommandServer:
             while offset >= command.log_bytes and poll.phase is not None and not command.is_over:
                 if command.phase != poll.phase:
                     # Most phases pass at once, and each response costs a round trip.
-                    with trio.move_on_after(_ARRIVAL_SECONDS) as lasting:
+                    with trio.move_on_after(_ARRIVAL_SECONDS) as timeout:
                         await command.news.wait()
-                    if lasting.cancelled_caught:
+                    if timeout.cancelled_caught:
                         break
                 else:
                     await command.news.wait()
@@ -169,14 +169,14 @@ class CommandServer:
         outcome = command.record.outcome if is_last and command.is_over else None
         return Progress(True, command.phase, log, outcome)
 
-    async def _take_input(self, space: Space, command: HostedCommand, given: Input) -> Done:
+    async def _take_input(self, space: Space, command: HostedCommand, request: Input) -> Done:
         with trio.move_on_after(6 * _WAIT_SECONDS) as waiting:
-            while not (command.is_over or command.wants_input(given)):
+            while not (command.is_over or command.wants_input(request)):
                 await command.news.wait()
         if waiting.cancelled_caught:
             return Done(is_taken=False)
-        await self._storage.make_room(space, len(given.data))
-        command.take_input(given)
+        await self._storage.make_room(space, len(request.data))
+        command.take_input(request)
         return Done()
 
 

@@ -83,23 +83,25 @@ class Space:
 
     def count_bytes(self) -> int:
         checkouts = [checkout for _, checkout in self.idle]
-        checkouts += [each.checkout for each in self.commands.values() if each.checkout]
-        streams = sum(each.log_bytes + each.input_bytes for each in self.commands.values())
-        copies = sum(each.size for each in checkouts) + self.shared_bytes
+        checkouts += [command.checkout for command in self.commands.values() if command.checkout]
+        streams = sum(command.log_bytes + command.input_bytes for command in self.commands.values())
+        copies = sum(checkout.size for checkout in checkouts) + self.shared_bytes
         return self.store.count_bytes() + copies + streams
 
     def read_manifest(self, recipe: bytes) -> list[Entry]:
         """Blocks. Raises OSError or InvalidBytes."""
-        known, entries = self._largest
-        if recipe != known:
+        cached_recipe, entries = self._largest
+        if recipe != cached_recipe:
             entries = self.store.read_manifest(recipe)
-            if 2 * count_bytes(recipe) >= count_bytes(known):
+            if 2 * count_bytes(recipe) >= count_bytes(cached_recipe):
                 self._largest = recipe, entries
         return entries
 
     def read_entries(self, manifests: Sequence[bytes]) -> Entries:
         """Blocks. Raises OSError or InvalidBytes."""
-        entries = {each.path: each for recipe in manifests for each in self.read_manifest(recipe)}
+        entries = {
+            entry.path: entry for recipe in manifests for entry in self.read_manifest(recipe)
+        }
         check_tree(entries)
         return entries
 
@@ -113,9 +115,11 @@ class Space:
             command.checkout = None
 
     def take_checkout(self, path: bytes) -> Checkout:
-        for at in reversed(range(len(self.idle))):
-            if self.idle[at][0] == path:
-                return self.idle.pop(at)[1]
+        for index in reversed(range(len(self.idle))):
+            idle_path, checkout = self.idle[index]
+            if idle_path == path:
+                del self.idle[index]
+                return checkout
         return self._open_checkout(secrets.token_hex(8))
 
     def _open_checkout(self, name: str) -> Checkout:
@@ -125,7 +129,7 @@ class Space:
         return self.folder / "shared" / make_key(msgspec.msgpack.encode(entry)).hex()
 
     def share(self, entry: Entry) -> None:
-        """Write the one copy of a file that many commands read. Blocks; the caller has the turn."""
+        """Write the one copy of a file that many commands read. Blocks; the caller has the lock."""
         path = self.locate_shared(entry)
         draft = path.with_suffix(".new")
         try:
@@ -139,15 +143,16 @@ class Space:
         oldest_ms = read_clock_ms() - KEPT_MS
         for id_, command in list(self.commands.items()):
             record = command.record
-            is_over = record.ended_ms < oldest_ms or (fetched_too and record.is_fetched)
-            if record.outcome and is_over and self.commands.pop(id_, None):
+            is_obsolete = record.ended_ms < oldest_ms or (fetched_too and record.is_fetched)
+            if record.outcome and is_obsolete and self.commands.pop(id_, None):
                 await _to_thread(folders.remove, command.folder)
                 if command.checkout is not None:
                     await _to_thread(folders.remove, command.checkout.folder)
 
-    async def trim_checkouts(self, kept: int) -> None:
-        while len(self.idle) > kept:
-            await _to_thread(folders.remove, self.idle.pop(0)[1].folder)
+    async def trim_checkouts(self, count_max: int) -> None:
+        while len(self.idle) > count_max:
+            _, oldest = self.idle.pop(0)
+            await _to_thread(folders.remove, oldest.folder)
 
     async def evict(self, unused_s: float) -> None:
         """Delete the copies, and the folders that were not used for so long."""
@@ -158,9 +163,10 @@ class Space:
             self.shared_bytes = 0
         needed = set(self.offered if time.time() < self.used_s + _SWEEP_SECONDS else ())
         for record in records:
-            changes = record.outcome.changes if record.outcome else None
-            needed.update([changes] if changes else ())
-            needed.update(() if record.is_fetched else record.manifests)
+            if record.outcome and record.outcome.changes:
+                needed.add(record.outcome.changes)
+            if not record.is_fetched:
+                needed.update(record.manifests)
         self._largest = b"", []
         await _to_thread(self.store.evict, time.time() - unused_s, needed)
 
@@ -212,25 +218,25 @@ class CommandStorage:
 
     def count_room(self, space: Space) -> int:
         quota = self._node.config.storage.command_bytes_max
-        used = {each: each.count_bytes() for each in self.spaces.values()}
+        used = {other: other.count_bytes() for other in self.spaces.values()}
         free = shutil.disk_usage(self._folder).free - _RESERVE_BYTES
         return max(0, min(quota // 2 - used[space], quota - sum(used.values()), free))
 
     async def clear_for_outputs(self, space: Space) -> int:
-        """Delete cached files if they take most of the room, and return the room."""
-        cached = sum(each.count_bytes() for each in self.spaces.values())
+        """Delete cached files if they take most of the quota, and return the free bytes."""
+        cached = sum(other.count_bytes() for other in self.spaces.values())
         if self.count_room(space) < cached and time.time() > self._cleared_s + _RECENT_SECONDS:
             self._cleared_s = time.time()
             await self._evict_until(space, cached)
         return self.count_room(space)
 
     async def _evict_until(self, space: Space, size: int) -> None:
-        others = sorted(self.spaces.values(), key=lambda each: (each is not space, each.used_s))
-        for each in others:
+        others = sorted(self.spaces.values(), key=lambda other: (other is not space, other.used_s))
+        for other in others:
             if size <= self.count_room(space):
                 return
-            await each.drop_commands(fetched_too=True)
-            await self._evict(each, _RECENT_SECONDS)
+            await other.drop_commands(fetched_too=True)
+            await self._evict(other, _RECENT_SECONDS)
 
     async def make_room(self, space: Space, size: int) -> None:
         """Delete cached files, this buyer's first, until `size` more bytes fit."""
@@ -238,11 +244,11 @@ class CommandStorage:
             return
         if size <= self._node.config.storage.command_bytes_max // 2:
             await self._evict_until(space, size)
-        if size > (room := self.count_room(space)):
+        if size > (free_bytes := self.count_room(space)):
             remedy = (
                 "send less, or have its owner free the disk or raise [storage] command_bytes_max"
             )
-            raise OSError(0, f"it has room for {room:,} bytes, and needs {size:,}; {remedy}")
+            raise OSError(0, f"it has room for {free_bytes:,} bytes, and needs {size:,}; {remedy}")
 
     async def collect(self, space: Space, command: HostedCommand) -> bytes:
         """The recipe of a command's changes so far. Also raises InvalidBytes."""
@@ -254,18 +260,22 @@ class CommandStorage:
                 return b""
             is_over = record.outcome is not None
             base = await _to_thread(space.read_entries, record.manifests)
-            room = await self.clear_for_outputs(space) + checkout.size
+            free_bytes = await self.clear_for_outputs(space) + checkout.size
             try:
                 if command.container is not None:  # its cores stay reserved, so the bill runs on
                     command.container.set_frozen(True)
-                changes = await _to_thread(checkout.collect, base, record.mounted, room, is_over)
+                changes = await _to_thread(
+                    checkout.collect, base, record.mounted, free_bytes, is_over
+                )
             finally:
                 if command.container is not None and command.turn is not None:
                     command.container.set_frozen(command.turn.is_frozen)
             if is_over:
                 if checkout.skipped:
-                    told = f"econode: {checkout.skipped} paths are too long or too many to return\n"
-                    command.append_log(STDERR, told.encode())
+                    notice = (
+                        f"econode: {checkout.skipped} paths are too long or too many to return\n"
+                    )
+                    command.append_log(STDERR, notice.encode())
                 await self._release(space, command, changes)
             return changes
 
@@ -278,5 +288,5 @@ class CommandStorage:
         await _to_thread(command.save)
         space.idle.append((record.path, command.checkout))
         command.checkout = None
-        running = sum(each.record.outcome is None for each in space.commands.values())
+        running = sum(other.record.outcome is None for other in space.commands.values())
         await space.trim_checkouts(max(_IDLE_CHECKOUTS_MIN, running))

@@ -21,18 +21,18 @@ class Streams:
     written, `failure` says so and `scope` is cancelled."""
 
     def __init__(
-        self, command: HostedCommand, order: Order, bytes_max: int, held: ExitStack
+        self, command: HostedCommand, order: Order, bytes_max: int, cleanup: ExitStack
     ) -> None:
         self._command = command
         self._bytes_max = bytes_max
         self._has_input = order.has_input
         self.failure = ""
         self.scope = trio.CancelScope()
-        reading, writing = os.pipe()
-        self._input = trio.lowlevel.FdStream(writing)
-        held.callback(self._input.close)
-        held.callback(os.close, reading)
-        self.inner = [reading]
+        read_end, write_end = os.pipe()
+        self._input = trio.lowlevel.FdStream(write_end)
+        cleanup.callback(self._input.close)
+        cleanup.callback(os.close, read_end)
+        self.inner = [read_end]
         self._outputs: dict[int, int] = {}
         for stream in (STDOUT, STDERR):
             is_terminal = stream in order.terminals
@@ -40,8 +40,8 @@ class Streams:
                 self.inner.append(self.inner[STDOUT])
                 break
             outer, inner = os.openpty() if is_terminal else os.pipe()
-            held.callback(os.close, outer)
-            held.callback(os.close, inner)
+            cleanup.callback(os.close, outer)
+            cleanup.callback(os.close, inner)
             if is_terminal:
                 tty.setraw(inner)
                 termios.tcsetwinsize(inner, order.size)

@@ -65,7 +65,7 @@ class _Sale:
 
 def _list_large(space: Space, order: Order) -> list[Entry]:
     common = space.read_manifest(order.manifests[0])
-    return [each for each in common if count_bytes(each.recipe) >= SHARED_BYTES_MIN]
+    return [entry for entry in common if count_bytes(entry.recipe) >= SHARED_BYTES_MIN]
 
 
 class _Commands:
@@ -93,6 +93,7 @@ class CommandSales:
         self._scratch = node.home.path / SCRATCH_NAME
         self.builder = Builder(node.executor, node.home.path, node.config)
         self._obstacle: str | None = None
+        """Why containers do not work here; empty if they do, and None before the first test."""
         self._tried_at = -inf
         self._gpus: list[str] | None = None
         self._sales: set[_Sale] = set()
@@ -148,11 +149,12 @@ class CommandSales:
     def _read_grants(self, buyer: bytes) -> Grants:
         sharing = self._offers.sharing
         peer = compute_peer_id(buyer)
-        named = sharing.list_folders(peer).items()
+        shared_folders = sharing.list_folders(peer).items()
+        working_gpus = self._gpus or []
         return Grants(
-            frozenset(Mount(Path(folder), f"/shared/{name}") for name, folder in named),
+            frozenset(Mount(Path(folder), f"/shared/{name}") for name, folder in shared_folders),
             peer in sharing.network,
-            frozenset(self._gpus or () if peer in sharing.gpu else ()),
+            frozenset(working_gpus if peer in sharing.gpu else ()),
         )
 
     # --- one command ------------------------------------------------------------------------------
@@ -180,9 +182,8 @@ class CommandSales:
         turn = Turn(work.limit_ms / 1_000)
         turn.may_freeze = True
         context = RunContext(work.buyer, TaskTerms(needs=needs), turn=turn)
-        if refusal := self._find_refusal(work, order, needs) or self._executor.guests.find_refusal(
-            context
-        ):
+        guests = self._executor.guests
+        if refusal := self._find_refusal(work, order, needs) or guests.find_refusal(context):
             raise CallFailed("failed", refusal)
         record = Record(order.job, order.path, order.manifests)
         command = HostedCommand(space.folder / "runs" / work.run.hex(), record)
@@ -284,23 +285,25 @@ class CommandSales:
         prefix = order.path + b"/"
         targets = (os.fsencode(mount.target) for mount in mounts)
         command.record.mounted = tuple(
-            x.removeprefix(prefix) for x in targets if x.startswith(prefix)
+            target.removeprefix(prefix) for target in targets if target.startswith(prefix)
         )
         command.record.checkout = command.checkout.folder.name
         await _to_thread(command.save)
-        given = {os.fsdecode(name): os.fsdecode(value) for name, value in order.variables.items()}
-        room = await self._storage.clear_for_outputs(sale.space)
+        buyer_variables = {
+            os.fsdecode(name): os.fsdecode(value) for name, value in order.variables.items()
+        }
+        free_bytes = await self._storage.clear_for_outputs(sale.space)
         limits = self._executor.get_limits(WARE)
         return Spec(
             argv=[os.fsdecode(word) for word in order.argv],
-            variables=prepared.variables | given,
+            variables=prepared.variables | buyer_variables,
             folder=command.checkout.folder,
             path=os.fsdecode(order.path),
             scratch=self._scratch / secrets.token_hex(8),
             mounts=mounts,
             cores=sale.needs.cores,
             memory_bytes=sale.needs.memory_bytes or limits.memory_bytes,
-            disk_bytes=room // 2,  # results are stored once more
+            disk_bytes=free_bytes // 2,  # results are stored once more
             limits=replace(limits, wall_s=min(limits.wall_s, sale.limit_s)),
             priority=self._executor.guests.priority,
             has_network=sale.grants.has_network,
@@ -311,10 +314,10 @@ class CommandSales:
         command = sale.command
         turn = sale.turn
         outcome = Outcome()
-        with ExitStack() as held:
-            streams = Streams(command, sale.order, spec.disk_bytes, held)
-            held.callback(streams.drain)
-            held.callback(setattr, command, "container", None)
+        with ExitStack() as cleanup:
+            streams = Streams(command, sale.order, spec.disk_bytes, cleanup)
+            cleanup.callback(streams.drain)
+            cleanup.callback(setattr, command, "container", None)
             async with (
                 open_container(spec, *streams.inner) as container,
                 trio.open_nursery() as nursery,

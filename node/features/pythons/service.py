@@ -47,12 +47,12 @@ def _list_entries(config: Config) -> list[Capability]:
     `econode.Executor` never asks for.
     """
     return [
-        each
-        for each in config.capability
+        entry
+        for entry in config.capability
         if config.agent.enabled
-        and each.target == native.TARGET
-        and each.name in (native.NAME, ACCEPTED_CAPABILITY)
-        and make_spec(each).specification == native.SPECIFICATION
+        and entry.target == native.TARGET
+        and entry.name in (native.NAME, ACCEPTED_CAPABILITY)
+        and make_spec(entry).specification == native.SPECIFICATION
     ]
 
 
@@ -66,8 +66,8 @@ def repeat_entry(item: Capability, interpreter: Interpreter) -> OtherPython:
 
 
 def _tell_unusable(python: str, reason: str) -> None:
-    said = "capability native is not offered for Python %s: %s"
-    logger.warning(said, python, hide_secrets(reason), extra=about("python_unusable"))
+    message = "capability native is not offered for Python %s: %s"
+    logger.warning(message, python, hide_secrets(reason), extra=about("python_unusable"))
 
 
 class OtherPythons:
@@ -78,7 +78,7 @@ class OtherPythons:
         self._offers = node.services[Offers]
         self._entries = _list_entries(node.config)
         self._folder = node.home.path.absolute() / NATIVE_NAME / python_downloads.FOLDER
-        self._missing = {each: -inf for each in PYTHONS if each != PYTHON and self._entries}
+        self._missing = {python: -inf for python in PYTHONS if python != PYTHON and self._entries}
         """The versions of Python that are not offered yet, each with the time until which wishes
         for it are ignored after a failed attempt.
         """
@@ -91,7 +91,7 @@ class OtherPythons:
         had_entries = self._is_begun
         self._entries = _list_entries(config)
         if self._entries and not had_entries:
-            self._missing = {each: -inf for each in PYTHONS if each != PYTHON}
+            self._missing = {python: -inf for python in PYTHONS if python != PYTHON}
             self._is_begun = True
 
     async def load(self) -> None:
@@ -104,13 +104,17 @@ class OtherPythons:
         promised = set[bytes]()
         for place in self._node.places.values() if self._missing else ():
             state = place.chain.state
-            promised.update(each.id for each in state.get_offer(me) or ())
-            promised.update(x.capability for x in state.books.tasks.values() if is_busy(x, me))
-        await self._offer([x for x in self._missing if not promised.isdisjoint(self._list_ids(x))])
+            promised.update(capability.id for capability in state.get_offer(me) or ())
+            promised.update(
+                task.capability for task in state.books.tasks.values() if is_busy(task, me)
+            )
+        await self._offer(
+            [python for python in self._missing if not promised.isdisjoint(self._list_ids(python))]
+        )
 
     def _list_ids(self, python: str) -> Iterator[bytes]:
-        unknown = Interpreter(python, 0, "")
-        return (make_spec(repeat_entry(each, unknown)).id for each in self._entries)
+        placeholder = Interpreter(python, 0, "")
+        return (make_spec(repeat_entry(entry, placeholder)).id for entry in self._entries)
 
     async def run(self) -> None:
         await self._offer([*self._missing])
@@ -133,17 +137,17 @@ class OtherPythons:
             return {}
         due = (python for python, due_s in self._missing.items() if due_s <= trio.current_time())
         names = {f"{native.NAME}@{native.write_promise(python)[0]}": python for python in due}
-        found = dict[str, bytes]()
-        own = make_spec(self._entries[0]).id
-        price = compute_ask(self._offers.costs[own], 0)
+        buyers = dict[str, bytes]()
+        capability = make_spec(self._entries[0]).id
+        price = compute_ask(self._offers.costs[capability], 0)
         for place in self._node.places.values():
             for buyer, wish in read_wishes(place):
                 if wish.capability in names and buyer != self._node.key.public:
                     free = count_free(place, buyer)
-                    is_served = self._offers.serves(own, buyer)
+                    is_served = self._offers.serves(capability, buyer)
                     if not find_objection(wish, price, free, is_served=is_served):
-                        found.setdefault(names[wish.capability], buyer)
-        return found
+                        buyers.setdefault(names[wish.capability], buyer)
+        return buyers
 
     async def _download(self, python: str, buyer: bytes) -> None:
         logger.info(
@@ -166,28 +170,31 @@ class OtherPythons:
         All are found first and then added together, since each change of the node's offer costs a
         fee.
         """
-        found = [
-            await trio.to_thread.run_sync(self._find_sound, each, abandon_on_cancel=True)
-            for each in pythons
+        interpreters = [
+            await trio.to_thread.run_sync(self._find_sound, python, abandon_on_cancel=True)
+            for python in pythons
         ]
-        for interpreter in filter(None, found):
+        for interpreter in filter(None, interpreters):
             del self._missing[interpreter.python]
             self._add(interpreter)
 
     def _find_sound(self, python: str) -> Interpreter | None:
         """The latest interpreter of a minor version whose sandbox passes its test. Blocks."""
-        found = [*find_installed(python), *python_downloads.find_downloaded(self._folder, python)]
-        programs = any(each.programs for each in self._entries)
-        for each in sorted(found, reverse=True):
-            if not (fault := try_sandbox(self._node.home.path, programs, each.executable)):
-                return each
+        candidates = [
+            *find_installed(python),
+            *python_downloads.find_downloaded(self._folder, python),
+        ]
+        programs = any(entry.programs for entry in self._entries)
+        for interpreter in sorted(candidates, reverse=True):
+            if not (fault := try_sandbox(self._node.home.path, programs, interpreter.executable)):
+                return interpreter
             _tell_unusable(
-                python, f"the test of the sandbox failed with {each.executable}: {fault}"
+                python, f"the test of the sandbox failed with {interpreter.executable}: {fault}"
             )
         return None
 
     def _add(self, interpreter: Interpreter) -> None:
-        for item in (repeat_entry(each, interpreter) for each in self._entries):
+        for item in (repeat_entry(entry, interpreter) for entry in self._entries):
             if not self._offers.has_room(item):
                 reason = (
                     f"no room for {item.name}: config.toml names too many capabilities or buyers"
@@ -195,5 +202,5 @@ class OtherPythons:
                 _tell_unusable(interpreter.python, reason)
                 return
             self._offers.add(item)
-        said = "offering native for Python %s.%d, too: %s"
-        logger.info(said, *interpreter, extra=about("python_offered"))
+        message = "offering native for Python %s.%d, too: %s"
+        logger.info(message, *interpreter, extra=about("python_offered"))

@@ -29,11 +29,11 @@ SERVED_MAX = 4
 
 
 def serve_genesis(node: NodeContext) -> None:
-    turns = trio.CapacityLimiter(SERVED_MAX)
+    limiter = trio.CapacityLimiter(SERVED_MAX)
 
     async def answer(_: bytes, stream: Any) -> None:
         with trio.move_on_after(TRANSFER_SECONDS_MAX), suppress(StreamError):
-            async with turns:
+            async with limiter:
                 await stream.write(schema.encode(node.genesis))
                 await stream.close_write()
                 await stream.read(1)  # a reset before the peer has read all would lose the rest
@@ -51,18 +51,18 @@ async def fetch_genesis(key: PrivateKey, peer: bytes | None, address: str) -> tu
         nursery.start_soon(host.run)
         try:
             await host.has_started.wait()
-            found = await _ask(host, key, peer, address)
+            result = await _ask(host, key, peer, address)
         finally:
             await host.close()
-    if isinstance(found, Problem):
-        raise found
-    return found
+    if isinstance(result, Problem):
+        raise result
+    return result
 
 
 async def _ask(
     host: Host, key: PrivateKey, peer: bytes | None, address: str
 ) -> tuple[bytes, Genesis] | Problem:
-    by_file = "or copy genesis.json from any partner's home, and give it with --genesis FILE"
+    fallback = "or copy genesis.json from any partner's home, and give it with --genesis FILE"
     try:
         peer = peer or await host.find_peer(address)
         connection = await host.dial(peer, address)
@@ -70,7 +70,7 @@ async def _ask(
         return Problem(
             "unreachable",
             f"the partner does not respond: {error}",
-            remedy=f"for its running node's address, have its owner run `econode id`; {by_file}",
+            remedy=f"for its running node's address, have its owner run `econode id`; {fallback}",
         )
     data = bytearray()
     with trio.move_on_after(TRANSFER_SECONDS_MAX), suppress(DialError, StreamEOF, StreamError):
@@ -84,5 +84,5 @@ async def _ask(
             "no-genesis",
             f"the partner sends no genesis: the key {compute_peer_id(key.public)} has no account"
             " in the partner's network, or the partner runs a light node or an earlier release",
-            remedy=f"check the key, or name another partner; {by_file}",
+            remedy=f"check the key, or name another partner; {fallback}",
         )

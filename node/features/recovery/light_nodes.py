@@ -29,9 +29,9 @@ class LightCheck:
         place = self._node.main
         core = place.seat.core
         position = message.position
-        is_alone = core.is_member and core.committee.n == 1 and not core.memory.is_restored
-        is_told = message.committee == place.id and bool(message.head)
-        if is_alone and is_told and position and len(self._waiting) < WAITING_MAX:
+        is_only_member = core.is_member and core.committee.n == 1 and not core.memory.is_restored
+        reports_head = message.committee == place.id and bool(message.head)
+        if is_only_member and reports_head and position and len(self._waiting) < WAITING_MAX:
             self._waiting.setdefault(peer, (position, message.head))
             self._news.set()
 
@@ -43,10 +43,16 @@ class LightCheck:
             waiting = self._waiting
             self._waiting = {}
             self._news = trio.Event()
-            reached = place.chain.get_position()
+            own_position = place.chain.get_position()
             await place.flush()
             for peer, (position, head) in waiting.items():
-                own = await node.ledger.get_entry_hash(place.id, position)
-                if position > reached or own not in (None, head):  # None: pruned
-                    state = (place.committee.epoch, reached, read_clock_ms(), position)
-                    node.send_to(peer, Subscribed(*state, committee=place.id))
+                own_hash = await node.ledger.get_entry_hash(place.id, position)
+                if position > own_position or own_hash not in (None, head):  # None: pruned
+                    reply = Subscribed(
+                        place.committee.epoch,
+                        own_position,
+                        read_clock_ms(),
+                        position,
+                        committee=place.id,
+                    )
+                    node.send_to(peer, reply)

@@ -77,15 +77,15 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
         The decision is dated late enough to cover all known splits, even one whose signers' clocks
         were ahead of `now_ms`.
         """
-        known = (each.signed_ms for each in self.splits if each.committee == committee)
-        until_ms = max(now_ms, self.settled_ms.get(committee, 0), *known)
+        signing_times = (split.signed_ms for split in self.splits if split.committee == committee)
+        until_ms = max(now_ms, self.settled_ms.get(committee, 0), *signing_times)
         return msgspec.structs.replace(self, settled_ms=self.settled_ms | {committee: until_ms})
 
 
 def read_record(home: Path) -> Record:
     """The home's recovery record, which is empty if its file is missing. Raises Problem."""
-    loss = "splits are then found again when the peers connect"
-    return read_json(home / FILE, Record, FILE_BYTES_MAX, loss) or Record()
+    effect_of_deleting = "splits are then found again when the peers connect"
+    return read_json(home / FILE, Record, FILE_BYTES_MAX, effect_of_deleting) or Record()
 
 
 def write_record(home: Path, record: Record) -> None:

@@ -39,7 +39,10 @@ class _A2aTasks:
         with closing(sqlite3.connect(path)) as db, db:
             lost = []
             for (task,) in db.execute("SELECT task FROM tasks").fetchall():
-                rows = [await node.ledger.get_task(x, bytes.fromhex(task)) for x in [*node.places]]
+                rows = [
+                    await node.ledger.get_task(committee, bytes.fromhex(task))
+                    for committee in [*node.places]
+                ]
                 if not any(rows) and (is_log_whole or bytes.fromhex(task) in cut.unused_task_ids):
                     lost.append((task,))
             db.executemany("DELETE FROM tasks WHERE task = ?", lost)
@@ -49,10 +52,14 @@ class _A2aTasks:
 
 def list_rewinders() -> dict[str, type[Rewinder]]:
     """The files that refer to the ledger, each with the class of the service that rewinds it."""
-    found: dict[str, type[Rewinder]] = {"grants.sqlite3": GrantBook, _A2A_FILE: _A2aTasks}
+    rewinders: dict[str, type[Rewinder]] = {"grants.sqlite3": GrantBook, _A2A_FILE: _A2aTasks}
     for feature in load_features():
-        found |= {name: by for name, by in feature.on_cut.items() if not isinstance(by, str)}
-    return found
+        rewinders |= {
+            name: service
+            for name, service in feature.on_cut.items()
+            if not isinstance(service, str)
+        }
+    return rewinders
 
 
 class SideFiles:

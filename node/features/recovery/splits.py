@@ -76,6 +76,11 @@ class _Peer:
     """The earliest time of the next comparison; infinite while one is under way."""
 
 
+def _orders_alone(place: Place) -> bool:
+    core = place.seat.core
+    return core.is_member and core.committee.n == 1 and not core.memory.is_restored
+
+
 class Splits:
     """Compares a peer's history of a committee with this node's when the peer's `Status` message
     suggests that they conflict, and records each conflict (split) that it finds.
@@ -106,7 +111,7 @@ class Splits:
             await trio.sleep_forever()
 
     def list_splits(self, place: Place) -> list[Split]:
-        return [each for each in self.record.splits if each.committee == place.id.hex()]
+        return [split for split in self.record.splits if split.committee == place.id.hex()]
 
     def list_alarms(self) -> list[str]:
         alarms = [self._trouble] if self._trouble else []
@@ -128,14 +133,17 @@ class Splits:
         """
         committee = place.id.hex()
         record = replace(self.record.settle(committee, read_clock_ms()), source=None)
-        splits = (replace(x, stops=False) if x.committee == committee else x for x in record.splits)
+        splits = (
+            replace(split, stops=False) if split.committee == committee else split
+            for split in record.splits
+        )
         record = replace(record, splits=tuple(splits))
         write_record(self._node.home.path, record)
         self.record = record
         await self._apply()
 
     def _explain(self, place: Place) -> Problem | None:
-        split = next((each for each in self.list_splits(place) if each.stops), None)
+        split = next((split for split in self.list_splits(place) if split.stops), None)
         if split is None:
             return None
         remedy = (
@@ -148,8 +156,8 @@ class Splits:
         return Problem("ledger-split", detail, remedy=remedy, status=503)
 
     def _was_seen(self, place: Place, split: Split) -> bool:
-        known = self._peers.get((place.id, parse_peer_id(split.peer)))
-        return known is not None and trio.current_time() < known.seen_s + SEEN_SECONDS
+        peer_log = self._peers.get((place.id, parse_peer_id(split.peer)))
+        return peer_log is not None and trio.current_time() < peer_log.seen_s + SEEN_SECONDS
 
     def _find(self, place: Place, peer: bytes) -> Split | None:
         splits = self.list_splits(place)
@@ -165,20 +173,24 @@ class Splits:
             return False
         if (source := self._find_source(place)) is not None:
             return compute_peer_id(peer) != source
-        known = self._peers.get((place.id, peer)) or _Peer()
-        put_newest(self._peers, (place.id, peer), known, PEERS_MAX)
-        known.seen_s = now_s = trio.current_time()
-        if (shared := min(status.executed, place.chain.get_position())) != known.shared:
-            known.shared = shared
-            known.shared_s = now_s
-        has_room = self._comparing < COMPARISONS_MAX or place.committee.is_member(peer)
-        if now_s >= known.due_s and has_room and self._is_doubtful(place, peer, status, known):
-            known.due_s = inf
+        peer_log = self._peers.get((place.id, peer)) or _Peer()
+        put_newest(self._peers, (place.id, peer), peer_log, PEERS_MAX)
+        peer_log.seen_s = now_s = trio.current_time()
+        if (shared := min(status.executed, place.chain.get_position())) != peer_log.shared:
+            peer_log.shared = shared
+            peer_log.shared_s = now_s
+        has_slot = self._comparing < COMPARISONS_MAX or place.committee.is_member(peer)
+        if (
+            now_s >= peer_log.due_s
+            and has_slot
+            and self._is_doubtful(place, peer, status, peer_log)
+        ):
+            peer_log.due_s = inf
             self._comparing += 1
-            self._nursery.start_soon(self._compare, place, peer, status, known, shared)
-        return self._must_compare_first(place, status, known)
+            self._nursery.start_soon(self._compare, place, peer, status, peer_log, shared)
+        return self._must_compare_first(place, status, peer_log)
 
-    def _must_compare_first(self, place: Place, status: Status, known: _Peer) -> bool:
+    def _must_compare_first(self, place: Place, status: Status, peer_log: _Peer) -> bool:
         """Whether to ignore a peer's `Status` until the histories have been compared.
 
         A peer on an earlier release sends no hash of its newest entry, so the batches that it
@@ -186,9 +198,8 @@ class Splits:
         fetched them unchecked, it would execute and sign a history that it has abandoned.
         """
         core = place.seat.core
-        is_alone = core.is_member and core.committee.n == 1 and not core.memory.is_restored
         is_ahead = not status.head and status.executed > core.executed > 0
-        return is_alone and is_ahead and known.equal != core.executed
+        return _orders_alone(place) and is_ahead and peer_log.equal != core.executed
 
     def _find_source(self, place: Place) -> str | None:
         """Return the only peer from which this node may take batches; None if any peer will do.
@@ -204,41 +215,43 @@ class Splits:
             return source.peer
         return None
 
-    def _is_doubtful(self, place: Place, peer: bytes, status: Status, known: _Peer) -> bool:
+    def _is_doubtful(self, place: Place, peer: bytes, status: Status, peer_log: _Peer) -> bool:
         """Whether the peer's `Status` is a reason to compare histories.
 
         Logs of different lengths are no reason, as long as the shorter one keeps growing.
         """
         if self._find(place, peer) is not None:
             return True  # the split may have ended
-        if not known.shared:
+        if not peer_log.shared:
             return False
         if not status.head:  # earlier releases send no head hash
             return place.committee.f == 0
         lead = status.executed - place.chain.get_position()
         if lead == 0:
             return status.head != place.chain.get_head()
-        core = place.seat.core
-        if lead > 0 and core.is_member and core.committee.n == 1 and not core.memory.is_restored:
+        if lead > 0 and _orders_alone(place):
             return True  # the only member's log grows by its own batches, even in a split
-        is_stuck = known.seen_s - known.shared_s >= STUCK_SECONDS
+        is_stuck = peer_log.seen_s - peer_log.shared_s >= STUCK_SECONDS
         # Compare at once if this node is far behind: it would otherwise catch up by copying the
         # peer's state, and lose its own history without noticing the split.
         return is_stuck or lead > place.seat.catch_up.transfer_batches_min
 
     def _on_batches(self, peer: bytes, message: CommitteeMessage) -> bool:
-        asked = self._asked.get((message.committee, peer))
+        pending = self._asked.get((message.committee, peer))
         answer = cast(Batches, message)
-        if asked is None or (answer.batches and answer.batches[0].seq != asked[0]):
+        if pending is None:
+            return False
+        start, reply_channel = pending
+        if answer.batches and answer.batches[0].seq != start:
             return False
         del self._asked[message.committee, peer]
-        asked[1].send_nowait(answer)
+        reply_channel.send_nowait(answer)
         return bool(answer.batches)  # an empty response may also be for the replica's own request
 
     # --- comparing ----------------------------------------------------------------------------
 
     async def _compare(
-        self, place: Place, peer: bytes, status: Status, known: _Peer, shared: int
+        self, place: Place, peer: bytes, status: Status, peer_log: _Peer, shared: int
     ) -> None:
         pause_s = AGAIN_SECONDS
         try:
@@ -251,7 +264,7 @@ class Splits:
             while (position := search.position) is not None:
                 answer = await self._fetch(place, peer, position)
                 search.take(answer, await self._read_own(place, position, len(answer.batches)))
-            known.equal = last if search.is_equal() else -1
+            peer_log.equal = last if search.is_equal() else -1
             if search.is_equal() and split is not None:
                 await self._end(place, split)
             elif search.found is not None and split is None:
@@ -265,7 +278,7 @@ class Splits:
         finally:
             self._comparing -= 1
             self._asked.pop((place.id, peer), None)
-            known.due_s = trio.current_time() + pause_s
+            peer_log.due_s = trio.current_time() + pause_s
 
     async def _may_hide(self, place: Place, split: Split, status: Status) -> bool:
         """Whether a known split must be checked at its own position, because equal later entries
@@ -320,8 +333,8 @@ class Splits:
             split.describe(),
             extra=about("ledger_split", committee=place.name, position=split.position),
         )
-        kept = sorted((*self.record.splits, split), key=lambda each: each.stops)[-SPLITS_MAX:]
-        await self._keep(tuple(kept))
+        splits = sorted((*self.record.splits, split), key=lambda split: split.stops)[-SPLITS_MAX:]
+        await self._keep(tuple(splits))
 
     def _check_proof(self, place: Place, batch: CommittedBatch) -> Committee | None:
         """Verify the batch's COMMITs, and return the committee that signed them.
@@ -333,8 +346,8 @@ class Splits:
             raise InvalidCertificate("a batch without COMMITs")
         epoch = envelope.parse(batch.proof[0], size_max=VOTE_BYTES_MAX).epoch
         signers = place.chain.find_committee(epoch)
-        following = place.chain.find_committee(epoch + 1)
-        if signers is None or (following is not None and batch.seq > following.start):
+        next_committee = place.chain.find_committee(epoch + 1)
+        if signers is None or (next_committee is not None and batch.seq > next_committee.start):
             return None
         digest = compute_digest(batch)
         check = place.seat.core.check
@@ -348,9 +361,11 @@ class Splits:
         Former members could sign a false history at no risk, and must not be able to stop their
         successors.
         """
-        today = place.committee
-        holders = {peer, *(parse_peer_id(each.peer) for each in self.list_splits(place))}
-        return signers.members == today.members or sum(map(today.is_member, holders)) > today.f
+        current = place.committee
+        holders = {peer, *(parse_peer_id(split.peer) for split in self.list_splits(place))}
+        return (
+            signers.members == current.members or sum(map(current.is_member, holders)) > current.f
+        )
 
     def _is_settled(self, place: Place, signed_ms: int) -> bool:
         """Whether the owner has already rejected all other histories signed up to `signed_ms`."""
@@ -364,7 +379,9 @@ class Splits:
             extra=about("split_ended", committee=place.name, position=split.position),
         )
         ended = (split.committee, split.peer)
-        await self._keep(tuple(x for x in self.record.splits if (x.committee, x.peer) != ended))
+        await self._keep(
+            tuple(other for other in self.record.splits if (other.committee, other.peer) != ended)
+        )
 
     async def _keep(self, splits: tuple[Split, ...]) -> None:
         """Store the splits and apply them. They take effect even if the file cannot be written."""
@@ -378,7 +395,7 @@ class Splits:
 
     async def _apply(self) -> None:
         """Pause consensus in each committee that a split stops, and resume it in the others."""
-        self._node.transport.witnesses = {parse_peer_id(each.peer) for each in self.record.splits}
+        self._node.transport.witnesses = {parse_peer_id(split.peer) for split in self.record.splits}
         for place in list(self._node.places.values()):
             if place.seat.is_paused:
                 await place.flush()

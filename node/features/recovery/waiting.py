@@ -81,7 +81,7 @@ class RestoreWait:
     async def run(self) -> None:
         node = self._node
         while True:
-            places = [x for x in node.places.values() if x.seat.core.memory.is_restored]
+            places = [place for place in node.places.values() if place.seat.core.memory.is_restored]
             node.transport.admit_strangers(self._may_have_lost_accounts())
             for place in places:
                 if not place.seat.is_halted and self._is_level(place):
@@ -97,7 +97,9 @@ class RestoreWait:
 
     def list_alarms(self) -> list[str]:
         problems = map(self._explain, self._node.places.values())
-        return [f"{each.detail}; {each.remedy}" for each in problems if each is not None]
+        return [
+            f"{problem.detail}; {problem.remedy}" for problem in problems if problem is not None
+        ]
 
     def describe(self, committee: bytes) -> Recovery:
         place = self._node.places[committee]
@@ -108,8 +110,8 @@ class RestoreWait:
             waiting=is_waiting,
             awaited=tuple(self._list_awaited(place)) if is_waiting else (),
             splits=tuple(
-                LedgerSplit(each.peer, each.position, each.stops)
-                for each in self._splits.list_splits(place)
+                LedgerSplit(split.peer, split.position, split.stops)
+                for split in self._splits.list_splits(place)
             ),
         )
 
@@ -131,7 +133,10 @@ class RestoreWait:
             await self._splits.settle(place)
             if is_waiting and place is self._node.main:
                 self._skip_own_log()
-            await (self._end_wait(place) if is_waiting else self._wait_for_driver())
+            if is_waiting:
+                await self._end_wait(place)
+            else:
+                await self._wait_for_driver()
         return self.describe(committee)
 
     def _skip_own_log(self) -> None:
@@ -167,7 +172,7 @@ class RestoreWait:
             for key in state.stake.accounts()
             if key != self._node.key.public
             and not state.is_closed(key)
-            and (logs.get_count(key) or any(state.stake.get(key, each) for each in _BUCKETS))
+            and (logs.get_count(key) or any(state.stake.get(key, bucket) for bucket in _BUCKETS))
         ]
 
     def _list_awaited(self, place: Place) -> list[AwaitedPartner]:
@@ -178,17 +183,18 @@ class RestoreWait:
         logs = self._node.logs
         position = place.chain.get_position()
         claims = self._list_claims(place)
-        other = {parse_peer_id(each.peer) for each in self._splits.list_splits(place)}
+        conflicting = {parse_peer_id(split.peer) for split in self._splits.list_splits(place)}
         awaited = []
-        for peer in sorted({*self._list_partners(place), *claims} - other):
+        for peer in sorted({*self._list_partners(place), *claims} - conflicting):
             name = compute_peer_id(peer)
             if peer not in claims:
                 has_node = logs.replica.get_count(peer) > 0
                 awaited.append(AwaitedPartner(name, "away" if has_node else "unseen"))
-            elif claims[peer][0] > position:
-                claimed, is_light = claims[peer]
+                continue
+            claimed, is_light = claims[peer]
+            if claimed > position:
                 awaited.append(AwaitedPartner(name, "light" if is_light else "ahead", claimed))
-            elif not claims[peer][1] and place.is_account(peer) and not self._has_own_log(peer):
+            elif not is_light and place.is_account(peer) and not self._has_own_log(peer):
                 awaited.append(AwaitedPartner(name, "comparing"))
         return awaited
 
@@ -200,13 +206,15 @@ class RestoreWait:
         """
         position = self._node.main.chain.get_position()
         now_ms = read_timer_ms()
-        if position != self._progress[0]:
-            self._progress = position, now_ms
-        hears_strangers = now_ms < self._progress[1] + UNPROVEN_MS
+        last_position, advanced_ms = self._progress
+        if position != last_position:
+            advanced_ms = now_ms
+            self._progress = position, advanced_ms
+        believes_strangers = now_ms < advanced_ms + UNPROVEN_MS
         return {
             peer: claim
             for (committee, peer), claim in self._claims.items()
-            if committee == place.id and (hears_strangers or place.is_account(peer))
+            if committee == place.id and (believes_strangers or place.is_account(peer))
         }
 
     def _has_own_log(self, peer: bytes) -> bool:
@@ -222,8 +230,10 @@ class RestoreWait:
         if not core.is_member:
             # This node may have been a member, and voted, in an epoch after its backup. In any
             # quorum of members at least one would know of that epoch, so wait for a quorum.
-            level = sum(map(self._has_own_log, committee.members))
-            return place.seat.catch_up.count_reached() >= committee.q and level > committee.f
+            synced_members = sum(map(self._has_own_log, committee.members))
+            return (
+                place.seat.catch_up.count_reached() >= committee.q and synced_members > committee.f
+            )
         if not core.memory.is_waiting_alone() or self._list_awaited(place):
             return False
         # Partners may have joined after the backup, so an empty list of awaited partners proves
@@ -260,11 +270,11 @@ class RestoreWait:
         """Wait until the consensus driver has handled everything that was queued before."""
         is_done = trio.Event()
 
-        def note(_: int) -> Step:
+        def mark_done(_: int) -> Step:
             is_done.set()
             return Step()
 
-        self._node.driver.insist(note)
+        self._node.driver.insist(mark_done)
         await is_done.wait()
 
     def _dial_and_tell(self) -> None:
@@ -276,7 +286,7 @@ class RestoreWait:
         is_waiting = place.seat.core.memory.is_waiting_alone()
         self._node.dial("recovery", self._list_partners(place) if is_waiting else ())
         awaited = self._list_awaited(place) if is_waiting else []
-        absent = [each.peer_id for each in awaited if each.state in ("away", "unseen")]
+        absent = [partner.peer_id for partner in awaited if partner.state in ("away", "unseen")]
         if (problem := self._explain(place)) is not None and absent != self._told:
             self._told = absent
             logger.warning("%s; %s", problem.detail, problem.remedy, extra=about("restore_waits"))
@@ -285,18 +295,18 @@ class RestoreWait:
         if not place.seat.core.memory.is_waiting_alone():
             return None
         awaited = self._list_awaited(place)
-        whom = ", ".join(map(describe_awaited, awaited[:_NAMED_MAX]))
+        partners = ", ".join(map(describe_awaited, awaited[:_NAMED_MAX]))
         if len(awaited) > _NAMED_MAX:
-            whom += f" and {len(awaited) - _NAMED_MAX} more"
+            partners += f" and {len(awaited) - _NAMED_MAX} more"
         if not awaited:
-            whom = "any partner that joined after the backup"
+            partners = "any partner that joined after the backup"
             if self._claims:
-                whom += f", until {LISTEN_MS // 1000} s after its start"
+                partners += f", until {LISTEN_MS // 1000} s after its start"
         return Problem(
             AWAITS_PARTNERS,
             "this node was restored or has rejoined, and orders nothing until it has all batches"
             f" that its partners hold. It has reached position {place.chain.get_position()}, and"
-            f" waits for {whom}",
+            f" waits for {partners}",
             remedy="have the partners start their nodes. If they run, make sure that the old home"
             " does not: it would keep them from this one. To go on without them:"
             " econode ledger resume",

@@ -34,13 +34,13 @@ def _returns(
     from node.features.returns import routes
     from node.features.returns.schemas import ReturnsOrder
 
-    wanted = None if share is None else ReturnsOrder(parse_percent(share))
+    order = None if share is None else ReturnsOrder(parse_percent(share))
     with open_client(home) as client:
-        found = client.call(routes.SHOW) if wanted is None else client.call(routes.SET, wanted)
-    rows = [(each.peer_id, each.surplus, each.returned) for each in found.partners]
+        returns = client.call(routes.SHOW) if order is None else client.call(routes.SET, order)
+    rows = [(partner.peer_id, partner.surplus, partner.returned) for partner in returns.partners]
     table = render_table(("partner", "surplus", "returned"), rows) if rows else []
-    title = f"this node returns {found.daily_ppm / 10_000:g}% of its surplus a day"
-    show(found, json, lambda: [title, *table])
+    title = f"this node returns {returns.daily_ppm / 10_000:g}% of its surplus a day"
+    show(returns, json, lambda: [title, *table])
 
 
 def register(root: typer.Typer) -> None:

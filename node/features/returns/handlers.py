@@ -20,7 +20,7 @@ class ReturnHandlers(Handlers):
     @handles(routes.SET)
     async def _set(self, request: Request) -> Response:
         """Set the share of its surplus that this node returns to its buyers each day."""
-        wanted = parse(await request.body(), ReturnsOrder)
+        order = parse(await request.body(), ReturnsOrder)
         flow = self._node.services[ReturnFlow]
-        await flow.set_share(wanted.daily_ppm)
+        await flow.set_share(order.daily_ppm)
         return answer(await flow.describe())

@@ -80,7 +80,9 @@ class ReturnFlow:
             Surplus(compute_peer_id(key), credits, returns.count_returned(books, self._me, key))
             for key, credits in sorted(surpluses.items(), key=lambda pair: -pair[1])
         )
-        return Returns(self._get_share(record), tuple(x for x in rows if x.surplus or x.returned))
+        return Returns(
+            self._get_share(record), tuple(row for row in rows if row.surplus or row.returned)
+        )
 
     async def set_share(self, daily_ppm: int) -> None:
         """Store the owner's choice. Today's returns follow at once, unless they were made."""
@@ -125,11 +127,12 @@ class ReturnFlow:
         record = await self._fit_to_log(record, end)
         earned = dict(record.earned)
         after = (record.position, U63_MAX)
-        while after[0] <= end and (
-            rows := await ledger.read_facts(
+        while after[0] <= end:
+            rows = await ledger.read_facts(
                 place.id, count_max=_FACTS_AT_ONCE, after=after, account=self._me
             )
-        ):
+            if not rows:
+                break
             for row in rows:
                 if row.position <= end:
                     returns.count_work(earned, load_own_fact(row.data), self._me)

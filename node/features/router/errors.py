@@ -29,8 +29,8 @@ class NoAnswer(RouterError):
 class BadAnswer(RouterError):
     """The router's answer is unreadable, too large, or points to another host."""
 
-    def __init__(self, gateway: str, why: str) -> None:
-        super().__init__(f"the router {gateway} gave an unusable answer: {why}", BY_HAND)
+    def __init__(self, gateway: str, reason: str) -> None:
+        super().__init__(f"the router {gateway} gave an unusable answer: {reason}", BY_HAND)
 
 
 class Refused(RouterError):

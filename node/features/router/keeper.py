@@ -89,26 +89,26 @@ class PortKeeper:
             yield f"{self.state.detail}; {self.state.remedy}"
 
     async def _renew(self) -> RouterPort:
-        way = find_way(self._node.transport.listen_addresses())
-        if way is None:
+        route = find_way(self._node.transport.listen_addresses())
+        if route is None:
             return RouterPort("unused", _NO_WAY, f"see [network] listen; or {BY_HAND}")
         try:
-            address = await self._ask(way)
+            address = await self._ask(route)
         except RouterError as error:
             may_hold = isinstance(error, NoAnswer) and trio.current_time() < self._lease_end
-            kept = self._node.outside_address if may_hold else None
-            return RouterPort("failed", error.detail, error.remedy, kept)
+            last_address = self._node.outside_address if may_hold else None
+            return RouterPort("failed", error.detail, error.remedy, last_address)
         self._lease_end = trio.current_time() + self._network.port_lease_s
         _, _, host, _, port = address.split("/")
-        detail = f"the router {way.gateway} forwards {host}:{port} to {way.host}:{way.port}"
-        if int(port) != way.port:
-            detail += f", since its port {way.port} was not available"
+        detail = f"the router {route.gateway} forwards {host}:{port} to {route.host}:{route.port}"
+        if int(port) != route.port:
+            detail += f", since its port {route.port} was not available"
         if not self._mapping.is_permanent:
             return RouterPort("open", detail, "", address)
         remedy = "if this node is killed and not started again, remove it in the router's settings"
         return RouterPort("open", f"{detail}; it allows only a permanent mapping", remedy, address)
 
-    async def _ask(self, way: Way) -> str:
+    async def _ask(self, route: Way) -> str:
         """Find the router and renew the mapping. Returns the outside multiaddr; raises
         RouterError."""
         try:
@@ -119,14 +119,14 @@ class PortKeeper:
             remedy = "install Econode again, with its dependencies"
             raise RouterError(f"the library for UPnP does not load: {error}", remedy) from None
         with trio.move_on_after(ROUND_SECONDS_MAX):
-            if self._router is not None and self._router.way == way:
+            if self._router is not None and self._router.way == route:
                 try:
                     return await self._mapping.renew(self._router)
                 except RouterError as error:  # after a reboot, it may answer at another URL
                     logger.debug("searching anew: %s", error, extra=about("router_sought"))
-            self._router = router = await upnp.connect(way, await upnp.search(way))
+            self._router = router = await upnp.connect(route, await upnp.search(route))
             return await self._mapping.renew(router)
-        raise NoAnswer(way.gateway)
+        raise NoAnswer(route.gateway)
 
     def _report(self, state: RouterPort) -> None:
         """Announce the address, and log each change."""
@@ -135,7 +135,7 @@ class PortKeeper:
             text = "; ".join(filter(None, (state.detail, state.remedy)))
             # The first outcome is not logged as a warning, because the command that started the
             # node prints it.
-            is_news = self.state is not None and self.state.state != "asking"
-            level = logging.WARNING if state.state == "failed" and is_news else logging.INFO
+            has_reported = self.state is not None and self.state.state != "asking"
+            level = logging.WARNING if state.state == "failed" and has_reported else logging.INFO
             logger.log(level, "%s", text, extra=about("router_port", state=state.state))
         self.state = state

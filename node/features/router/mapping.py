@@ -57,7 +57,8 @@ class PortMapping:
             except Refused as refusal:
                 is_last = self.port == ports[-1]
                 self.port = None
-                if refusal.code not in _TAKEN and (refusal.code != _NOT_ALLOWED or is_last):
+                may_try_next = refusal.code == _NOT_ALLOWED and not is_last
+                if refusal.code not in _TAKEN and not may_try_next:
                     raise
         raise RouterError(
             f"the router {router.way.gateway} says that each outside port tried is taken",
@@ -67,8 +68,8 @@ class PortMapping:
     async def remove(self, router: "Router") -> None:
         """Delete the mapping, unless the port now belongs to somebody else."""
         if self.port is not None:
-            found = await _look_up(router, self.port)
-            if found is None or _leads_here(router, found):
+            entry = await _look_up(router, self.port)
+            if entry is None or _leads_here(router, entry):
                 try:
                     await router.delete(self.port)
                 except Refused as refusal:
@@ -90,7 +91,7 @@ class PortMapping:
         )
         return False
 
-    async def _list_free(self, router: "Router", *first: int) -> list[int]:
+    async def _list_free(self, router: "Router", *preferred: int) -> list[int]:
         """List the outside ports that this node may ask the router for, in order of preference. A
         port that the router already forwards to this node comes first.
         """
@@ -98,13 +99,13 @@ class PortMapping:
         numbers = (int.from_bytes(digest[at : at + 2]) for at in range(0, len(digest), 2))
         spare = (_SPARE_PORTS[number % len(_SPARE_PORTS)] for number in numbers)
         free: list[int] = []
-        for port in dict.fromkeys([*first, router.way.port, *spare]):
-            found = await _look_up(router, port)
-            if found is None:
+        for port in dict.fromkeys([*preferred, router.way.port, *spare]):
+            entry = await _look_up(router, port)
+            if entry is None:
                 free.append(port)
-            elif _leads_here(router, found):
+            elif _leads_here(router, entry):
                 free.insert(0, port)
-            elif found.label == self._label:  # left by this node at an earlier local address
+            elif entry.label == self._label:  # left by this node at an earlier local address
                 with suppress(Refused):
                     await router.delete(port)
                     free.append(port)
@@ -119,8 +120,8 @@ class PortMapping:
                 return await self._add(router, port)
             # Some routers refuse a renewal as a conflict with the existing mapping. That is no
             # error if the existing mapping leads to this node.
-            found = await _look_up(router, port) if refusal.code in _TAKEN else None
-            if found is None or not _leads_here(router, found):
+            entry = await _look_up(router, port) if refusal.code in _TAKEN else None
+            if entry is None or not _leads_here(router, entry):
                 raise
 
 

@@ -29,17 +29,19 @@ class OutsideWatch:
         await self._ask_stun_if_due()  # the first invitation needs the answer
 
     async def run(self) -> None:
-        before = None
+        last_observed = None
         while True:
             self._publish()
             await await_beat(LOOK_SECONDS)
             observed = await self._node.transport.observers.ask()
-            if observed is None:
-                await (self.refresh() if before else self._ask_stun_if_due())
-            elif observed != before:
+            if observed is None and last_observed:
+                await self.refresh()
+            elif observed is None:
+                await self._ask_stun_if_due()
+            elif observed != last_observed:
                 self._outside = observed
                 self._failure = None
-            before = observed
+            last_observed = observed
 
     async def refresh(self) -> None:
         """Ask a STUN server now, if the owner allows that: the address may have changed."""

@@ -35,10 +35,10 @@ async def ask_servers(servers: Sequence[str]) -> Outside:
                 await trio.sleep(_REPEAT_SECONDS)
     if answers:
         return answers[0]
-    told = "; ".join(f"{server}: {cause}" for server, cause in causes.items())
+    reasons = "; ".join(f"{server}: {cause}" for server, cause in causes.items())
     raise Problem(
         "unreachable",
-        f"no STUN server told this machine's outside address ({told})",
+        f"no STUN server told this machine's outside address ({reasons})",
         remedy="let UDP out, or name other servers in [network] stun_servers",
         status=504,
     )
@@ -49,14 +49,14 @@ async def _ask_server(server: str) -> Outside:
     request = stun.Message(stun.Method.BINDING, stun.Class.REQUEST)
     with trio.socket.socket(trio.socket.AF_INET, trio.socket.SOCK_DGRAM) as socket:
         await socket.connect((host, int(port)))
-        seen = None
-        while seen is None:
+        mapped = None
+        while mapped is None:
             await socket.send(bytes(request))
             with trio.move_on_after(_REPEAT_SECONDS):
-                seen = read_response(await socket.recv(_PACKET_BYTES), request.transaction_id)
-        outside = compare_places(socket.getsockname(), seen)
+                mapped = read_response(await socket.recv(_PACKET_BYTES), request.transaction_id)
+        outside = compare_places(socket.getsockname(), mapped)
     if outside is None:
-        raise ValueError(f"it sees {seen[0]}, which is no IPv4 address on the internet")
+        raise ValueError(f"it sees {mapped[0]}, which is no IPv4 address on the internet")
     return outside
 
 
@@ -66,8 +66,8 @@ def read_response(data: bytes, transaction: bytes) -> tuple[str, int]:
         message = stun.parse_message(data)
     except (struct.error, IndexError) as error:
         raise ValueError(f"its response is damaged: {error}") from None
-    seen: tuple[str, int] | None = message.attributes.get("XOR-MAPPED-ADDRESS")
+    mapped: tuple[str, int] | None = message.attributes.get("XOR-MAPPED-ADDRESS")
     is_answer = message.message_class == stun.Class.RESPONSE
-    if not is_answer or message.transaction_id != transaction or seen is None:
+    if not is_answer or message.transaction_id != transaction or mapped is None:
         raise ValueError("its response does not answer the request")
-    return seen
+    return mapped

@@ -41,29 +41,29 @@ class Entry(NamedTuple):
     label: str
 
 
-async def search(way: Way) -> str:
+async def search(route: Way) -> str:
     """Discover the gateway by SSDP, and return the URL of its UPnP description. Replies from other
     devices are ignored. Raises NoAnswer.
     """
     with (
         trio.move_on_after(SEARCH_SECONDS_MAX),
         suppress(OSError),
-        trio.socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking,
+        trio.socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp,
     ):
-        await asking.bind((way.host, 0))
-        asking.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(way.host))
+        await udp.bind((route.host, 0))
+        udp.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(route.host))
         while True:
             # Ask the gateway directly as well as by multicast: this machine's firewall may admit
             # only replies from an address that was asked directly.
-            for target in (_SSDP, (way.gateway, _SSDP[1])):
+            for target in (_SSDP, (route.gateway, _SSDP[1])):
                 for device in _DEVICES:
-                    await asking.sendto(build_ssdp_search_packet(_SSDP, 1, device), target)
+                    await udp.sendto(build_ssdp_search_packet(_SSDP, 1, device), target)
             with trio.move_on_after(SEARCH_SECONDS_MAX / 3):
                 while True:
-                    data, sender = await asking.recvfrom(DATAGRAM_BYTES_MAX)
-                    if sender[0] == way.gateway and (url := _read_location(data, sender)):
+                    data, sender = await udp.recvfrom(DATAGRAM_BYTES_MAX)
+                    if sender[0] == route.gateway and (url := _read_location(data, sender)):
                         return url
-    raise NoAnswer(way.gateway)
+    raise NoAnswer(route.gateway)
 
 
 def _read_location(data: bytes, sender: tuple[str, int]) -> str | None:
@@ -81,8 +81,8 @@ class _Requester(UpnpRequester):
     uses no proxy and no compression.
     """
 
-    def __init__(self, way: Way) -> None:
-        self._way = way
+    def __init__(self, route: Way) -> None:
+        self._way = route
         self._descriptions = 0
 
     async def async_http_request(self, http_request: HttpRequest) -> HttpResponse:
@@ -91,27 +91,32 @@ class _Requester(UpnpRequester):
         url = httpx.URL(http_request.url)
         if (url.scheme, url.host) != ("http", gateway):
             raise BadAnswer(gateway, f"it points to {str(url)[:80]!a}, not to http://{gateway}")
-        self._descriptions += method == "GET"
+        if method == "GET":
+            self._descriptions += 1
         if self._descriptions > DESCRIPTIONS_MAX:
             raise BadAnswer(gateway, f"it names more than {DESCRIPTIONS_MAX} descriptions")
-        asked = httpx.Request(method, url, headers=http_request.headers, content=http_request.body)
+        request = httpx.Request(
+            method, url, headers=http_request.headers, content=http_request.body
+        )
         with trio.move_on_after(REQUEST_SECONDS_MAX), suppress(httpx.NetworkError):
-            return await self._exchange(asked)
+            return await self._exchange(request)
         raise NoAnswer(gateway)
 
-    async def _exchange(self, asked: httpx.Request) -> HttpResponse:
+    async def _exchange(self, request: httpx.Request) -> HttpResponse:
         # There is no TLS here, so no certificates need to be loaded.
         async with httpx.AsyncHTTPTransport(verify=False, local_address=self._way.host) as http:
-            answer = await http.handle_async_request(asked)
+            response = await http.handle_async_request(request)
             body = bytearray()
             with trio.CancelScope() as reading:
-                async for part in answer.aiter_raw():
+                async for part in response.aiter_raw():
                     body += part
                     if len(body) > ANSWER_BYTES_MAX:
                         reading.cancel()  # unlike a break, this closes httpx's nested generators
         if len(body) > ANSWER_BYTES_MAX:
             raise BadAnswer(self._way.gateway, f"it is longer than {ANSWER_BYTES_MAX} bytes")
-        return HttpResponse(answer.status_code, dict(answer.headers), body.decode(errors="replace"))
+        return HttpResponse(
+            response.status_code, dict(response.headers), body.decode(errors="replace")
+        )
 
 
 @contextmanager
@@ -130,8 +135,8 @@ def _explained(gateway: str) -> Iterator[None]:
 class Router:
     """The UPnP service of a router's internet connection. All methods raise RouterError."""
 
-    def __init__(self, way: Way, service: UpnpService) -> None:
-        self.way = way
+    def __init__(self, route: Way, service: UpnpService) -> None:
+        self.way = route
         self._service = service
 
     async def read_outside(self) -> str:
@@ -143,10 +148,10 @@ class Router:
 
     async def look_up(self, port: int) -> Entry:
         """The mapping of an outside port. Raises Refused, with the code 714 if there is none."""
-        found = await self._call("GetSpecificPortMappingEntry", **_name(port))
+        fields = await self._call("GetSpecificPortMappingEntry", **_name(port))
         with _explained(self.way.gateway):
-            label = str(found.get("NewPortMappingDescription"))
-            return Entry(str(found["NewInternalClient"]), int(found["NewInternalPort"]), label)
+            label = str(fields.get("NewPortMappingDescription"))
+            return Entry(str(fields["NewInternalClient"]), int(fields["NewInternalPort"]), label)
 
     async def add(self, port: int, label: str, seconds: int) -> None:
         """Forward an outside port to this node for `seconds`, or renew that mapping. With 0 seconds
@@ -174,18 +179,18 @@ def _name(port: int) -> dict[str, Any]:
     return {"NewRemoteHost": "", "NewExternalPort": port, "NewProtocol": "TCP"}
 
 
-async def connect(way: Way, url: str) -> Router:
+async def connect(route: Way, url: str) -> Router:
     """Connect to the router that the URL describes. Of several internet connections, the first that
     is online is chosen. Raises RouterError."""
-    with _explained(way.gateway):
-        device = await UpnpFactory(_Requester(way), non_strict=True).async_create_device(url)
+    with _explained(route.gateway):
+        device = await UpnpFactory(_Requester(route), non_strict=True).async_create_device(url)
     routers = [
-        Router(way, service)
+        Router(route, service)
         for service in device.all_services
         if any(kind in service.service_type for kind in _SERVICES)
     ]
     if not routers:
-        raise BadAnswer(way.gateway, "it describes no service that opens ports")
+        raise BadAnswer(route.gateway, "it describes no service that opens ports")
     for router in routers[:-1]:
         if await router.read_outside() not in ("", "0.0.0.0"):
             return router

@@ -31,7 +31,11 @@ def find_way(listen: Iterable[str]) -> Way | None:
     """
     gateway = _read_gateway()
     host = gateway and _find_source(gateway)
-    if not gateway or not host or not any(IPv4Address(host) in each for each in _HOME_NETWORKS):
+    if (
+        not gateway
+        or not host
+        or not any(IPv4Address(host) in network for network in _HOME_NETWORKS)
+    ):
         return None
     for address in listen:
         match address.split("/"):
@@ -48,21 +52,24 @@ def _read_gateway() -> str | None:
         rows = [line.split() for line in _ROUTES.read_text().splitlines()[1:]]
     except OSError:
         return None
-    found = [
+    default_routes = [
         (int(metric), int(gateway, 16).to_bytes(4, sys.byteorder))
         for _, _, gateway, flags, _, _, metric, mask, *_ in rows
         if int(mask, 16) == 0 and int(flags, 16) & _UP_THROUGH_GATEWAY == _UP_THROUGH_GATEWAY
     ]
-    return str(IPv4Address(min(found)[1])) if found else None
+    if not default_routes:
+        return None
+    _, best_gateway = min(default_routes)
+    return str(IPv4Address(best_gateway))
 
 
 def _ask_route() -> str | None:
     try:
-        told = subprocess.run(_ROUTE_COMMAND, capture_output=True, text=True, timeout=5).stdout
+        output = subprocess.run(_ROUTE_COMMAND, capture_output=True, text=True, timeout=5).stdout
     except (OSError, subprocess.TimeoutExpired):
         return None
-    found = re.search(r"gateway: (\d+(?:\.\d+){3})$", told, re.MULTILINE)
-    return found[1] if found else None
+    match = re.search(r"gateway: (\d+(?:\.\d+){3})$", output, re.MULTILINE)
+    return match[1] if match else None
 
 
 def _find_source(gateway: str) -> str | None:

@@ -61,7 +61,10 @@ class Application:
                 await self._withdraw_offer()
             request = self._book.seats.request
             if request is not None and not self._node.main.seat.catch_up.is_behind():
-                await (self._volunteer() if request.is_volunteer else self._go_on(request))
+                if request.is_volunteer:
+                    await self._volunteer()
+                else:
+                    await self._go_on(request)
 
     def handle(self, peer: bytes, message: TellSeat) -> None:
         if message.committee == self._node.main_id and peer == self._book.find_gatekeeper():
@@ -193,10 +196,10 @@ class Application:
             self._answered = trio.Event()
             with trio.move_on_after(ANSWER_SECONDS_MAX):
                 while self._decision is None:
-                    takes_it = await node.transport.features.ask(gatekeeper, FEATURE)
-                    if takes_it is False:
+                    is_supported = await node.transport.features.ask(gatekeeper, FEATURE)
+                    if is_supported is False:
                         return "admitted"  # an earlier release admits everybody
-                    if takes_it:
+                    if is_supported:
                         node.send_to(gatekeeper, AskSeat(committee=node.main_id))
                     with trio.move_on_after(_RESEND_SECONDS):
                         await self._answered.wait()
@@ -206,13 +209,15 @@ class Application:
         me = compute_peer_id(self._node.key.public)
         gatekeeper = self._book.find_gatekeeper()
         founder = "the founder" if gatekeeper is None else compute_peer_id(gatekeeper)
-        then = "run this again then"
+        next_step = "run this again then"
         if self._book.seats.request is not None:
-            then = "this node then takes the seat by itself. To withdraw: `econode member leave`"
+            next_step = (
+                "this node then takes the seat by itself. To withdraw: `econode member leave`"
+            )
         return Problem(
             "seat-awaited",
             f"this node waits for a seat: the owner of {founder} must admit it",
-            remedy=f"have that owner run `econode member admit {me}`; {then}",
+            remedy=f"have that owner run `econode member admit {me}`; {next_step}",
             status=409,
         )
 
@@ -222,7 +227,9 @@ async def _order_seat(place: Place, bond: int | None) -> Executed:
     has_bonded = me in place.chain.state.books.seating.applicants  # by an earlier request
     body = JoinCommittee(_choose_bond(place, None if has_bonded else bond), SUPPORTED)
     return await order_fact(
-        place, body, lambda x: isinstance(x, MemberJoined | SeatRequested) and x.account == me
+        place,
+        body,
+        lambda fact: isinstance(fact, MemberJoined | SeatRequested) and fact.account == me,
     )
 
 

@@ -15,7 +15,7 @@ class SeatBook:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._founders = tuple(parse_peer_id(each.peer) for each in node.genesis.members)
+        self._founders = tuple(parse_peer_id(member.peer) for member in node.genesis.members)
         self.seats = Seats()
         self._trouble = ""
 
@@ -45,7 +45,9 @@ class SeatBook:
 
     def list_decisions(self) -> dict[bytes, bool]:
         """For each account on which the owner has decided, whether it is admitted."""
-        decided = ((key, x) for key, x in self.seats.applicants.items() if x != "waiting")
+        decided = (
+            (key, state) for key, state in self.seats.applicants.items() if state != "waiting"
+        )
         return {bytes.fromhex(key): decision == "admitted" for key, decision in decided}
 
     def record(self, applicant: bytes, decision: Decision | None) -> None:

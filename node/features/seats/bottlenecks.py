@@ -24,7 +24,7 @@ class Paths:
         """The only node that can be dialled, if there is exactly one and at least two others depend
         on it to reach each other; else None.
         """
-        if len(self.dialable) == 1 < len(self.relays):
+        if len(self.dialable) == 1 and len(self.relays) > 1:
             return next(iter(self.dialable))
         return None
 
@@ -36,16 +36,16 @@ class Paths:
         # A relay may itself be a member whose vote is needed for a quorum. That is no problem of
         # connections, so the comparison is with the number of members that remain, if that is less.
         return sorted(
-            each
-            for each in used
-            if self._count_without(each, members) < min(quorum, len(members - {each}))
+            relay
+            for relay in used
+            if self._count_without(relay, members) < min(quorum, len(members - {relay}))
         )
 
     def _count_without(self, relay: bytes, members: Set[bytes]) -> int:
         """The most members that could all connect to each other without `relay`. Two nodes can
         connect if either is reachable, so one unreachable member may be among them."""
         others = members - {relay}
-        cut_off = sum(self.relays.get(each) == {relay} for each in others)
+        cut_off = sum(self.relays.get(member) == {relay} for member in others)
         return len(others) - max(0, cut_off - 1)
 
 
@@ -58,12 +58,12 @@ def observe_paths(node: NodeContext) -> Paths:
     """
     dialable = set[bytes]()
     relays = dict[bytes, Set[bytes]]()
-    linked = {link.peer: link.multiaddr for link in node.transport.links() if link.connected}
-    for peer, address in (linked | {node.key.public: ""}).items():
+    connected = {link.peer: link.multiaddr for link in node.transport.links() if link.connected}
+    for peer, address in (connected | {node.key.public: ""}).items():
         entry = node.addresses.get(peer)
         dialled = node.transport.find_dialled(peer)
-        claims_it = entry.record.reachable if entry else not is_circuit(address)
-        if claims_it or (dialled and not is_circuit(dialled)):
+        claims_reachable = entry.record.reachable if entry else not is_circuit(address)
+        if claims_reachable or (dialled and not is_circuit(dialled)):
             dialable.add(peer)
         else:
             circuits = filter(is_circuit, entry.addresses if entry else (address,))
@@ -71,6 +71,6 @@ def observe_paths(node: NodeContext) -> Paths:
     # A record may still name a relay that has stopped. This node can detect that for the relays
     # that it dials.
     stopped = {link.peer for link in node.transport.links() if not link.connected}
-    relays = {peer: named - stopped for peer, named in relays.items()}
+    relays = {peer: keys - stopped for peer, keys in relays.items()}
     dialable.update(*relays.values())
-    return Paths(dialable, {peer: named for peer, named in relays.items() if peer not in dialable})
+    return Paths(dialable, {peer: keys for peer, keys in relays.items() if peer not in dialable})

@@ -49,8 +49,8 @@ class Seats(msgspec.Struct, frozen=True, kw_only=True):
 
 def read_seats(home: Home) -> Seats:
     """Read the file; a missing one is empty. Raises Problem for a damaged file."""
-    loss = "seats must then be requested and admitted again"
-    return read_json(home.path / FILE, Seats, FILE_BYTES_MAX, loss) or Seats()
+    effect_of_deleting = "seats must then be requested and admitted again"
+    return read_json(home.path / FILE, Seats, FILE_BYTES_MAX, effect_of_deleting) or Seats()
 
 
 def write_seats(home: Home, seats: Seats) -> None:

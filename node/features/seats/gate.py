@@ -60,7 +60,7 @@ class Gate:
         while True:
             with trio.move_on_after(LOOK_SECONDS):
                 await self._news.wait()
-            asked = self._asked
+            requests = self._asked
             self._asked = {}
             self._news = trio.Event()
             unanswered = self._unanswered
@@ -69,7 +69,7 @@ class Gate:
             self._forget_seated()
             for applicant in unanswered:
                 self._note(applicant)
-            for applicant, has_withdrawn in asked.items():
+            for applicant, has_withdrawn in requests.items():
                 self._answer(applicant, has_withdrawn)
 
     def handle(self, peer: bytes, message: AskSeat) -> None:
@@ -79,14 +79,17 @@ class Gate:
 
     def list_warnings(self) -> list[str]:
         return [
-            f"{each.peer_id} asks for a seat in the committee: econode member admit {each.peer_id}"
-            for each in self.list_applicants()
-            if each.state == "waiting"
+            f"{applicant.peer_id} asks for a seat in the committee:"
+            f" econode member admit {applicant.peer_id}"
+            for applicant in self.list_applicants()
+            if applicant.state == "waiting"
         ]
 
     def list_applicants(self) -> tuple[Applicant, ...]:
         applicants = self._book.seats.applicants.items() if self._is_gatekeeper() else ()
-        return tuple(Applicant(compute_peer_id(bytes.fromhex(key)), x) for key, x in applicants)
+        return tuple(
+            Applicant(compute_peer_id(bytes.fromhex(key)), decision) for key, decision in applicants
+        )
 
     def decide(self, applicant: bytes, is_admitted: bool) -> None:
         """Record the owner's decision, also before the applicant has asked. Raises Problem."""
@@ -127,10 +130,10 @@ class Gate:
 
     def admit_user_of(self, invitation: bytes) -> None:
         """Admit the account that will take this invitation's credits. Raises Problem."""
-        known = self._book.seats.invitations
+        invitations = self._book.seats.invitations
         may_admit = self._is_gatekeeper() or self._book.may_consent()
-        if may_admit and invitation.hex() not in known:
-            self._book.change(invitations=(*known, invitation.hex())[-DECIDED_MAX:])
+        if may_admit and invitation.hex() not in invitations:
+            self._book.change(invitations=(*invitations, invitation.hex())[-DECIDED_MAX:])
 
     def _needs_consent(self) -> bool:
         return self._node.main.chain.state.books.has_seats_by_consent
@@ -165,7 +168,8 @@ class Gate:
         gatekeeper = self._book.find_gatekeeper()
         committee = node.main.committee
         applicant = request.signer
-        if not committee.is_member(node.key.public) or peer == gatekeeper != node.key.public:
+        is_forwarded = peer == gatekeeper and gatekeeper != node.key.public
+        if not committee.is_member(node.key.public) or is_forwarded:
             return True
         # Accept only the applicant's next operation in nonce order. One with a later nonce could
         # stay queued, and be executed after the committee or the owner's decision has changed. An
@@ -205,10 +209,10 @@ class Gate:
 
     def _note(self, applicant: bytes) -> None:
         """Show the owner a new request."""
-        known = self._book.seats.applicants
-        if applicant.hex() in known or not self._is_gatekeeper():
+        applicants = self._book.seats.applicants
+        if applicant.hex() in applicants or not self._is_gatekeeper():
             return
-        waiting = [key for key, decision in known.items() if decision == "waiting"]
+        waiting = [key for key, decision in applicants.items() if decision == "waiting"]
         if len(waiting) >= WAITING_MAX:
             return
         self._book.record(applicant, "waiting")
@@ -224,13 +228,13 @@ class Gate:
         """Forget the admissions of current members. An admission is good for one seat: a member
         that was removed needs another."""
         is_member = self._node.main.committee.is_member
-        known = self._book.seats.applicants
-        kept = {
+        applicants = self._book.seats.applicants
+        remaining = {
             key: decision
-            for key, decision in known.items()
+            for key, decision in applicants.items()
             if decision == "refused" or not is_member(bytes.fromhex(key))
         }
-        self._book.change(applicants=kept)
+        self._book.change(applicants=remaining)
 
     async def _admit_invited(self) -> None:
         """For each invitation with a seat that has been claimed, admit the newcomer. An invitation
@@ -246,11 +250,17 @@ class Gate:
                 place.id, count_max=_FACTS_READ_MAX, kind="paid", account=account
             )
             facts = (decode_fact(row.data) for row in rows)
-            payees = [x.to for x in facts if isinstance(x, Paid) and x.account == account]
-            user = payees[0] if payees else self._node.key.public
+            payees = [
+                fact.to for fact in facts if isinstance(fact, Paid) and fact.account == account
+            ]
+            newcomer = payees[0] if payees else self._node.key.public
             # Anybody who has the invitation can use it, so it does not overrule a refusal.
-            if user != self._node.key.public and self._book.list_decisions().get(user, True):
+            if newcomer != self._node.key.public and self._book.list_decisions().get(
+                newcomer, True
+            ):
                 self._make_room()
-                self._book.record(user, "admitted")
-            left = tuple(each for each in self._book.seats.invitations if each != invitation)
-            self._book.change(invitations=left)
+                self._book.record(newcomer, "admitted")
+            remaining = tuple(
+                other for other in self._book.seats.invitations if other != invitation
+            )
+            self._book.change(invitations=remaining)

@@ -32,9 +32,9 @@ class Wakefulness:
 
     def has_slept(self) -> bool:
         """Whether more than `GAP_MS` of wall-clock time has passed since the last call."""
-        looked_s = self._looked_s
+        previous_s = self._looked_s
         self._looked_s = time.time()
-        return (self._looked_s - looked_s) * 1000 > GAP_MS
+        return (self._looked_s - previous_s) * 1000 > GAP_MS
 
 
 class Readiness:
@@ -53,7 +53,7 @@ class Readiness:
                 self._awake_since_ms = read_clock_ms()
             books = node.main.chain.state.books
             me = node.key.public
-            candidates = [x.account for x in list_candidates(books)]
+            candidates = [candidate.account for candidate in list_candidates(books)]
             may_grow = me in candidates and books.committee.n < GROWN_SIZES[-1]
             node.dial("seats", [key for key in candidates if key != me] if may_grow else ())
             if me in books.seating.applicants:

@@ -49,8 +49,8 @@ class Steward:
         self._holds = 0
 
     async def load(self) -> None:
-        kept = self._book.seats.silent_since
-        self._attendance = Attendance({bytes.fromhex(key): ms for key, ms in kept.items()})
+        stored = self._book.seats.silent_since
+        self._attendance = Attendance({bytes.fromhex(key): ms for key, ms in stored.items()})
         self._node.transport.features.announce(READINESS_FEATURE)
 
     async def run(self) -> None:
@@ -77,13 +77,15 @@ class Steward:
             return []
         decided = self._book.list_decisions()
         applicants = self._node.main.chain.state.books.seating.applicants.values()
-        return [
-            f"{name} asks for a seat in the committee: econode member admit {name}"
-            for each in applicants
-            if not (each.is_admitted or each.account in decided)
-            and not (each.is_volunteer and each.consents and self._node.config.rules.fill_seats)
-            and (name := compute_peer_id(each.account))
-        ]
+        warnings = []
+        for applicant in applicants:
+            if applicant.is_admitted or applicant.account in decided:
+                continue
+            if applicant.is_volunteer and applicant.consents and self._node.config.rules.fill_seats:
+                continue
+            name = compute_peer_id(applicant.account)
+            warnings.append(f"{name} asks for a seat in the committee: econode member admit {name}")
+        return warnings
 
     def observe(self) -> Observer:
         """Collect what this node knows of applicants and members beyond the ledger: its
@@ -92,14 +94,22 @@ class Steward:
         node = self._node
         place = self._node.main
         oldest = trio.current_time() - REPORT_AGE_SECONDS_MAX
-        self._reports = {key: x for key, x in self._reports.items() if x[0] >= oldest}
+        self._reports = {
+            key: (arrived_s, report)
+            for key, (arrived_s, report) in self._reports.items()
+            if arrived_s >= oldest
+        }
         position_min = place.chain.get_position() - place.seat.core.checkpoints.interval
         linked = {link.peer for link in node.transport.links() if link.connected}
         return Observer(
             me=node.key.public,
             now_ms=place.estimate_agreed_ms(),
             linked=linked | {node.key.public},
-            reports={k: x for k, (_, x) in self._reports.items() if x.position >= position_min},
+            reports={
+                key: report
+                for key, (_, report) in self._reports.items()
+                if report.position >= position_min
+            },
             attendance=self._attendance,
             decisions=self._book.list_decisions(),
             has_standing_consent=node.config.rules.fill_seats,
@@ -107,7 +117,10 @@ class Steward:
 
     def list_ready(self) -> list[bytes]:
         """The candidates that could act as members at once."""
-        return [x.account for x in list_ready(self._node.main.chain.state.books, self.observe())]
+        return [
+            candidate.account
+            for candidate in list_ready(self._node.main.chain.state.books, self.observe())
+        ]
 
     @contextmanager
     def hold_seats(self) -> Iterator[None]:
@@ -164,6 +177,7 @@ def _describe(step: ConsentSeat | VoteSeats) -> str:
         return f"this member {verb} a seat for {compute_peer_id(step.applicant)}"
     if not step.joining:
         return "this member takes back its vote to seat candidates"
-    joining, replaced = (", ".join(map(compute_peer_id, x)) for x in (step.joining, step.replaced))
+    joining = ", ".join(map(compute_peer_id, step.joining))
+    replaced = ", ".join(map(compute_peer_id, step.replaced))
     instead = f" instead of the silent member {replaced}" if replaced else ""
     return f"this member votes to seat {joining}{instead}"

@@ -74,11 +74,14 @@ class Veto:
         """Nothing to do: `run` reads the new state."""
 
     def _describe(self, fact: SuccessionCancelled) -> str:
-        old = "this node" if fact.account == self._me else compute_peer_id(fact.account)
-        what = f"its replacement by {compute_peer_id(fact.successor)} in {self._place.name}"
+        holder = "this node" if fact.account == self._me else compute_peer_id(fact.account)
+        replacement = f"its replacement by {compute_peer_id(fact.successor)} in {self._place.name}"
         if not fact.vetoed:
-            return f"{old} keeps its credits: {what} has lost its votes, or become impossible"
+            return (
+                f"{holder} keeps its credits: {replacement} has lost its votes,"
+                " or become impossible"
+            )
         return (
-            f"{old} has vetoed {what}, so its key is in use. If both keys have one owner, switch"
-            " the old node off and vote again; if not, ask the members' owners"
+            f"{holder} has vetoed {replacement}, so its key is in use. If both keys have one owner,"
+            " switch the old node off and vote again; if not, ask the members' owners"
         )

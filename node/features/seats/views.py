@@ -36,12 +36,12 @@ def list_applicants(place: Place) -> tuple[service.Applicant, ...]:
     observer = place.services[Steward].observe() if is_member else None
     return tuple(
         service.Applicant(
-            peer_id=compute_peer_id(each.account),
-            state=_tell_state(each, observer),
-            consents=tuple(map(compute_peer_id, each.consents)),
-            waits_for=_explain_wait(books, each, observer, place.estimate_agreed_ms()),
+            peer_id=compute_peer_id(applicant.account),
+            state=_tell_state(applicant, observer),
+            consents=tuple(map(compute_peer_id, applicant.consents)),
+            waits_for=_explain_wait(books, applicant, observer, place.estimate_agreed_ms()),
         )
-        for each in books.seating.applicants.values()
+        for applicant in books.seating.applicants.values()
     )
 
 
@@ -71,11 +71,13 @@ def _explain_wait(
         return "a day of steady connection"
     elif applicant not in list_ready(books, observer):
         return "the whole ledger, and connections to all members"
-    size = next((each for each in GROWN_SIZES if each > committee.n), None)
-    growth = f"{(size or 0) - committee.n} ready candidates that are all connected to each other"
+    next_size = next((grown for grown in GROWN_SIZES if grown > committee.n), None)
+    growth = (
+        f"{(next_size or 0) - committee.n} ready candidates that are all connected to each other"
+    )
     if committee.n < BYZANTINE_MEMBERS_MIN:
         return growth
-    return "a seat that becomes free" + (f", or {growth}" if size else "")
+    return "a seat that becomes free" + (f", or {growth}" if next_size else "")
 
 
 def describe_reliance(place: Place) -> service.Reliance:
@@ -85,14 +87,14 @@ def describe_reliance(place: Place) -> service.Reliance:
     node = place.node
     linked = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
     present = [key for key in place.committee.members if key in linked]
-    voters = _describe_quorum(place, present)
-    carriers = _describe_bottlenecks(place, present)
-    if not (voters.peers and carriers.peers):
-        return voters if voters.peers else carriers
-    peers = tuple(dict.fromkeys((*voters.peers, *carriers.peers)))
-    which = "also" if len(peers) == 1 else f"{', '.join(carriers.peers)} is"
-    reason = f"{voters.reason}; {which} {carriers.reason}"
-    return service.Reliance(peers, reason, f"{voters.remedy}; {carriers.remedy}")
+    quorum = _describe_quorum(place, present)
+    bottlenecks = _describe_bottlenecks(place, present)
+    if not (quorum.peers and bottlenecks.peers):
+        return quorum if quorum.peers else bottlenecks
+    peers = tuple(dict.fromkeys((*quorum.peers, *bottlenecks.peers)))
+    subject = "also" if len(peers) == 1 else f"{', '.join(bottlenecks.peers)} is"
+    reason = f"{quorum.reason}; {subject} {bottlenecks.reason}"
+    return service.Reliance(peers, reason, f"{quorum.remedy}; {bottlenecks.remedy}")
 
 
 def _describe_bottlenecks(place: Place, present: list[bytes]) -> service.Reliance:

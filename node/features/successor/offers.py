@@ -69,26 +69,26 @@ def read_offer(home: Home, path: Path) -> Offer | None:
     books = history.chain.state.books
     if (own := _read_own(home, former)) is None:
         return Offer(data, genesis, books, None, {})
-    _, known = own
-    changes = compare_holdings(known.chain.state.books, books)
-    return Offer(data, genesis, books, proofs.judge_history(known, history), changes)
+    _, own_history = own
+    changes = compare_holdings(own_history.chain.state.books, books)
+    return Offer(data, genesis, books, proofs.judge_history(own_history, history), changes)
 
 
 def _read_own(home: Home, genesis: Genesis) -> tuple[proofs.FinalProof, proofs.History] | None:
     """The last state in this node's ledger, with its proof; None if it holds no log."""
     committee = genesis.make_committee()
-    found = []
+    collected = []
 
     async def read() -> None:
         async with Ledger.open(home.ledger_path, committee.network) as ledger:
             if not ledger.is_light:
-                found.append(await _collect(ledger, committee.network, committee.id))
+                collected.append(await _collect(ledger, committee.network, committee.id))
 
     try:
         if home.ledger_path.exists():
             run_with_loop(read)
-        if found:
-            return (found[0], proofs.replay_proof(found[0], genesis))
+        if collected:
+            return (collected[0], proofs.replay_proof(collected[0], genesis))
         return None
     except EconodeError as error:
         raise Problem(
@@ -116,6 +116,7 @@ async def _collect(ledger: Ledger, network: bytes, committee: bytes) -> proofs.F
         committee, start + len(batches), count_max=REPLAY_BATCHES, bytes_max=REPLAY_BYTES
     ):
         batches += (
-            CommittedBatch(x.position, x.time_ms, tuple(x.operations), tuple(x.proof)) for x in rows
+            CommittedBatch(row.position, row.time_ms, tuple(row.operations), tuple(row.proof))
+            for row in rows
         )
     return proofs.FinalProof(snapshot, tuple(batches))

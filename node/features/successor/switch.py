@@ -94,10 +94,14 @@ def finish(home: Home) -> None:
 
 
 def _put_aside(home: Home, archive: Path) -> None:
-    declared = (name for each in load_features() for name in (*each.files, *each.databases))
+    declared = (
+        name for feature in load_features() for name in (*feature.files, *feature.databases)
+    )
     for name in (*declared, *_CORE_DATABASES, *_FOLDERS):
         if name not in (*KEPT, *_REPLACED):
-            for path in (home.path / f"{name}{end}" for end in ("", "-wal", "-shm", "-journal")):
+            for path in (
+                home.path / f"{name}{suffix}" for suffix in ("", "-wal", "-shm", "-journal")
+            ):
                 if path.exists():
                     path.rename(archive / path.name)
     sync_path(archive)

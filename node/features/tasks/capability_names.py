@@ -103,13 +103,13 @@ def choose_capability(
 def list_names(state: EconomyState) -> dict[bytes, str]:
     """Map each offered capability's id to the name that most sellers give it. The id does not
     reveal the name."""
-    said = Counter((item.id, item.name) for _, items in state.offers() for item in items)
-    ascending = sorted(said.items(), key=lambda each: (each[1], each[0]))
-    return {id_: name for (id_, name), _ in ascending}
+    seller_counts = Counter((item.id, item.name) for _, items in state.offers() for item in items)
+    ascending = sorted((count, id_, name) for (id_, name), count in seller_counts.items())
+    return {id_: name for _, id_, name in ascending}
 
 
-def _is_meant(item: OfferedCapability, named: str) -> bool:
-    return named in (item.name, f"{item.name}@{item.version}", item.id.hex())
+def _is_meant(item: OfferedCapability, query: str) -> bool:
+    return query in (item.name, f"{item.name}@{item.version}", item.id.hex())
 
 
 def _rank(state: EconomyState, agents: list[bytes]) -> tuple[int, int]:
@@ -121,14 +121,14 @@ def _rank(state: EconomyState, agents: list[bytes]) -> tuple[int, int]:
 
 
 def _list_claims(
-    state: EconomyState, offers: _Offers, buyer: bytes = b"", named: str = ""
+    state: EconomyState, offers: _Offers, buyer: bytes = b"", query: str = ""
 ) -> list[_Claim]:
     """List one description for each offered capability id. If its sellers describe it differently,
     `_choose_claim` picks the description.
     """
     agents: dict[OfferedCapability, list[bytes]] = {}
     for agent, items in offers.items():
-        for item in _drop_other_pythons(items, named):
+        for item in _drop_other_pythons(items, query):
             if _is_rightly_verified(item):
                 agents.setdefault(item, []).append(agent)
     by_id: dict[bytes, list[_Claim]] = {}
@@ -138,14 +138,16 @@ def _list_claims(
 
 
 def _drop_other_pythons(
-    items: Sequence[OfferedCapability], named: str
+    items: Sequence[OfferedCapability], query: str
 ) -> Sequence[OfferedCapability]:
     """Drop all but the first version of `native` from one seller's offer, if the user named no
     version. The first is the Python that runs the seller's node."""
-    if named not in (NATIVE.name, ACCEPTED_CAPABILITY):
+    if query not in (NATIVE.name, ACCEPTED_CAPABILITY):
         return items
-    others = [x for x in items if x.name == named and _NATIVE_VERSION.fullmatch(x.version)][1:]
-    return [each for each in items if each not in others]
+    others = [
+        item for item in items if item.name == query and _NATIVE_VERSION.fullmatch(item.version)
+    ][1:]
+    return [item for item in items if item not in others]
 
 
 def _choose_claim(state: EconomyState, claims: list[_Claim], buyer: bytes) -> _Claim:
@@ -158,11 +160,11 @@ def _choose_claim(state: EconomyState, claims: list[_Claim], buyer: bytes) -> _C
     if len(checked) < len(claims) and any(_is_verifiable(state, claim, buyer) for claim in checked):
         claims = checked
 
-    def order(claim: _Claim) -> tuple[int, int, bool, bytes, str]:
+    def sort_key(claim: _Claim) -> tuple[int, int, bool, bytes, str]:
         count, stake = _rank(state, claim.agents)
         return -count, -stake, claim not in checked, claim.item.id, claim.item.name
 
-    return min(claims, key=order)
+    return min(claims, key=sort_key)
 
 
 def _is_verifiable(state: EconomyState, claim: _Claim, buyer: bytes) -> bool:
@@ -173,21 +175,21 @@ def _is_verifiable(state: EconomyState, claim: _Claim, buyer: bytes) -> bool:
 def _is_rightly_verified(item: OfferedCapability) -> bool:
     if item.name in BUILT_IN or item.id in _BUILT_IN_IDS:
         return item.way == "exact"
-    is_named_so = item.name == NATIVE.name and _NATIVE_VERSION.fullmatch(item.version)
-    is_native = is_named_so or item.id == _NATIVE_ID
+    has_native_name = item.name == NATIVE.name and _NATIVE_VERSION.fullmatch(item.version)
+    is_native = has_native_name or item.id == _NATIVE_ID
     return not is_native or item.tolerance == encode_tolerance(NATIVE.tolerance)
 
 
 def _explain_absence(
-    state: EconomyState, offers: _Offers, named: str, verification: Verification | None
+    state: EconomyState, offers: _Offers, query: str, verification: Verification | None
 ) -> Problem:
     names = sorted({claim.item.name for claim in _list_claims(state, offers)})
-    detail = f"no agent offers {named!r}" + (
-        f" with verification {verification}" if verification else ""
-    )
-    if named in BUILT_IN and named in list_names(state).values() and named not in names:
+    detail = f"no agent offers {query!r}"
+    if verification:
+        detail += f" with verification {verification}"
+    if query in BUILT_IN and query in list_names(state).values() and query not in names:
         detail = (
-            f"no agent offers {named!r} with exact verification (other nodes run the task again),"
+            f"no agent offers {query!r} with exact verification (other nodes run the task again),"
             " which this built-in kind of task always requires"
         )
     remedy = f"offered now: {', '.join(names) or 'nothing'}"

@@ -19,6 +19,11 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
     code = find_code(row)
     reason = explain_unsold(row, waits.list_asks(row)) if code == failure_codes.NO_BID else ""
     keys = [row.verifiers[i : i + 32] for i in range(0, len(row.verifiers), 32)]
+    # Each score is stored as the judge's key of 32 bytes, and one byte.
+    scores = [row.scores[i : i + 33] for i in range(0, len(row.scores), 33)]
+    is_checked = None
+    if row.output is not None:
+        is_checked = bool(row.verifiers) or WAYS[row.verification].is_voted
     return Task(
         id=row.task.hex(),
         state=row.state,  # type: ignore[arg-type]
@@ -42,15 +47,12 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         verification=row.verification,
         progress_ppm=row.progress_ppm if row.output is None else PPM,
         scores=tuple(
-            TaskScore(judge=compute_peer_id(row.scores[i : i + 32]), score=row.scores[i + 32])
-            for i in range(0, len(row.scores), 33)
+            TaskScore(judge=compute_peer_id(entry[:32]), score=entry[32]) for entry in scores
         ),
         score=row.score,
         waiting=waiting,
         waiting_until_ms=until_ms,
-        checked=None
-        if row.output is None
-        else bool(row.verifiers) or WAYS[row.verification].is_voted,
+        checked=is_checked,
         items=row.items if row.items > 1 else None,
         checks=_name_checks(row),
         needs=waits.tell_needs(row),
@@ -78,15 +80,15 @@ def _name_checks(row: TaskRow) -> Checks:
 def explain_no_result(task: Task) -> Problem:
     """Why a task has no result: its reason if it failed, else its state."""
     name = task.id[:16] + task.id[64:]
-    why = f"it is {task.state}"
+    reason = f"it is {task.state}"
     shown = "its progress"
     if task.state in ("failed", "cancelled"):
         shown = "its details"
     if task.state == "failed":
-        why = f"it failed: {task.reason}" if task.reason else "it failed"
+        reason = f"it failed: {task.reason}" if task.reason else "it failed"
     return Problem(
         "no-result",
-        f"task {name} has no result: {why}",
+        f"task {name} has no result: {reason}",
         remedy=f"`econode task show {name}` shows {shown}",
         status=409,
     )

@@ -36,8 +36,8 @@ class Doubt:
         self.fact = fact
         self._failed = failed
         self.items = frozenset(decode_item_set(fact.items)).intersection(range(failed.items))
-        held = replace(failed, output=fact.output, output_bytes=fact.output_bytes)
-        self.row = replace(held, state="settled", reason="", holders=b"".join(fact.holders))
+        with_output = replace(failed, output=fact.output, output_bytes=fact.output_bytes)
+        self.row = replace(with_output, state="settled", reason="", holders=b"".join(fact.holders))
 
     def view(self, number: int) -> TaskRow:
         """The task's database row as it applies to one input: settled if the checkers confirmed
@@ -55,11 +55,16 @@ class Doubt:
         """
         fact = self.fact
         tolerance = await _read_tolerance(place, self.row)
-        shown = (fact.verifier, fact.found, fact.found_bytes, FETCH_SECONDS_MAX)
+        if claimed is None:
+            return ""
         with suppress(StoreFull):
-            if claimed is not None and (found := await fetch_shown(place, *shown)) is not None:
-                given = (place, b"", claimed, found, tolerance or 0)
-                difference = await trio.to_thread.run_sync(compare_results, *given)
+            checker_result = await fetch_shown(
+                place, fact.verifier, fact.found, fact.found_bytes, FETCH_SECONDS_MAX
+            )
+            if checker_result is not None:
+                difference = await trio.to_thread.run_sync(
+                    compare_results, place, b"", claimed, checker_result, tolerance or 0
+                )
                 return escape(difference or "")
         return ""
 
@@ -68,8 +73,11 @@ async def read_doubt(place: Place, row: TaskRow) -> Doubt | None:
     """The disputed result of a task; None unless the task failed as not reproducible."""
     if row.state != "failed" or find_code(row) != failure_codes.NOT_REPRODUCIBLE:
         return None
-    found = await read_task_facts(place.node.ledger, place.id, row.task, NotReproduced)
-    return Doubt(row, found[0][1]) if found else None
+    facts = await read_task_facts(place.node.ledger, place.id, row.task, NotReproduced)
+    if not facts:
+        return None
+    _, fact = facts[0]
+    return Doubt(row, fact)
 
 
 async def add_tolerance(place: Place, row: TaskRow, task: Task) -> Task:
@@ -88,4 +96,7 @@ async def add_tolerance(place: Place, row: TaskRow, task: Task) -> Task:
 async def _read_tolerance(place: Place, row: TaskRow) -> int | None:
     """The task's tolerance; None if this node's ledger begins after the task was opened."""
     opened = await read_task_facts(place.node.ledger, place.id, row.task, TaskOpened)
-    return (opened[0][1].terms.tolerance or 0) if opened else None
+    if not opened:
+        return None
+    _, fact = opened[0]
+    return fact.terms.tolerance or 0

@@ -131,7 +131,9 @@ class Failures(Woken):
 
         while True:
             await self._news.wait()
-            self._news, todo, self._todo = trio.Event(), self._todo, {}
+            self._news = trio.Event()
+            todo = self._todo
+            self._todo = {}
             await self._place.flush()
             async with trio.open_nursery() as nursery:
                 for task in todo:
@@ -139,8 +141,8 @@ class Failures(Woken):
 
     def recall(self, row: TaskRow) -> str | None:
         """The cached explanation of the task's failure, if any. No other node is asked."""
-        about, text = self._texts.get(row.task, (None, None))
-        return text if about == (row.reason, row.round) else None
+        cached_for, text = self._texts.get(row.task, (None, None))
+        return text if cached_for == (row.reason, row.round) else None
 
     async def explain(self, row: TaskRow) -> str | None:
         """Explain the task's failure in full; None unless a failed run is the cause."""
@@ -155,15 +157,17 @@ class Failures(Woken):
             text = f"{cause.headline} ({agent}); {remedy}"
         else:
             report, obstacle = await self._hear(row, cause)
-            lack = f"; details are unavailable: {obstacle}" if obstacle else ""
-            text = f"{_join(cause, report)} ({agent}{lack}); {_advise(row, cause, report)}"
+            caveat = f"; details are unavailable: {obstacle}" if obstacle else ""
+            text = f"{_join(cause, report)} ({agent}{caveat}); {_advise(row, cause, report)}"
         put_newest(self._texts, row.task, ((row.reason, row.round), text), KEPT_MAX)
         return text
 
     async def find_executor(self, row: TaskRow) -> bytes | None:
         """The seller that runs the task, or ran it last."""
-        awards = [] if row.winner else await self._read(row, Awarded)
-        return row.winner or next((each.winner for each in awards), None)
+        if row.winner:
+            return row.winner
+        awards = await self._read(row, Awarded)
+        return awards[0].winner if awards else None
 
     async def _find_cause(self, row: TaskRow) -> _Cause | None:
         code = find_code(row)
@@ -177,19 +181,21 @@ class Failures(Woken):
         failures = await self._read(row, WorkFailed)
         if not failures or code not in _AFTER_A_RUN:
             return None
-        last = next((f for f in failures if winners.get(f.round) == f.party), failures[0])
-        word = escape(last.reason)
+        last = next(
+            (fact for fact in failures if winners.get(fact.round) == fact.party), failures[0]
+        )
+        reason = escape(last.reason)
         if code in _OF_A_RUN and row.reason.endswith(last.reason):
             headline = escape(row.reason)
         else:
             role = "an executor" if winners.get(last.round) == last.party else "a verifier"
-            headline = f"{escape(row.reason)}, after {role} failed: {word}"
-        return _Cause(last.party, last.round, headline, word)
+            headline = f"{escape(row.reason)}, after {role} failed: {reason}"
+        return _Cause(last.party, last.round, headline, reason)
 
     async def _read(self, row: TaskRow, kind: type[F]) -> list[F]:
         """The task's newest log events of one kind, newest first."""
-        found = await read_task_facts(self._place.node.ledger, self._place.id, row.task, kind)
-        return [fact for _, fact in found]
+        facts = await read_task_facts(self._place.node.ledger, self._place.id, row.task, kind)
+        return [fact for _, fact in facts]
 
     async def _hear(self, row: TaskRow, cause: _Cause) -> tuple[RunReport, str]:
         """Get the failed node's report. Without one, returns an empty report and the reason."""
@@ -204,8 +210,8 @@ class Failures(Woken):
         try:
             report = await self._reports.ask(self._place.id, row.task, cause.agent, U63_MAX)
         except ReportUnavailable as error:
-            away = (trio.current_time() + ASK_AGAIN_SECONDS, str(error))
-            put_newest(self._away, cause.agent, away, KEPT_MAX)
+            backoff = (trio.current_time() + ASK_AGAIN_SECONDS, str(error))
+            put_newest(self._away, cause.agent, backoff, KEPT_MAX)
             return RunReport(), str(error)
         report = RunReport(end=report.end, failure=report.failure, limit=report.limit)
         put_newest(self._heard, key, report, KEPT_MAX)
@@ -214,9 +220,8 @@ class Failures(Woken):
 
 def _join(cause: _Cause, report: RunReport) -> str:
     """Join the headline and the node's report, without repeating a word such as "KeyError"."""
-    detail = escape(report.failure).replace(
-        "`", "'"
-    )  # only this node's own advice may quote commands in backticks
+    # Only this node's own advice may quote commands in backticks.
+    detail = escape(report.failure).replace("`", "'")
     for repeated in (cause.word, cause.word.replace("exit", "exit code", 1)):
         if detail == repeated or detail.startswith(f"{repeated}:"):
             return cause.headline + detail.removeprefix(repeated)
@@ -238,5 +243,5 @@ def _advise(row: TaskRow, cause: _Cause, report: RunReport) -> str:
 def tell_rejection(code: str, detail: str, agent: bytes) -> str:
     """Explain why one input of a multi-input task was rejected, worded as for a single task."""
     cause = _Cause(agent, 0, escape(REJECTED + code), escape(code))
-    said = _join(cause, RunReport(failure=detail))
-    return f"{said} (agent {compute_peer_id(agent)}); {_CORRECT}"
+    summary = _join(cause, RunReport(failure=detail))
+    return f"{summary} (agent {compute_peer_id(agent)}); {_CORRECT}"

@@ -76,8 +76,8 @@ class TaskHandlers(Handlers):
 
         With `proof`, the response proves the latest events recorded about the task in the log.
         """
-        found = await self._node.spreading.locate(committee, prefix)
-        node = self._node.at(found)
+        actual_committee = await self._node.spreading.locate(committee, prefix)
+        node = self._node.at(actual_committee)
         task = await node.task(prefix.lower())
         if paid:
             task = replace(task, paid=await node.read_cost(prefix.lower()))
@@ -85,7 +85,9 @@ class TaskHandlers(Handlers):
             return answer(
                 await self._node.proofs.prove(node.get_id(), "task", split_id(task.id)[0])
             )
-        return answer(task if found == committee else replace(task, committee=found))
+        return answer(
+            task if actual_committee == committee else replace(task, committee=actual_committee)
+        )
 
     @handles(routes.RESULT)
     async def _result(
@@ -124,9 +126,9 @@ class TaskHandlers(Handlers):
     ) -> Response:
         """Accept a task's delivered result and pay all or part of its price. The response comes
         once the payment is settled."""
-        wanted = parse(await request.body(), service.TaskAnswer)
+        body = parse(await request.body(), service.TaskAnswer)
         node = await self._locate(committee, prefix)
-        return answer(await node.answer_task(prefix.lower(), wanted.paid_ppm))
+        return answer(await node.answer_task(prefix.lower(), body.paid_ppm))
 
     @handles(routes.CANCEL)
     async def _cancel(
@@ -143,9 +145,10 @@ class TaskHandlers(Handlers):
 
         If a copy wins, its task is cancelled, and that task's id then names the copy.
         """
-        wanted = parse(await request.body(), HurryOrder)
+        body = parse(await request.body(), HurryOrder)
         hurrier = self._node.at(committee).services[Hurrier]
-        await hurrier.check_asker(ids := [bytes.fromhex(task) for task in wanted.tasks])
+        ids = [bytes.fromhex(task) for task in body.tasks]
+        await hurrier.check_asker(ids)
         return answer(hurrier.watch(ids))
 
     @handles(routes.REJECTIONS)
@@ -174,10 +177,10 @@ class TaskHandlers(Handlers):
     @handles(routes.ITEMS)
     async def _items(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Show every input of a pack (a task with many inputs) as a task of its own, in order."""
-        found = await self._node.spreading.locate(committee, prefix)
-        items = await self._node.at(found).list_items(prefix.lower())
-        if found != committee:
-            items = [replace(item, committee=found) for item in items]
+        actual_committee = await self._node.spreading.locate(committee, prefix)
+        items = await self._node.at(actual_committee).list_items(prefix.lower())
+        if actual_committee != committee:
+            items = [replace(item, committee=actual_committee) for item in items]
         return answer(service.TaskPage(tasks=tuple(items), next=None))
 
     @handles(routes.PACK_SIZE)
@@ -213,7 +216,7 @@ class TaskHandlers(Handlers):
     ) -> Response:
         """Estimate what tasks would cost and how they would be auctioned (body: TaskPlanOrder).
         Nothing is submitted."""
-        wanted = parse(await request.body(), TaskPlanOrder)
+        body = parse(await request.body(), TaskPlanOrder)
         planner = self._node.at(committee).services[TaskPlanner]
-        plan = await planner.plan_tasks(wanted)
+        plan = await planner.plan_tasks(body)
         return answer(await planner.add_absent(plan) if presence else plan)

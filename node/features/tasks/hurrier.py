@@ -73,14 +73,16 @@ class Hurrier(Woken):
     def _list_own(self, ids: Iterable[bytes]) -> list[Task]:
         books = self._place.chain.state.books
         me = self._place.node.key.public
-        return [x for id_ in ids if (x := books.tasks.get(id_)) and x.requester == me]
+        return [task for id_ in ids if (task := books.tasks.get(id_)) and task.requester == me]
 
     def watch(self, ids: Iterable[bytes]) -> Hurried:
         """Start watching this account's open tasks among `ids` for slow runs. Raises Problem."""
         require_rules(self._place, SINCE.needs, "a slow task can get a second copy")
         books = self._place.chain.state.books
         tasks = self._list_own(ids)
-        for task in (x for x in tasks if x.id not in self._watched and x.id not in self._raced):
+        for task in tasks:
+            if task.id in self._watched or task.id in self._raced:
+                continue
             put_newest(self._watched, task.id, ASKER.get(), KEPT_MAX)
             if task.stage == "lease":
                 self._note_awarded(task.id)
@@ -90,7 +92,9 @@ class Hurrier(Woken):
         return Hurried(len(tasks), tuple(sorted(filter(None, notes))))
 
     def on_executed(self, executed: Executed) -> None:
-        for fact in executed.find(Awarded, TaskEnded) if self._watched or self._races else ():
+        if not (self._watched or self._races):
+            return
+        for fact in executed.find(Awarded, TaskEnded):
             if isinstance(fact, TaskEnded):
                 self._watched.pop(fact.task, None)
                 if self._races and fact.outcome == "settled":
@@ -114,19 +118,16 @@ class Hurrier(Woken):
                         self._look(id_, nursery)
 
     def _forecast_ms(self, task: Task) -> float | None:
-        known = self._place.services[Forecasts].find(task.capability)
-        if known:
-            return known.choose_track().run.forecast(task.input_bytes)
+        history = self._place.services[Forecasts].find(task.capability)
+        if history:
+            return history.choose_track().run.forecast(task.input_bytes)
         return None
 
     def _look(self, id_: bytes, nursery: trio.Nursery) -> None:
         books = self._place.chain.state.books
         now_ms = self._place.estimate_agreed_ms()
-        if (
-            (task := books.tasks.get(id_)) is None
-            or task.stage != "lease"
-            or id_ not in self._watched
-        ):
+        task = books.tasks.get(id_)
+        if task is None or task.stage != "lease" or id_ not in self._watched:
             del self._running[id_]
             return
         run_ms = now_ms - self._running[id_]
@@ -143,55 +144,65 @@ class Hurrier(Woken):
             put_newest(self._raced, id_, None, KEPT_MAX)
             nursery.start_soon(self._race, id_, spec, self._watched.pop(id_))
 
-    async def _race(self, first: bytes, spec: TaskSpec, asker: Asker | None) -> None:
+    async def _race(self, original: bytes, spec: TaskSpec, asker: Asker | None) -> None:
         place = self._place
-        self._races = self._races + 1
+        self._races += 1
         others = [key for key in place.committee.members if key != place.node.key.public]
         try:
             with explained():
                 check_terms(place.chain.state.parameters, spec.terms, spec.duration_ms, spec.budget)
             ASKER.set(asker)
             receipts = await place.receipts.gather({spec.input: spec.input_bytes}, others)
-            if (task := place.chain.state.books.tasks.get(first)) is None or task.stage != "lease":
+            if (
+                task := place.chain.state.books.tasks.get(original)
+            ) is None or task.stage != "lease":
                 raise EconodeError("its run has ended meanwhile")
-            ordered = await self._open_copy(first, OpenTasks((spec,), tuple(receipts)))
+            ordered = await self._open_copy(original, OpenTasks((spec,), tuple(receipts)))
             ASKER.set(None)  # cancel as the owner: a token's limit must not prevent it
             nonce = ordered.request.operation.nonce
             copy = compute_task_id(place.node.network, place.id, place.node.key.public, nonce, 0)
             put_newest(self._raced, copy, None, KEPT_MAX)
-            await self._cancel_loser(first, copy)
+            await self._cancel_loser(original, copy)
         except EconodeError as error:
-            extra = about("task_not_copied", task=first)
-            logger.warning("task %s has no second copy: %s", first.hex()[:8], error, extra=extra)
+            extra = about("task_not_copied", task=original)
+            logger.warning("task %s has no second copy: %s", original.hex()[:8], error, extra=extra)
         finally:
             self._races -= 1
 
-    async def _open_copy(self, first: bytes, body: OpenTasks) -> Ordered:
+    async def _open_copy(self, original: bytes, body: OpenTasks) -> Ordered:
         place = self._place
         jobs = self._place.services[Jobs]
-        if (found := jobs.settling.tasks.get(first.hex())) is None:
+        if (job_entry := jobs.settling.tasks.get(original.hex())) is None:
             return await order(place, body)
-        job, entry = found
+        job, entry = job_entry
         async with jobs.admit(job.record.order.run):
-            most = sum(part.most for part in list_parts(place, body))
-            if job.left is not None and most > job.left - job.held:
+            cost_max = sum(part.most for part in list_parts(place, body))
+            if job.left is not None and cost_max > job.left - job.held:
                 raise EconodeError("the job's budget does not cover one")
-            names = [x.named for key, x in job.record.meanings.items() if key == entry.named]
+            names = [
+                meaning.named for key, meaning in job.record.meanings.items() if key == entry.named
+            ]
             marks = [entry.shown.marks]
             keep = partial(jobs.settling.record, job, place, marks, is_copy=True, names=names)
             return await order(place, body, keep=keep)
 
-    async def _cancel_loser(self, first: bytes, copy: bytes) -> None:
+    async def _cancel_loser(self, original: bytes, copy: bytes) -> None:
         tried = set[tuple[bytes, int]]()
         while True:
-            one, two = map(self._place.chain.state.books.tasks.get, (first, copy))
-            is_delivered = two and two.checking.is_unchecked and two.stage == "acceptance"
+            original_task, copy_task = map(
+                self._place.chain.state.books.tasks.get, (original, copy)
+            )
+            is_delivered = (
+                copy_task and copy_task.checking.is_unchecked and copy_task.stage == "acceptance"
+            )
             has_won = copy in self._settled or bool(is_delivered)
             if has_won:  # the original may fail before it can be cancelled
-                put_newest(self.won, first, copy, KEPT_MAX)
-            if (one is None and (two is None or has_won)) or not (two or has_won):
+                put_newest(self.won, original, copy, KEPT_MAX)
+                if original_task is None:
+                    return
+            elif copy_task is None:
                 return
-            loser = copies.choose_needless(one, two, has_copy_won=has_won)
+            loser = copies.choose_needless(original_task, copy_task, has_copy_won=has_won)
             if loser and (loser.id, loser.round) not in tried:
                 tried.add((loser.id, loser.round))
                 self._place.services[Jobs].note_fee(self._place, loser.id)

@@ -130,16 +130,17 @@ class Items:
         return ProvenItem(
             input=leaf[1:33].hex(),
             output=leaf[33:].hex(),
-            path=tuple(each.hex() for each in path),
+            path=tuple(sibling.hex() for sibling in path),
         )
 
-    async def check_delivery(self, row: TaskRow, told: PackRoot | None) -> None:
-        """Raise Problem unless the delivered bytes match `told`, the summary of the pack's results
-        that the seller revealed. The price depends on that summary's count of left-out items."""
+    async def check_delivery(self, row: TaskRow, revealed: PackRoot | None) -> None:
+        """Raise Problem unless the delivered bytes match `revealed`, the seller's summary of the
+        pack's results. The price depends on that summary's count of left-out items."""
         pack = await self._load(row)
         items = await self._load_items(row, pack)
-        _, found = await trio.to_thread.run_sync(finish_pack, items, pack.results)
-        if found.pack != told or any(each[0] not in (OUTPUT, LEFT_OUT) for each in pack.results):
+        _, actual = await trio.to_thread.run_sync(finish_pack, items, pack.results)
+        has_invalid_status = any(status not in (OUTPUT, LEFT_OUT) for status, _ in pack.results)
+        if actual.pack != revealed or has_invalid_status:
             raise _explain_invalid(row, "its items differ from what the executor signed")
 
     async def _load(self, row: TaskRow) -> _Pack:
@@ -151,8 +152,8 @@ class Items:
             pack = _Pack(decode_results(output, row.items), row.input_bytes + len(output))
         except InvalidPack as error:
             raise _explain_invalid(row, str(error)) from None
-        held = sum(each.size_bytes for each in self._packs.values())
-        if held + pack.size_bytes > CACHED_BYTES_MAX:
+        cached_bytes = sum(cached.size_bytes for cached in self._packs.values())
+        if cached_bytes + pack.size_bytes > CACHED_BYTES_MAX:
             self._packs.clear()
         put_newest(self._packs, key, pack, CACHED_MAX)
         return pack
@@ -187,8 +188,9 @@ class Items:
     async def _explain(self, row: TaskRow, pack: _Pack, number: int) -> str:
         if pack.details is None:
             lines = _FAILED_LINE.findall(await self._read_log(row))
-            pack.details = {int(found): detail for found, detail in lines}
-        code = pack.results[number][1][:64].decode(errors="replace")
+            pack.details = {int(index): detail for index, detail in lines}
+        _, payload = pack.results[number]
+        code = payload[:64].decode(errors="replace")
         return tell_rejection(code, pack.details.get(number, ""), row.winner or b"")
 
     async def _read_log(self, row: TaskRow) -> str:
@@ -212,19 +214,19 @@ class Items:
 def check_number(row: TaskRow, number: int) -> None:
     """Raise Problem unless the task is a pack with an item of this number."""
     if row.items == 1 or number >= row.items:
-        has = "one input" if row.items == 1 else f"the items 0 to {row.items - 1}"
+        contents = "one input" if row.items == 1 else f"the items 0 to {row.items - 1}"
         raise Problem(
             "not-found",
-            f"task {row.task.hex()[:16]} has no item {number}: it has {has}",
+            f"task {row.task.hex()[:16]} has no item {number}: it has {contents}",
             remedy="leave out the dot and the number to name the whole task",
             status=404,
         )
 
 
-def _explain_invalid(row: TaskRow, why: str) -> Problem:
+def _explain_invalid(row: TaskRow, reason: str) -> Problem:
     return Problem(
         "invalid-pack",
-        f"the agent delivered no valid result for the pack {row.task.hex()[:16]}: {why}",
+        f"the agent delivered no valid result for the pack {row.task.hex()[:16]}: {reason}",
         remedy="reject it (`econode task reject TASK`), and submit its inputs again",
         status=409,
     )

@@ -56,28 +56,28 @@ class KeyGiver(Woken):
                 continue
             me = place.node.key.public
             pending = place.account.get_pending()
-            wanted = list_wanted_keys(place.chain.state, me, pending)
-            found = [await self._box(each) for each in wanted[:ITEMS_MAX]]
-            keys = tuple(key for key in found if key is not None)
+            requests = list_wanted_keys(place.chain.state, me, pending)
+            encrypted = [await self._box(request) for request in requests[:ITEMS_MAX]]
+            keys = tuple(key for key in encrypted if key is not None)
             is_sent = keys and place.account.try_submit(GiveKeys(keys))
-            if is_sent and len(wanted) > ITEMS_MAX:
+            if is_sent and len(requests) > ITEMS_MAX:
                 self._news.set()
 
-    async def _box(self, wanted: WantedKey) -> TaskKey | None:
+    async def _box(self, request: WantedKey) -> TaskKey | None:
         node = self._place.node
         members = [key for key in self._place.committee.members if key != node.key.public]
         try:
-            if not node.blobs.store.store.has(wanted.input):
-                await node.blobs.fetch(wanted.input, wanted.input_bytes, members)
-            head = await node.blobs.store.read(wanted.input, 0, HEAD_BYTES)
-            box = node.seals.box_key(wanted.reader, head)
+            if not node.blobs.store.store.has(request.input):
+                await node.blobs.fetch(request.input, request.input_bytes, members)
+            head = await node.blobs.store.read(request.input, 0, HEAD_BYTES)
+            box = node.seals.box_key(request.reader, head)
         except (BlobAbsent, BlobError, BlobUnavailable, StoreFull, InvalidSeal) as error:
             logger.warning(
                 "task %s: node %s cannot be given the key that decrypts the task's input: %s",
-                wanted.task.hex()[:8],
-                wanted.reader.hex()[:8],
+                request.task.hex()[:8],
+                request.reader.hex()[:8],
                 error,
-                extra=about("key_not_given", task=wanted.task),
+                extra=about("key_not_given", task=request.task),
             )
             return None
-        return TaskKey(wanted.task, wanted.round, wanted.reader, box)
+        return TaskKey(request.task, request.round, request.reader, box)

@@ -71,4 +71,5 @@ def make_readable(report: RunReport) -> tuple[str, int]:
     is_last = not report.running and report.offset + len(report.text) >= report.end
     text = decoder.decode(report.text, final=is_last).replace("\r\n", "\n").replace("\r", "\n")
     lines = (escape(line.expandtabs()) for line in text.split("\n"))
-    return "\n".join(lines), len(report.text) - len(decoder.getstate()[0])
+    undecoded, _ = decoder.getstate()
+    return "\n".join(lines), len(report.text) - len(undecoded)

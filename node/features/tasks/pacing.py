@@ -36,10 +36,9 @@ class Promise(NamedTuple):
 @contextmanager
 def promising(place: Place, specs: Sequence[TaskSpec], promises: list[Promise]) -> Iterator[None]:
     """Record the credits for the current request's tasks in `promises`, during the block."""
-    most = sum(compute_task_most(place, spec) for spec in specs)
-    promises.append(
-        promise := Promise(ASKER.get(), most + place.chain.state.parameters.operation_fee)
-    )
+    cost_max = sum(compute_task_most(place, spec) for spec in specs)
+    promise = Promise(ASKER.get(), cost_max + place.chain.state.parameters.operation_fee)
+    promises.append(promise)
     try:
         yield
     finally:
@@ -57,54 +56,63 @@ def take_affordable(
     state = place.chain.state
     me = place.node.key.public
     fee = state.parameters.operation_fee
-    promised = sum(each.most for each in promises)
-    own = [task for task in state.books.tasks.values() if task.requester == me]
+    promised = sum(promise.most for promise in promises)
+    own_tasks = [task for task in state.books.tasks.values() if task.requester == me]
     promised += sum_key_fees(state, me)
     free = state.stake.get(me, "free") - promised
-    coming = promised + sum(task.escrow + task.key_fees for task in own)
-    first = compute_task_most(place, specs[0]) + fee
-    if first > free + coming:
+    tied_up = promised + sum(task.escrow + task.key_fees for task in own_tasks)
+    first_cost = compute_task_most(place, specs[0]) + fee
+    if first_cost > free + tied_up:
         raise Problem(
             "insufficient-credits",
-            f"a task with a budget of {specs[0].budget} reserves {first} credits, including"
-            f" verification and fees, but the account has {free + coming}",
+            f"a task with a budget of {specs[0].budget} reserves {first_cost} credits, including"
+            f" verification and fees, but the account has {free + tied_up}",
             remedy=MORE_CREDITS,
             status=409,
         )
-    if first > free:
-        raise _wait(f"the next task needs {first} free credits, and running tasks hold {coming}")
-    specs = _take_allowed(place, specs, promises, is_busy=coming > 0)
-    room = state.parameters.tasks_open_max - len(state.books.tasks)
-    if room < 1:
+    if first_cost > free:
+        raise _wait(
+            f"the next task needs {first_cost} free credits, and running tasks hold {tied_up}"
+        )
+    specs = _take_allowed(place, specs, promises, is_busy=tied_up > 0)
+    free_slots = state.parameters.tasks_open_max - len(state.books.tasks)
+    if free_slots < 1:
         raise _wait(f"the committee has {len(state.books.tasks)} open tasks, which is its limit")
-    taken = []
+    affordable = []
     free = free - fee
-    for spec in specs[:room]:
+    for spec in specs[:free_slots]:
         free -= compute_task_most(place, spec)
         if free < 0:
             break
-        taken.append(spec)
-    return taken
+        affordable.append(spec)
+    return affordable
 
 
 def take_reservable(
-    place: Place, specs: Sequence[TaskSpec], wanted: TaskBatch, most: int, held: int = 0
+    place: Place, specs: Sequence[TaskSpec], batch: TaskBatch, unspent: int, reserved: int = 0
 ) -> list[TaskSpec]:
-    """The longest prefix of `specs` that fits into a job's budget. `most` is the unspent part of
-    the budget, of which open tasks have reserved `held`. Unless the request is paced, all tasks
-    must fit.
+    """The longest prefix of `specs` that fits into the `unspent` part of a job's budget, of
+    which open tasks hold `reserved`. Unless the request is paced, all tasks must fit.
 
     Raises Problem (must-wait, limit-reached).
     """
-    first = place.chain.state.parameters.operation_fee + wanted.options.pool
-    sums = list(accumulate((compute_task_most(place, spec) for spec in specs), initial=first))[1:]
-    needed = sums[0] if wanted.paced and not wanted.options.pool else sums[-1]
-    if needed > most:
-        detail = f"the next work reserves {needed} credits, and {most} are left of the job's budget"
+    fixed_cost = place.chain.state.parameters.operation_fee + batch.options.pool
+    running_totals = list(
+        accumulate((compute_task_most(place, spec) for spec in specs), initial=fixed_cost)
+    )[1:]
+    needed = running_totals[0] if batch.paced and not batch.options.pool else running_totals[-1]
+    if needed > unspent:
+        detail = (
+            f"the next work reserves {needed} credits, and {unspent} are left of the job's budget"
+        )
         raise Problem("limit-reached", detail, remedy="raise the budget", status=409)
-    if needed > most - held:
+    if needed > unspent - reserved:
         raise _wait("running tasks have reserved the rest of the job's budget")
-    return [spec for spec, total in zip(specs, sums, strict=True) if total <= most - held]
+    return [
+        spec
+        for spec, total in zip(specs, running_totals, strict=True)
+        if total <= unspent - reserved
+    ]
 
 
 def add_reserves(
@@ -124,7 +132,7 @@ def add_reserves(
     me = place.node.key.public
     if not any(spec.terms.meter for spec in specs):
         return list(specs)
-    spare = meters.count_spare(state, me) - sum(each.most for each in promises)
+    spare = meters.count_spare(state, me) - sum(promise.most for promise in promises)
     left = min([count_token_spare(promises), *limits])
     return meters.add_reserves(state, me, specs, spare - pool, left - pool)
 
@@ -136,7 +144,7 @@ def count_token_spare(promises: Sequence[Promise] = ()) -> int:
     asker = ASKER.get()
     if asker is None or (grant := asker.grant).limit is None:
         return U63_MAX
-    promised = sum(each.most for each in promises if each.asker == asker)
+    promised = sum(promise.most for promise in promises if promise.asker == asker)
     return (grant.limit - grant.spent) // 2 - grant.reserved - promised
 
 
@@ -157,7 +165,7 @@ def check_key_fees(
         return
     needed = sum(compute_task_most(place, spec) for spec in specs)
     needed += pool + owed + state.parameters.operation_fee
-    free = max(0, state.stake.get(me, "free") - sum(each.most for each in promises))
+    free = max(0, state.stake.get(me, "free") - sum(promise.most for promise in promises))
     if needed > free:
         raise Problem(
             "insufficient-credits",
@@ -182,17 +190,19 @@ def _take_allowed(
         return specs
     book, grant = asker
     left = asker.grant.limit - grant.spent - place.chain.state.parameters.operation_fee
-    room = left - grant.reserved - sum(each.most for each in promises if each.asker == asker)
-    sums = list(accumulate(compute_task_most(place, spec) for spec in specs))
+    available = (
+        left - grant.reserved - sum(promise.most for promise in promises if promise.asker == asker)
+    )
+    running_totals = list(accumulate(compute_task_most(place, spec) for spec in specs))
     # A token's reservation is released only a moment after its task ends, and the task may be in
     # another committee. So look at the token's reservations as well as at `is_busy`.
-    held = ((x.grant, x.kind) for holds in book.holds.values() for x in holds)
-    if room < sums[0] <= left and (is_busy or (grant.id, "task") in held):
+    reservations = ((hold.grant, hold.kind) for holds in book.holds.values() for hold in holds)
+    if available < running_totals[0] <= left and (is_busy or (grant.id, "task") in reservations):
         raise _wait(
             "running tasks have reserved the rest of the spending limit of API token"
             f" {grant.name!r}"
         )
-    return specs[: max(1, sum(total <= room for total in sums))]
+    return specs[: max(1, sum(total <= available for total in running_totals))]
 
 
 def _wait(detail: str) -> Problem:

@@ -23,38 +23,44 @@ class TaskPlanner:
     def __init__(self, place: Place) -> None:
         self._place = place
 
-    async def plan_tasks(self, wanted: schemas.TaskPlanOrder) -> schemas.TaskPlan:
+    async def plan_tasks(self, request: schemas.TaskPlanOrder) -> schemas.TaskPlan:
         """Estimate the cost and the auction of the tasks as of now. Problems: unknown-capability,
         too-dear, and those of `check_fit`."""
         place = self._place
-        way = wanted.options.get_verification()
-        chosen = choose_for(place, wanted.capability, way)
-        terms = read_terms(place, chosen, wanted.options)
-        supply = await gather_supply(place, chosen.id, chosen.verification, terms)
+        verification = request.options.get_verification()
+        capability = choose_for(place, request.capability, verification)
+        terms = read_terms(place, capability, request.options)
+        supply = await gather_supply(place, capability.id, capability.verification, terms)
         if terms.needs or terms.avoid or not supply.sellers:
-            check_fit(place, chosen.id, terms)
+            check_fit(place, capability.id, terms)
         terms = place.services[Forecasts].add_run_time(
-            terms, supply, chosen.id, wanted.input_bytes or None
+            terms, supply, capability.id, request.input_bytes or None
         )
-        named = (wanted.budget, wanted.duration_ms, wanted.options.mechanism)
-        quote = quote_task(place, supply, Wanted(wanted.input_bytes, terms, *named))
-        demand = make_demand(chosen.id, wanted.count, quote)
+        task = Wanted(
+            request.input_bytes,
+            terms,
+            request.budget,
+            request.duration_ms,
+            request.options.mechanism,
+        )
+        quote = quote_task(place, supply, task)
+        demand = make_demand(capability.id, request.count, quote)
         plan = plan_tasks(place.chain.state, place.node.key.public, demand, supply.recent)
         return schemas.TaskPlan(
             **dataclasses.asdict(plan)
             | {
                 "position": place.chain.get_position(),
-                "capability": wanted.capability,
-                "count": wanted.count,
+                "capability": request.capability,
+                "count": request.count,
                 "bidders": tuple(map(compute_peer_id, plan.bidders)),
-                "verification": chosen.verification,
+                "verification": capability.verification,
                 "budget": quote.budget,
                 "duration_ms": quote.duration_ms,
                 "asks": quote.asks,
-                "forecast": forecast_job(place, supply, demand, plan, wanted.input_bytes),
+                "forecast": forecast_job(place, supply, demand, plan, request.input_bytes),
                 "recent": tuple(supply.recent),
                 "choices": tuple(
-                    schemas.ChecksChoice(**dataclasses.asdict(each)) for each in plan.choices
+                    schemas.ChecksChoice(**dataclasses.asdict(choice)) for choice in plan.choices
                 ),
             }
         )
@@ -68,6 +74,6 @@ class TaskPlanner:
         bidders = [*map(parse_peer_id, plan.bidders)]
         absent = await links.list_absent(self._place.id, bidders)
         agents = self._place.chain.state.books.agents
-        machines = (agents[x].resources for x in bidders if x in agents and x not in absent)
-        cores = sum(each.cores if each else 1 for each in machines)
+        machines = (agents[key].resources for key in bidders if key in agents and key not in absent)
+        cores = sum(machine.cores if machine else 1 for machine in machines)
         return replace(plan, absent=tuple(map(compute_peer_id, absent)), cores=cores)

@@ -28,20 +28,22 @@ class RunReports:
         place = self._node.places.get(committee)
         return () if place is None else place.committee.members
 
-    async def _answer(self, asked: WantTaskLog) -> RunReport | None:
-        place = self._node.places.get(asked.committee)
+    async def _answer(self, request: WantTaskLog) -> RunReport | None:
+        place = self._node.places.get(request.committee)
         if place is None:
             return None
-        if self._node.executor.logs.get(asked.task) is None and (
-            place.light or place.is_account(asked.requester)
+        if self._node.executor.logs.get(request.task) is None and (
+            place.light or place.is_account(request.requester)
         ):
             return RunReport()  # this node may not even know the task yet
-        task = place.chain.state.books.tasks.get(asked.task)
-        row = task or await self._node.ledger.get_task(place.id, asked.task)
-        requester = row.requester if row else place.light and place.light.get_requester(asked.task)
-        if requester != asked.requester:
+        task = place.chain.state.books.tasks.get(request.task)
+        row = task or await self._node.ledger.get_task(place.id, request.task)
+        requester = (
+            row.requester if row else place.light and place.light.get_requester(request.task)
+        )
+        if requester != request.requester:
             return None
-        return self._make(asked.task, asked.offset)
+        return self._make(request.task, request.offset)
 
     def _make(self, task: bytes, offset: int) -> RunReport:
         executor = self._node.executor

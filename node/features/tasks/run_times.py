@@ -46,9 +46,9 @@ class RunTimes(Woken):
                 case Accepted() if fact.task in self._tasks:
                     self._tasks[fact.task].output_bytes = fact.output_bytes
 
-    def recall(self, like: Iterable[bytes]) -> list[Measured]:
-        """The measurements of those tasks in `like` that were opened in this committee."""
-        return [self._tasks[task] for task in like if task in self._tasks]
+    def recall(self, task_ids: Iterable[bytes]) -> list[Measured]:
+        """The measurements of those tasks in `task_ids` that were opened in this committee."""
+        return [self._tasks[task] for task in task_ids if task in self._tasks]
 
     def fit(self, earlier: Sequence[Measured], left: int | None) -> PackSize:
         """Choose how many inputs to put into a job's next pack. `earlier` holds the measurements of
@@ -70,7 +70,7 @@ class RunTimes(Woken):
             run_us=pack_sizes.choose_run_us(earlier),
         )
 
-    def choose_size(self, like: Sequence[bytes], left: int | None) -> PackSize:
-        """The size of a job's next pack. `like` holds the ids of the job's earlier tasks, and
+    def choose_size(self, task_ids: Sequence[bytes], left: int | None) -> PackSize:
+        """The size of a job's next pack. `task_ids` holds the ids of the job's earlier tasks, and
         `left` counts its remaining inputs."""
-        return self.fit(self.recall(like), left)
+        return self.fit(self.recall(task_ids), left)

@@ -2,8 +2,8 @@
 
 A pack is a task with many inputs. Each input is an item, with the id `TASK.NUMBER`.
 
-A capability is a type of task. A job groups the tasks of one program under a budget. A `Doubt` is
-the result of a task that failed because its checkers could not reproduce it. A slow task may get a
+A capability is a type of task. A job groups the tasks of one program under a budget. A result is
+disputed if its task failed because the checkers could not reproduce it. A slow task may get a
 second copy, which stands for it if the copy finishes first. "Problems:" lists the types of
 `Problem` that a method raises.
 """
@@ -104,35 +104,36 @@ class TaskService:
             return await self._submit(wanted, job, names or list_named(self._place.id, wanted))
 
     async def _submit(
-        self, wanted: service.TaskBatch, job: Job | None, names: Sequence[Named]
+        self, batch: service.TaskBatch, job: Job | None, names: Sequence[Named]
     ) -> service.TasksSubmitted:
         if job is not None:
-            wanted = keep_versions(self._place, job, wanted, names)
-        notes = list_notes(self._place, wanted)
-        specs = await make_specs(self._place, wanted)
-        if wanted.reserve_max is not None:
-            specs = take_reservable(self._place, specs, wanted, wanted.reserve_max)
+            batch = keep_versions(self._place, job, batch, names)
+        notes = list_notes(self._place, batch)
+        specs = await make_specs(self._place, batch)
+        if batch.reserve_max is not None:
+            specs = take_reservable(self._place, specs, batch, batch.reserve_max)
         if not once.is_repeated():
             if job is not None:
                 ids = (spec.capability for spec in specs)
                 self._jobs.check_meanings(job, zip(names, ids, strict=False))
             if job is not None and job.left is not None:
-                specs = take_reservable(self._place, specs, wanted, job.left, job.held)
-            if wanted.paced and not wanted.options.pool:
+                specs = take_reservable(self._place, specs, batch, job.left, job.held)
+            if batch.paced and not batch.options.pool:
                 specs = take_affordable(self._place, specs, self._promises)
             else:
-                check_key_fees(self._place, specs, wanted.options.pool, self._promises)
-            limits = [] if wanted.reserve_max is None else [wanted.reserve_max]
-            limits += [job.left // 2 - job.held] if job and job.left is not None else []
-            specs = add_reserves(self._place, specs, self._promises, limits, wanted.options.pool)
+                check_key_fees(self._place, specs, batch.options.pool, self._promises)
+            limits = [] if batch.reserve_max is None else [batch.reserve_max]
+            if job and job.left is not None:
+                limits.append(job.left // 2 - job.held)
+            specs = add_reserves(self._place, specs, self._promises, limits, batch.options.pool)
         with promising(self._place, specs, self._promises):
-            notes += list_cuts(wanted, specs)
-            return await self._open_tasks(specs, wanted, notes, job, names)
+            notes += list_cuts(batch, specs)
+            return await self._open_tasks(specs, batch, notes, job, names)
 
     async def _open_tasks(
         self,
         specs: Sequence[TaskSpec],
-        wanted: service.TaskBatch,
+        batch: service.TaskBatch,
         notes: tuple[str, ...],
         job: Job | None,
         names: Sequence[Named] = (),
@@ -152,8 +153,8 @@ class TaskService:
                 remedy="see `econode peers`: are enough members connected?",
                 status=503,
             ) from None
-        body = OpenTasks(tuple(specs), tuple(receipts), wanted.options.pool)
-        marks = [task.marks or b"" for task in wanted.tasks]
+        body = OpenTasks(tuple(specs), tuple(receipts), batch.options.pool)
+        marks = [task.marks or b"" for task in batch.tasks]
         keep = partial(self._jobs.settling.record, job, place, marks, names=names) if job else None
         is_repeated = once.is_repeated()
         ordered = await order(place, body, is_last=True, keep=keep)
@@ -162,20 +163,20 @@ class TaskService:
         nonce = ordered.request.operation.nonce
         ids = [
             compute_task_id(node.network, place.id, node.key.public, nonce, i).hex()
-            for i in range(len(wanted.tasks))
+            for i in range(len(batch.tasks))
         ]
-        found = {f.task.hex(): f for f in ordered.facts if isinstance(f, facts.TaskOpened)}
-        opened = [found[task] for task in ids if task in found]
+        by_id = {
+            fact.task.hex(): fact for fact in ordered.facts if isinstance(fact, facts.TaskOpened)
+        }
+        opened = [by_id[task] for task in ids if task in by_id]
         state = place.chain.state
+        fees = state.parameters.operation_fee
+        if not state.books.rules.escrowed_key_fees:
+            fees += sum(compute_key_fees(state, fact.terms) for fact in opened)
         return service.TasksSubmitted(
-            tasks=tuple(each.task.hex() for each in opened),
-            reserved=tuple(sum(move.amount for move in each.moves) for each in opened),
-            fees=state.parameters.operation_fee
-            + sum(
-                compute_key_fees(state, x.terms)
-                for x in opened
-                if not state.books.rules.escrowed_key_fees
-            ),
+            tasks=tuple(fact.task.hex() for fact in opened),
+            reserved=tuple(sum(move.amount for move in fact.moves) for fact in opened),
+            fees=fees,
             position=ordered.position,
             notes=notes,
         )
@@ -189,9 +190,9 @@ class TaskService:
             self._committee, count_max=limit, after=after, state=state
         )
         await self._waits.recall_names(self._place, rows)
-        following = rows[-1].task.hex() if len(rows) == limit else None
+        next_cursor = rows[-1].task.hex() if len(rows) == limit else None
         return service.TaskPage(
-            tasks=tuple(describe_task(row, self._waits) for row in rows), next=following
+            tasks=tuple(describe_task(row, self._waits) for row in rows), next=next_cursor
         )
 
     async def task(self, prefix: str) -> service.Task:
@@ -223,11 +224,13 @@ class TaskService:
         await self._failures.explain(row)
         whole = describe_task(row, self._waits)
         items = []
-        doubt = await read_doubt(self._place, row)
-        confirmed = describe_task(doubt.row, self._waits) if doubt else whole
+        disputed = await read_doubt(self._place, row)
+        confirmed = describe_task(disputed.row, self._waits) if disputed else whole
         for number in range(row.items):
-            shown = (doubt.row, confirmed) if doubt and doubt.is_confirmed(number) else (row, whole)
-            items.append(await self._items.describe(*shown, number))
+            if disputed and disputed.is_confirmed(number):
+                items.append(await self._items.describe(disputed.row, confirmed, number))
+            else:
+                items.append(await self._items.describe(row, whole, number))
             if not number % _ITEMS_PER_TURN:
                 await trio.lowlevel.checkpoint()
         return items
@@ -245,33 +248,35 @@ class TaskService:
     async def show_dispute(self, prefix: str) -> Dispute:
         """Explain why a task failed as not reproducible. Problems: not-found, ambiguous,
         no-dispute."""
-        doubt = await self._find_doubt(prefix)
+        disputed = await self._find_doubt(prefix)
         claimed = None
-        fact = doubt.fact
-        row = doubt.row
+        fact = disputed.fact
+        row = disputed.row
         with suppress(Problem):  # the difference is then unknown
             claimed = await self._get_output(row, fact.item if row.items > 1 else None)
         return Dispute(
             executor=compute_peer_id(fact.executor),
-            items=tuple(sorted(doubt.items)),
+            items=tuple(sorted(disputed.items)),
             others_confirmed=fact.others_confirmed,
             item=fact.item,
-            difference=await doubt.find_difference(self._place, claimed),
+            difference=await disputed.find_difference(self._place, claimed),
             outvoted=(await self.task(row.task.hex())).outvoted,
         )
 
     async def fetch_disputed(self, prefix: str) -> bytes:
         """The seller's output for a task that is not reproducible, or for one of its items.
         Problems: no-dispute, and those of `result`."""
-        output = await self._get_output((await self._find_doubt(prefix)).row, split_id(prefix)[1])
+        disputed = await self._find_doubt(prefix)
+        _, number = split_id(prefix)
+        output = await self._get_output(disputed.row, number)
         if output is None:
             raise explain_no_result(await self.task(prefix))
         return output
 
     async def _find_doubt(self, prefix: str) -> Doubt:
         row = await self._find_task(prefix)
-        if doubt := await read_doubt(self._place, row):
-            return doubt
+        if disputed := await read_doubt(self._place, row):
+            return disputed
         name = row.task.hex()[:16]
         detail = f"expected a task that failed as not reproducible, but {name} is {row.state}"
         raise Problem("no-dispute", detail, remedy=f"see `econode task show {name}`", status=409)
@@ -280,8 +285,8 @@ class TaskService:
         """The task's row as it applies to the item that `prefix` names, and that item's number."""
         row = await self._find_task(prefix)
         number = split_id(prefix)[1]
-        if number is not None and (doubt := await read_doubt(self._place, row)):
-            return doubt.view(number), number
+        if number is not None and (disputed := await read_doubt(self._place, row)):
+            return disputed.view(number), number
         return row, number
 
     async def list_rejections(self, prefix: str) -> Rejections:
@@ -291,12 +296,12 @@ class TaskService:
         check_number(row, 0)
         if row.output is None:
             raise explain_no_result(await self.task(row.task.hex()))
-        found = await self._items.list_rejections(row)
-        return Rejections(reasons={str(number): reason for number, reason in found.items()})
+        reasons = await self._items.list_rejections(row)
+        return Rejections(reasons={str(number): reason for number, reason in reasons.items()})
 
-    def choose_pack_size(self, like: Sequence[bytes], left: int | None) -> PackSize:
+    def choose_pack_size(self, task_ids: Sequence[bytes], left: int | None) -> PackSize:
         """The number of inputs for a job's next pack; see `RunTimes.choose_size`."""
-        return self._place.services[RunTimes].choose_size(like, left)
+        return self._place.services[RunTimes].choose_size(task_ids, left)
 
     async def task_log(self, prefix: str, agent: str | None, offset: int) -> TaskLog:
         """The next piece of a task's standard error, from its seller; see `read_task_log`."""
@@ -330,10 +335,10 @@ class TaskService:
                 return data
             except (BlobUnavailable, BlobAbsent, StoreFull) as error:
                 reason = str(error)
-        asked = ", ".join(map(compute_peer_id, holders)) or "nobody: this node held it"
+        holder_names = ", ".join(map(compute_peer_id, holders)) or "nobody: this node held it"
         raise Problem(
             "result-unavailable",
-            f"the task's result cannot be fetched: {reason}. Asked: {asked}",
+            f"the task's result cannot be fetched: {reason}. Asked: {holder_names}",
             remedy="see `econode peers`: are they connected?",
             status=503,
         )
@@ -392,8 +397,8 @@ class TaskService:
         if not rows:
             state = await self._node.ledger.get_begin(self._committee)
             begin = None if state is None else state.position
-            known = "`econode task list` shows all tasks"
-            raise explain_absence(begin, "task", prefix, known)
+            remedy = "`econode task list` shows all tasks"
+            raise explain_absence(begin, "task", prefix, remedy)
         if len(rows) > 1:
             raise ambiguous("tasks", prefix)
         if rows[0].state in ("cancelled", "failed") and (

@@ -45,7 +45,7 @@ async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[T
 
     Raises Problem for an unknown capability or input, too-dear, and those of `check_fit`.
     """
-    found = {}
+    resolved = {}
     for name in dict.fromkeys(task.capability for task in wanted.tasks):
         chosen = choose_for(place, name, wanted.options.get_verification())
         terms = _add_tolerance(wanted.options, chosen).make_terms(chosen.verification)
@@ -54,25 +54,23 @@ async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[T
             place, chosen.id, chosen.verification, terms, only_to_quote=True
         )
         check_fit(place, chosen.id, terms)
-        found[name] = chosen, supply
+        resolved[name] = chosen, supply
+    is_paced = isinstance(wanted, TaskBatch) and wanted.paced and not wanted.options.pool
     specs: list[TaskSpec] = []
     for task in wanted.tasks:
         try:
-            specs.append(await _make_spec(place, task, wanted, *found[task.capability]))
+            specs.append(await _make_spec(place, task, wanted, *resolved[task.capability]))
         except Problem as problem:
-            is_paced = isinstance(wanted, TaskBatch) and wanted.paced and not wanted.options.pool
             if not (specs and is_paced and problem.type == "too-dear"):
                 raise
             break  # the next request begins with this task, and gets the error
-    return cut_by_files(
-        specs, isinstance(wanted, TaskBatch) and wanted.paced and not wanted.options.pool
-    )
+    return cut_by_files(specs, is_paced)
 
 
 async def _make_spec(
     place: Place,
     task: TaskRequest,
-    wanted: TaskBatch | FundingRequest,
+    request: TaskBatch | FundingRequest,
     chosen: Chosen,
     supply: Supply,
 ) -> TaskSpec:
@@ -81,7 +79,7 @@ async def _make_spec(
     if not store.has(digest):
         raise not_found("blob", task.input, "upload the input first (PUT /v1/blobs)")
     size = store.size(digest)
-    terms = read_terms(place, chosen, wanted.options)
+    terms = read_terms(place, chosen, request.options)
     if await is_sealed_here(place, digest):
         require_rules(place, SINCE.sealed_inputs, "inputs can be encrypted")
         terms = msgspec.structs.replace(terms, sealed=True)
@@ -91,12 +89,14 @@ async def _make_spec(
         terms, supply, chosen.id, item_bytes, task.run_us or 0
     )
     terms = meters.add_stated_time(place.chain.state, supply, terms)
-    named = Wanted(item_bytes, terms, wanted.budget, wanted.duration_ms, wanted.options.mechanism)
-    quote = quote_task(place, supply, named, is_own=isinstance(wanted, TaskBatch))
+    quote_request = Wanted(
+        item_bytes, terms, request.budget, request.duration_ms, request.options.mechanism
+    )
+    quote = quote_task(place, supply, quote_request, is_own=isinstance(request, TaskBatch))
     if task.items:
         await _check_pack(place, digest, task.items, terms)
-        quote = quote_pack(place.chain.state, supply, named, quote, task.items)
-    terms = meters.add_meter(place.chain.state, supply, named, quote.terms)
+        quote = quote_pack(place.chain.state, supply, quote_request, quote, task.items)
+    terms = meters.add_meter(place.chain.state, supply, quote_request, quote.terms)
     terms = await name_files(place, digest, task.items or None, terms)
     return TaskSpec(chosen.id, digest, size, quote.budget, quote.duration_ms, terms)
 
@@ -161,9 +161,9 @@ async def is_sealed_here(place: Place, digest: bytes) -> bool:
     return place.node.seals.open_own(await blobs.get(digest)) is not None
 
 
-def choose_for(place: Place, name: str, wanted: Verification | None) -> Chosen:
+def choose_for(place: Place, name: str, verification: Verification | None) -> Chosen:
     """The capability that a name means for this node as the buyer. Raises Problem."""
-    return choose_capability(place.chain.state, name, wanted, place.node.key.public)
+    return choose_capability(place.chain.state, name, verification, place.node.key.public)
 
 
 def make_votes(place: Place, chosen: Chosen, options: TaskOptions) -> VoteTerms | None:
@@ -186,13 +186,13 @@ def _read_invited(options: TaskOptions, able: list[bytes]) -> tuple[bytes, ...]:
     keys = {compute_peer_id(key): key for key in able}
     for name in options.voters:
         if name not in keys:
-            told = explain_reason("invited_cannot_vote")
+            refusal = explain_reason("invited_cannot_vote")
             raise Problem(
-                told.type,
-                told.detail,
+                refusal.type,
+                refusal.detail,
                 where=repr(name[:64]),
-                remedy=told.remedy,
-                status=told.status,
+                remedy=refusal.remedy,
+                status=refusal.status,
             )
     invited = tuple(sorted({keys[name] for name in options.voters}))
     if invited and len(invited) < (options.votes_max or options.votes or SEATS_MIN):
@@ -200,13 +200,13 @@ def _read_invited(options: TaskOptions, able: list[bytes]) -> tuple[bytes, ...]:
     return invited
 
 
-def list_cuts(wanted: TaskBatch, specs: Sequence[TaskSpec]) -> tuple[str, ...]:
+def list_cuts(batch: TaskBatch, specs: Sequence[TaskSpec]) -> tuple[str, ...]:
     """A note for the buyer if the node lowered the requested budget."""
-    most = max(spec.budget // (spec.terms.items or 1) for spec in specs)
-    if wanted.budget is None or most >= wanted.budget:
+    budget = max(spec.budget // (spec.terms.items or 1) for spec in specs)
+    if batch.budget is None or budget >= batch.budget:
         return ()
     note = (
-        f"the budget is {most}, which covers the agents' prices; {wanted.budget} is more than this"
+        f"the budget is {budget}, which covers the agents' prices; {batch.budget} is more than this"
         " account, or the agents with their deposits, can reserve"
     )
     return (note,)

@@ -17,26 +17,29 @@ from node.problem import Problem
 from node.schemas.service import TaskBatch
 
 
-def list_named(committee: bytes, wanted: TaskBatch) -> list[Named]:
+def list_named(committee: bytes, batch: TaskBatch) -> list[Named]:
     """For each task of a request, the capability's name as it was requested, together with the
     verification method and the committee in which to resolve it.
     """
-    verification = wanted.options.get_verification()
-    return [Named(task.capability, verification, committee) for task in wanted.tasks]
+    verification = batch.options.get_verification()
+    return [Named(task.capability, verification, committee) for task in batch.tasks]
 
 
-def keep_versions(place: Place, job: Job, wanted: TaskBatch, names: Sequence[Named]) -> TaskBatch:
+def keep_versions(place: Place, job: Job, batch: TaskBatch, names: Sequence[Named]) -> TaskBatch:
     """Replace a capability name in the request by the id that the job used before, if the name now
     resolves to another capability and the earlier one is still offered."""
-    kept: dict[Named, str] = {}
-    for named, asked in {x: y.capability for x, y in zip(names, wanted.tasks, strict=True)}.items():
-        known = job.record.meanings.get(named.key)
-        has_changed = known is not None and _find(place, replace(named, name=asked)) != known.id
-        if known and has_changed and _find(place, replace(named, name=known.id.hex())):
-            kept[named] = known.id.hex()
-    pairs = zip(names, wanted.tasks, strict=True)
-    tasks = (replace(task, capability=kept.get(named, task.capability)) for named, task in pairs)
-    return replace(wanted, tasks=tuple(tasks)) if kept else wanted
+    pinned: dict[Named, str] = {}
+    requested = {named: task.capability for named, task in zip(names, batch.tasks, strict=True)}
+    for named, capability in requested.items():
+        earlier = job.record.meanings.get(named.key)
+        has_changed = (
+            earlier is not None and _find(place, replace(named, name=capability)) != earlier.id
+        )
+        if earlier and has_changed and _find(place, replace(named, name=earlier.id.hex())):
+            pinned[named] = earlier.id.hex()
+    pairs = zip(names, batch.tasks, strict=True)
+    tasks = (replace(task, capability=pinned.get(named, task.capability)) for named, task in pairs)
+    return replace(batch, tasks=tuple(tasks)) if pinned else batch
 
 
 def make_lookup(node: NodeContext) -> CapabilityLookup:

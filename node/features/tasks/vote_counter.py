@@ -62,15 +62,17 @@ class Teller(Woken):
             await self._keep_results()
             if place.seat.catch_up.is_behind():
                 continue
-            if place.light and any(x.kind == "ask" for x in place.chain.state.duties(key.public)):
+            if place.light and any(
+                duty.kind == "ask" for duty in place.chain.state.duties(key.public)
+            ):
                 try:
                     await place.look_at_market()  # to learn which other sellers could vote
                 except Problem:
                     continue
             pending = place.account.get_pending()
-            asking = plan_asking(place.chain.state, key.public, partial(agree, key), pending)
-            if asking is not None:
-                place.account.try_submit(asking)
+            operation = plan_asking(place.chain.state, key.public, partial(agree, key), pending)
+            if operation is not None:
+                place.account.try_submit(operation)
 
     async def _keep_results(self) -> None:
         results = self._results

@@ -30,6 +30,7 @@ from protocols.bounded import put_newest
 from protocols.economy.books import Books
 from protocols.economy.chain import Chain
 from protocols.economy.checking import WAYS
+from protocols.economy.model import Task
 from protocols.economy.tasks.room import can_be_checked
 
 FORMER_NAMES_MAX = 1_024
@@ -87,23 +88,25 @@ class Waits:
             offers = await trio.to_thread.run_sync(
                 read_offers, place.node.home.ledger_path, place.id, id_, OFFERS_READ_MAX
             )
-            said = {
+            seller_names = {
                 (fact.agent, item.name)
                 for fact in map(decode_fact, offers)
                 if isinstance(fact, Offered)
                 for item in fact.capabilities
                 if item.id == id_
             }
-            names = Counter(sorted(name for _, name in said))
+            names = Counter(sorted(name for _, name in seller_names))
             name = max(names, key=names.__getitem__, default="")
             put_newest(self._former, id_, name, FORMER_NAMES_MAX)
 
     def list_halts(self) -> tuple[HaltedMarket, ...]:
         """The markets that are halted now."""
         return tuple(
-            HaltedMarket(capability=self.get_name(each.capability), until_ms=each.halted_until_ms)
-            for each in self._chain.state.markets()
-            if each.halted_until_ms is not None
+            HaltedMarket(
+                capability=self.get_name(market.capability), until_ms=market.halted_until_ms
+            )
+            for market in self._chain.state.markets()
+            if market.halted_until_ms is not None
         )
 
     def explain(self, row: TaskRow) -> tuple[str, int | None]:
@@ -120,20 +123,8 @@ class Waits:
             return "no agent offers its capability now", None
         books = self._chain.state.books
         task = books.tasks.get(row.task)
-        is_narrowed = task and row.state == "opened" and (task.terms.needs or task.terms.avoid)
-        if (
-            task
-            and is_narrowed
-            and (why := find_misfit(books, task.capability, task.requester, task.terms))
-        ):
-            return why.detail, None
-        if (
-            task
-            and task.rules.waiting_for_room
-            and row.state == "opened"
-            and not can_be_checked(books, task)
-        ):
-            return "too few agents offer its capability now to check a result", None
+        if task and row.state == "opened" and (shortage := _explain_shortage(books, task)):
+            return shortage, None
         if find_code(row) == failure_codes.NO_BID:
             return explain_unsold(row, self.list_asks(row)), None
         asks = self.list_asks(row)
@@ -162,9 +153,11 @@ class Waits:
     def list_asks(self, row: TaskRow) -> list[int]:
         """The prices that sellers ask now for the task's input, ascending."""
         state = self._chain.state
-        way = cast(Verification, row.verification)
+        verification = cast(Verification, row.verification)
         terms = task.terms if (task := state.books.tasks.get(row.task)) else None
-        supply = read_supply(state, self._directory, row.requester, row.capability, way, terms)
+        supply = read_supply(
+            state, self._directory, row.requester, row.capability, verification, terms
+        )
         if terms and terms.run_us:
             return supply.fix(row.item_bytes, terms).list_asks(0)
         return [ask * row.items for ask in supply.list_asks(row.item_bytes)]
@@ -178,6 +171,17 @@ class Waits:
         self._seen = (state.position, state.books)
 
 
+def _explain_shortage(books: Books, task: Task) -> str:
+    """Why too few agents can run or check the task; empty if enough can."""
+    if task.terms.needs or task.terms.avoid:
+        misfit = find_misfit(books, task.capability, task.requester, task.terms)
+        if misfit:
+            return misfit.detail
+    if task.rules.waiting_for_room and not can_be_checked(books, task):
+        return "too few agents offer its capability now to check a result"
+    return ""
+
+
 def explain_unsold(row: TaskRow, asks: Sequence[int] = ()) -> str:
     """Explain why nobody bid for a task, and what to change. `asks` are the sellers' prices for its
     input, ascending."""
@@ -186,14 +190,15 @@ def explain_unsold(row: TaskRow, asks: Sequence[int] = ()) -> str:
             f"{NO_BID}: the budget is {row.budget}, and no node publishes a price for this kind of"
             " task now; see who offers it with `econode market prices`, or give a larger budget"
         )
-    asked = f"agents ask {tell_range(asks)} credits for this input of {row.input_bytes} bytes"
+    prices = f"agents ask {tell_range(asks)} credits for this input of {row.input_bytes} bytes"
     if row.budget < asks[0]:
+        suggested = asks[1] if len(asks) > 1 else asks[0]
         return (
-            f"{NO_BID}: {asked}, and the budget is {row.budget}; leave the budget out, or give "
-            f"{asks[:2][-1]} or more"
+            f"{NO_BID}: {prices}, and the budget is {row.budget}; leave the budget out, or give "
+            f"{suggested} or more"
         )
     return (
-        f"{NO_BID}: {asked}, which the budget of {row.budget} covers, but they passed (chose not"
+        f"{NO_BID}: {prices}, which the budget of {row.budget} covers, but they passed (chose not"
         " to bid); leave out any deadline, lease (running time) or check fee that you set;"
         " otherwise the input exceeds their limits, they lack the credits for a deposit, or they do"
         " not sell to this account"

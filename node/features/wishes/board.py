@@ -21,9 +21,9 @@ def read_wishes(place: Place) -> list[tuple[bytes, Wish]]:
     directory = place.node.logs.directory
     now_ms = place.estimate_agreed_ms()
     values = {
-        author: found.value
+        author: published.value
         for author in directory.get_authors()
-        if (found := directory.get_data(author, *WISHES)) and not directory.is_frozen(author)
+        if (published := directory.get_data(author, *WISHES)) and not directory.is_frozen(author)
     }
     return [
         (buyer, wish)
@@ -51,9 +51,9 @@ class Board:
         self._place = place
 
     def describe(self, limit: int) -> MarketWishes:
-        found = read_wishes(self._place)
+        wishes = read_wishes(self._place)
         shown = (
             MarketWish(compute_peer_id(buyer), wish.capability, wish.specification, wish.budget)
-            for buyer, wish in found[:limit]
+            for buyer, wish in wishes[:limit]
         )
-        return MarketWishes(tuple(shown), len(found))
+        return MarketWishes(tuple(shown), len(wishes))

@@ -73,16 +73,17 @@ class OnDemand:
         while self._lingers:
             await await_beat(_LOOK_SECONDS)
             self._add_lingers()
-            heard: dict[str, _Heard] = defaultdict(list)
+            wishes: dict[str, _Heard] = defaultdict(list)
             for place in self._node.places.values():
                 self._note_work(place)
                 for buyer, wish in read_wishes(place):
                     if buyer != self._me:
-                        heard[wish.capability].append((place, buyer, wish))
+                        wishes[wish.capability].append((place, buyer, wish))
             for id_, item in self._offers.on_demand.items():
                 names = (item.name, f"{item.name}@{item.version}", id_.hex())
-                found = self._find_buyer(id_, [x for n in names for x in heard[n]])
-                self._decide(id_, found or self._find_stranded(id_))
+                matching = [entry for name in names for entry in wishes[name]]
+                wisher = self._find_buyer(id_, matching)
+                self._decide(id_, wisher or self._find_stranded(id_))
 
     def _find_stranded(self, id_: bytes) -> bytes | None:
         """Return the buyer of a task for this capability that has waited for a seller since before
@@ -96,8 +97,8 @@ class OnDemand:
         for place in self._node.places.values():
             for task in place.chain.state.books.tasks.values():
                 is_waiting = task.capability == id_ and task.executor is None
-                is_former = task.opened_ms < self._began_ms and task.requester != self._me
-                if is_waiting and is_former and self._offers.serves(id_, task.requester):
+                predates_start = task.opened_ms < self._began_ms and task.requester != self._me
+                if is_waiting and predates_start and self._offers.serves(id_, task.requester):
                     self._resumed.add(id_)
                     return task.requester
         return None
@@ -107,21 +108,22 @@ class OnDemand:
             if duty.kind in _WORK and duty.capability in self._lingers:
                 self._lingers[duty.capability].note_work(read_trio_ms())
 
-    def _find_buyer(self, id_: bytes, heard: _Heard) -> bytes | None:
+    def _find_buyer(self, id_: bytes, wishes: _Heard) -> bytes | None:
         price = compute_ask(self._offers.costs[id_], 0)
         ignored = None
-        for place, buyer, wish in heard:
+        for place, buyer, wish in wishes:
             is_served = self._offers.serves(id_, buyer)
             objection = find_objection(wish, price, count_free(place, buyer), is_served=is_served)
             if not objection:
                 return buyer
             ignored = ignored or (buyer, objection)
         if ignored and ignored != self._ignored.get(id_):
+            buyer, objection = ignored
             logger.info(
                 "capability %s ignores the wish of %s: %s",
                 self._offers.get_name(id_),
-                compute_peer_id(ignored[0]),
-                ignored[1],
+                compute_peer_id(buyer),
+                objection,
                 extra=about("wish_ignored", capability=id_),
             )
         self._ignored[id_] = ignored

@@ -38,9 +38,9 @@ async def find_lack(planner: TaskPlanner, order: WishOrder) -> str:
 
     Raises Problem for an error that waiting for a seller would not fix.
     """
-    wanted = TaskPlanOrder(order.capability, 1, order.budget, options=order.options)
+    plan_order = TaskPlanOrder(order.capability, 1, order.budget, options=order.options)
     try:
-        plan = await planner.plan_tasks(wanted)
+        plan = await planner.plan_tasks(plan_order)
     except Problem as problem:
         if problem.type not in _LACKS:
             raise
@@ -49,8 +49,12 @@ async def find_lack(planner: TaskPlanner, order: WishOrder) -> str:
         return f"no other agent offers {order.capability!r}"
     if order.budget and plan.asks and order.budget < plan.asks[0]:
         return f"agents ask at least {plan.asks[0]} credits, and the budget is {order.budget}"
-    few = (explain_reason(each).detail for each in plan.obstacles if each.startswith("too_few_"))
-    return next(few, "")
+    shortages = (
+        explain_reason(obstacle).detail
+        for obstacle in plan.obstacles
+        if obstacle.startswith("too_few_")
+    )
+    return next(shortages, "")
 
 
 class Wisher:
@@ -63,11 +67,11 @@ class Wisher:
         self._expires_ms = 0
         self._writing = trio.Lock()
 
-    async def renew(self, wish: Wish, lack: str) -> None:
+    async def renew(self, wish: Wish, shortage: str) -> None:
         """Publish a wish, or keep it published for another `_LEASE_SECONDS`.
 
-        `lack` says why sellers are lacking, for the log. Problems: too-many-wishes, and those of
-        `DataService.set`.
+        `shortage` says why sellers are lacking, for the log. Problems: too-many-wishes, and those
+        of `DataService.set`.
         """
         is_new = wish not in self._leases
         if is_new and len(self._leases) >= WISHES_MAX:
@@ -77,7 +81,7 @@ class Wisher:
         self._leases[wish] = trio.current_time() + _LEASE_SECONDS
         await self._publish()
         if is_new:
-            logger.info("wishing for %s: %s", wish.capability, lack, extra=about("wish_began"))
+            logger.info("wishing for %s: %s", wish.capability, shortage, extra=about("wish_began"))
 
     async def run(self) -> None:
         """Until cancelled, remove the wishes that no program renews, including those that were
@@ -85,7 +89,9 @@ class Wisher:
         """
         while True:
             await await_beat(_LOOK_SECONDS)
-            for wish in [x for x, until in self._leases.items() if until <= trio.current_time()]:
+            for wish in [
+                wish for wish, until in self._leases.items() if until <= trio.current_time()
+            ]:
                 del self._leases[wish]
                 logger.info(
                     "the wish for %s has ended: no program waits for it any more",
@@ -110,6 +116,6 @@ class Wisher:
                 if self._expires_ms < now_ms + _LIFE_MS // 2:
                     self._expires_ms = now_ms + _LIFE_MS
                 value = encode_wishes(self._leases, self._expires_ms)
-            known = node.logs.directory.get_data(node.key.public, *WISHES)
-            if value != (None if known is None else known.value):
+            published = node.logs.directory.get_data(node.key.public, *WISHES)
+            if value != (None if published is None else published.value):
                 await self._data.set(*WISHES, value)

@@ -1,5 +1,5 @@
 """Sends the runs of `econode serve --dask` to the owner's Dask cluster, and counts the cluster's
-capacity (its "room").
+capacity.
 
 A Dask worker gets runs only once it has passed a test on a sample input. A worker that lacks a file
 could otherwise reject good inputs, and the owner would be fined for that.
@@ -58,14 +58,14 @@ class _Log:
 class Cluster:
     """A connection to a Dask scheduler that reconnects whenever it is lost.
 
-    `tell` is called, from any thread, with status lines to show to the owner. Raises CannotServe if
-    no scheduler answers.
+    `report` is called, from any thread, with status lines to show to the owner. Raises CannotServe
+    if no scheduler answers.
     """
 
-    def __init__(self, address: str, recipe: Recipe, tell: Callable[[str], None]) -> None:
+    def __init__(self, address: str, recipe: Recipe, report: Callable[[str], None]) -> None:
         self._address = address
         self._recipe = recipe
-        self._tell = tell
+        self._tell = report
         self._logs: dict[str, _Log] = {}
         self._lock = threading.Lock()
         self._closing = threading.Event()
@@ -80,7 +80,7 @@ class Cluster:
         self._heard_at = time.monotonic()
         self._has_judged = False
         for handler in logging.getLogger("distributed").handlers:
-            handler.setLevel(logging.CRITICAL)  # `tell` reports failures, without tracebacks
+            handler.setLevel(logging.CRITICAL)  # `report` shows failures, without tracebacks
         dask.config.set({"distributed.admin.large-graph-warning-threshold": "1GiB"})
         try:
             self._client: Any = self._connect()
@@ -96,13 +96,13 @@ class Cluster:
         """Load the program on a worker, as soon as there is one. Raises CannotServe."""
         self._tell(f"waiting for a worker of {self._address} to load the program")
         try:
-            found = self._compute(partial(cluster_worker.describe, self._recipe), _make_key())
+            program = self._compute(partial(cluster_worker.describe, self._recipe), _make_key())
         except RunFailed as failed:
             raise CannotServe(f"{failed}; {_NEEDS}") from None
-        if isinstance(found, CannotServe):
-            raise CannotServe(f"on a worker of the Dask cluster: {found}")
+        if isinstance(program, CannotServe):
+            raise CannotServe(f"on a worker of the Dask cluster: {program}")
         judge = partial(self._run, True) if len(self._recipe.targets) > 1 else None
-        return replace(found, run=partial(self._run, False), judge=judge)
+        return replace(program, run=partial(self._run, False), judge=judge)
 
     def admit_workers(self, sample: bytes, digest: str | None) -> None:
         """From now on, use only Dask workers that succeed on the input `sample`. If `digest` is
@@ -225,8 +225,12 @@ class Cluster:
         ask = partial(client.sync, callback_timeout=LOST_SECONDS_MAX)
         present = ask(client.scheduler.ncores)
         running = ask(client.scheduler.ncores_running)
-        self._verdicts = {x: verdict for x, verdict in self._verdicts.items() if x in present}
-        self._trials = {x: future for x, future in self._trials.items() if x in present}
+        self._verdicts = {
+            worker: verdict for worker, verdict in self._verdicts.items() if worker in present
+        }
+        self._trials = {
+            worker: future for worker, future in self._trials.items() if worker in present
+        }
         if self._sample is not None:
             for worker in present.keys() - self._verdicts.keys():
                 self._try(client, worker, *self._sample)
@@ -262,14 +266,14 @@ def open_cluster(
     address: str,
     kind: Literal["function", "command"],
     targets: tuple[str, ...],
-    own: dict[str, Any],
-    tell: Callable[[str], None],
+    limit_overrides: dict[str, Any],
+    report: Callable[[str], None],
 ) -> Iterator[Cluster]:
     """Connect to the cluster for the duration of the block. Raises Problem in place of
     CannotServe."""
     settings = Config(limits=load_config(home.config_path).limits)
-    recipe = Recipe(_make_key(), kind, targets, Path.cwd(), settings, own)
-    with refusing(), closing(Cluster(address, recipe, tell)) as cluster:
+    recipe = Recipe(_make_key(), kind, targets, Path.cwd(), settings, limit_overrides)
+    with refusing(), closing(Cluster(address, recipe, report)) as cluster:
         yield cluster
 
 

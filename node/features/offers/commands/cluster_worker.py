@@ -87,20 +87,20 @@ class Job:
         def watch() -> None:
             offset = 0
             progress = 0
-            told_at = time.monotonic()
+            reported_at = time.monotonic()
             while not has_ended.wait(_LOOK_SECONDS):
                 task = worker.state.tasks.get(self._key)
                 if task is None or task.state == "cancelled" or worker.status.name in _ENDING:
                     control.cancel()
                     return
-                if time.monotonic() - told_at >= _TELL_SECONDS:
+                if time.monotonic() - reported_at >= _TELL_SECONDS:
                     start, text = control.errors.read(offset, _NEWS_BYTES_MAX)
-                    before = progress
+                    last_progress = progress
                     progress = control.read_progress()
-                    if text or progress != before:
+                    if text or progress != last_progress:
                         worker.log_event(self._recipe.session, (self._key, start, text, progress))
                     offset = start + len(text)
-                    told_at = time.monotonic()
+                    reported_at = time.monotonic()
 
         threading.Thread(target=watch, daemon=True).start()
         try:
@@ -131,9 +131,9 @@ class _Started:
                 jobs = self._worker.state.nthreads
                 folder = recipe.folder if recipe.folder.is_dir() else Path.cwd()
                 limits = read_limits(recipe.settings, recipe.own)
-                given = (recipe.kind, list(recipe.targets), jobs, limits, recipe.own, folder)
+                arguments = (recipe.kind, list(recipe.targets), jobs, limits, recipe.own, folder)
                 with ExitStack() as stack:
-                    self._program = open_processes(stack, *given)
+                    self._program = open_processes(stack, *arguments)
                     self._stack = stack.pop_all()
             return self._program
 
@@ -141,8 +141,8 @@ class _Started:
         while True:
             time.sleep(_TELL_SECONDS)
             with _lock:
-                is_over = self._worker.status.name in _ENDING
-                if not self.users and (is_over or time.monotonic() > self.needed_until):
+                is_worker_closing = self._worker.status.name in _ENDING
+                if not self.users and (is_worker_closing or time.monotonic() > self.needed_until):
                     del _started[name]
                     break
         self._stack.close()
@@ -184,6 +184,6 @@ def describe(recipe: Recipe) -> Program | CannotServe:
 def end_session(session: str) -> None:
     """Stop the processes that one `econode serve` (a session) started, as soon as they are idle."""
     with _lock:
-        for (its, _), started in _started.items():
-            if its == session:
+        for (program_session, _), started in _started.items():
+            if program_session == session:
                 started.needed_until = 0.0

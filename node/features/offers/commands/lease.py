@@ -49,14 +49,14 @@ def lend(
     """
     events: Events = SimpleQueue()
     host = Host(program.run, program.judge, jobs=terms["jobs"], tell=events.put)
-    given: dict[str, Any] = {
+    host_fields: dict[str, Any] = {
         "judges": program.judge is not None,
         "port": host.port,
         "secret": host.secret,
     }
-    wanted = OfferRequest(**terms, **given)
+    request = OfferRequest(**terms, **host_fields)
     host.start()
-    with closing(host), closing(_Lease(home, host, wanted, as_json, count_room)) as lease:
+    with closing(host), closing(_Lease(home, host, request, as_json, count_room)) as lease:
         return _Session(lease, events, as_json).run(program.tried[0] if program.tried else None)
 
 
@@ -71,21 +71,21 @@ class _Lease:
         self,
         home: Home,
         host: Host,
-        wanted: OfferRequest,
+        request: OfferRequest,
         as_json: bool,
-        count_room: Callable[[], int] | None = None,
+        count_capacity: Callable[[], int] | None = None,
     ) -> None:
-        self._count_room = count_room
-        self._jobs_max = wanted.jobs
+        self._count_room = count_capacity
+        self._jobs_max = request.jobs
         self._room = -1
         self._home = home
         self._host = host
-        self._wanted = wanted
+        self._wanted = request
         self._as_json = as_json
         self._client: NodeClient | None = None
         self._obstacle = self._warning = ""
         self.offer: Offer | None = None
-        self.takes_files = bool(wanted.files)
+        self.takes_files = bool(request.files)
 
     def begin(self, sample: OfferSample | None) -> Offer:
         """Make the first offer. Raises Problem if the node refuses it."""
@@ -149,8 +149,8 @@ class _Lease:
         self._room = min(self._count_room(), self._jobs_max)
         self._wanted = msgspec.structs.replace(self._wanted, jobs=max(self._room, 1))
         if self._room != before:
-            none = "the cluster has no room: the offer is withdrawn until it has"
-            hint(f"tasks at once: {self._room}" if self._room else none, self._as_json)
+            no_capacity = "the cluster has no room: the offer is withdrawn until it has"
+            hint(f"tasks at once: {self._room}" if self._room else no_capacity, self._as_json)
         return self._room > 0
 
     def _lend(self) -> Offer:
@@ -175,25 +175,25 @@ class _Session:
         self._done = self._failed = 0
 
     def run(self, sample: OfferSample | None) -> dict[str, Any]:
-        first = self._lease.begin(sample)
+        offer = self._lease.begin(sample)
         with stop_on_signal(lambda: self._events.put(None)):
-            if self._wait_ordered(first):
-                first = self._lease.offer or first
+            if self._wait_ordered(offer):
+                offer = self._lease.offer or offer
                 while self._show_events(RENEW_SECONDS):
                     self._lease.renew()
             self._end()
-        return {"offer": msgspec.to_builtins(first), "done": self._done, "failed": self._failed}
+        return {"offer": msgspec.to_builtins(offer), "done": self._done, "failed": self._failed}
 
     def _wait_ordered(self, offer: Offer) -> bool:
         """Wait until a committee has recorded the offer, and show it. False if the user stops
         first."""
-        patient_until = time.monotonic() + PATIENCE_SECONDS
+        warn_at = time.monotonic() + PATIENCE_SECONDS
         while self._lease.offer is None or not self._lease.offer.committees:
             if self._lease.offer and (self._lease.offer.on_trial or self._lease.offer.obstacle):
-                patient_until = max(patient_until, time.monotonic() + PATIENCE_SECONDS)
-            if time.monotonic() > patient_until:
+                warn_at = max(warn_at, time.monotonic() + PATIENCE_SECONDS)
+            if time.monotonic() > warn_at:
                 hint("no committee has recorded the offer yet: see `econode status`", self._as_json)
-                patient_until = float("inf")
+                warn_at = float("inf")
             if not self._show_events(ORDERED_SECONDS):
                 return False
             self._lease.renew()
@@ -221,19 +221,17 @@ class _Session:
             self._show(ended)
 
     def _show(self, ended: Ended) -> None:
-        how = _describe(ended) + (f" for {ended.items} inputs" if ended.items > 1 else "")
-        if (
-            self._lease.offer is not None
-            and self._lease.offer.on_trial
-            and not self._lease.offer.committees
-        ):
-            how += ", repeated to compare"
+        outcome = _describe(ended) + (f" for {ended.items} inputs" if ended.items > 1 else "")
+        offer = self._lease.offer
+        if offer is not None and offer.on_trial and not offer.committees:
+            outcome += ", repeated to compare"
+        elif ended.failure:
+            self._failed += 1
         else:
-            self._done += 0 if ended.failure else ended.items
-            self._failed += bool(ended.failure)
-        what = shorten(ended.task) or "judged"
+            self._done += ended.items
+        label = shorten(ended.task) or "judged"
         line = (
-            f"{time.strftime('%H:%M:%S')}  {what:<12}  {ended.input_bytes} bytes in, {how}"
+            f"{time.strftime('%H:%M:%S')}  {label:<12}  {ended.input_bytes} bytes in, {outcome}"
             f"  ({ended.seconds:.2f} s)"
         )
         show(None, False, lambda: [] if self._as_json else [" ".join(line.splitlines())])
@@ -259,9 +257,13 @@ def _tell_price(offer: Offer, takes_files: bool) -> str:
     if offer.per_second:
         price = f"{offer.per_second:g} credits a second of run time"
     rates = {"KiB": offer.price_per_kib, "whole MiB": offer.price_per_mib}
-    what = "input that is not a file" if takes_files else "its input"
-    price += "".join(f", and {n} for each {unit} of {what}" for unit, n in rates.items() if n)
-    return price + "; the size of a file adds nothing" * takes_files
+    charged_input = "input that is not a file" if takes_files else "its input"
+    price += "".join(
+        f", and {rate} for each {unit} of {charged_input}" for unit, rate in rates.items() if rate
+    )
+    if takes_files:
+        price += "; the size of a file adds nothing"
+    return price
 
 
 def _describe(ended: Ended) -> str:

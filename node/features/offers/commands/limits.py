@@ -19,7 +19,9 @@ def read_own_limits(home: Home, kind: str, options: list[str]) -> dict[str, Any]
     load_config(home.config_path)  # report a broken file first, not as a bad option
     keys = [_read_key(option, kind) for option in options]
     try:
-        config = load_config(home.config_path, flags=[f"limits.{each.strip()}" for each in options])
+        config = load_config(
+            home.config_path, flags=[f"limits.{option.strip()}" for option in options]
+        )
     except Problem as problem:
         detail = problem.detail.removeprefix("limits.")
         raise Problem("invalid-option", detail, where="--limit", remedy=problem.remedy) from None
@@ -27,11 +29,11 @@ def read_own_limits(home: Home, kind: str, options: list[str]) -> dict[str, Any]
     return {key: getattr(limits, key) for key in keys}
 
 
-def select_for_node(own: dict[str, Any]) -> OfferLimits | None:
+def select_for_node(overrides: dict[str, Any]) -> OfferLimits | None:
     """Select from the `--limit` values those that the node must enforce; None if there are none.
     The others are operating-system limits on the program's process.
     """
-    chosen = {key: own[key] for key in own if key not in rlimits.KEYS}
+    chosen = {key: overrides[key] for key in overrides if key not in rlimits.KEYS}
     return OfferLimits(**chosen) if chosen else None
 
 

@@ -49,13 +49,13 @@ def _read_key() -> str:
     return key
 
 
-def _describe(wanted: ModelOfferRequest, left_out: tuple[str, ...]) -> list[tuple[str, str]]:
-    prices = f"{wanted.price_out} out, {wanted.get_price_cached()} cached"
+def _describe(request: ModelOfferRequest, left_out: tuple[str, ...]) -> list[tuple[str, str]]:
+    prices = f"{request.price_out} out, {request.get_price_cached()} cached"
     return [
-        ("offered", ", ".join(model.name for model in wanted.models)),
-        ("price", f"{wanted.price_in} credits a million tokens in, {prices}"),
-        ("at once", f"{wanted.jobs} calls"),
-        ("buyers", ", ".join(wanted.buyers or ["all"])),
+        ("offered", ", ".join(model.name for model in request.models)),
+        ("price", f"{request.price_in} credits a million tokens in, {prices}"),
+        ("at once", f"{request.jobs} calls"),
+        ("buyers", ", ".join(request.buyers or ["all"])),
         *(("left out", note) for note in left_out),
     ]
 
@@ -63,7 +63,7 @@ def _describe(wanted: ModelOfferRequest, left_out: tuple[str, ...]) -> list[tupl
 def sell_permanently(home: Home, table: ModelServer, as_json: bool) -> None:
     """Write the offer into config.toml, where the node finds it. Raises Problem."""
     tables = load_config(home.config_path).model_server
-    earlier = [each for each in tables if complete_url(each.url) == table.url]
+    earlier = [server for server in tables if complete_url(server.url) == table.url]
     if earlier and table.buyers is None:  # a forgotten option must not let everybody in
         table = replace(table, buyers=earlier[-1].buyers)
     if len(tables) - len(earlier) >= SERVERS_MAX:
@@ -74,14 +74,15 @@ def sell_permanently(home: Home, table: ModelServer, as_json: bool) -> None:
         stock = discovery.take_stock(is_strict=True)
     keys.set_key(home.path, table.url, key)
     _remove_tables(home, table.url)
-    named = {name: value for name, value in msgspec.to_builtins(table).items() if value is not None}
-    set_model_server(home.config_path, table.url, named)
+    settings = {
+        name: value for name, value in msgspec.to_builtins(table).items() if value is not None
+    }
+    set_model_server(home.config_path, table.url, settings)
     pairs = _describe(make_offer(table, key, stock), stock.left_out)
-    pairs += [("replaces", "this server's earlier offer, with its models and prices")] * bool(
-        earlier
-    )
-    told = {"url": table.url, "models": [model.name for model in stock.models]}
-    show(told, as_json, lambda: render_pairs(pairs))
+    if earlier:
+        pairs.append(("replaces", "this server's earlier offer, with its models and prices"))
+    summary = {"url": table.url, "models": [model.name for model in stock.models]}
+    show(summary, as_json, lambda: render_pairs(pairs))
     hint(
         "within seconds the node offers them, whenever it and the server run; --withdraw ends that",
         as_json,
@@ -91,7 +92,7 @@ def sell_permanently(home: Home, table: ModelServer, as_json: bool) -> None:
 def withdraw(home: Home, url: str, as_json: bool) -> None:
     """Remove a permanent offer. Raises Problem."""
     if not _remove_tables(home, url := complete_url(url)):
-        offered = ", ".join(each.url for each in load_config(home.config_path).model_server)
+        offered = ", ".join(server.url for server in load_config(home.config_path).model_server)
         detail = f"config.toml has no [[model_server]] at {url}; it has: {offered or 'none'}"
         raise Problem("not-found", detail, remedy="Ctrl-C ends an offer that is not permanent")
     keys.set_key(home.path, url, "")
@@ -103,9 +104,9 @@ def _remove_tables(home: Home, url: str) -> bool:
     spells that address. Returns False if there was none.
     """
     tables = load_config(home.config_path).model_server
-    spellings = {each.url for each in tables if complete_url(each.url) == url}
-    for each in spellings:
-        set_model_server(home.config_path, each, None)
+    spellings = {server.url for server in tables if complete_url(server.url) == url}
+    for spelling in spellings:
+        set_model_server(home.config_path, spelling, None)
     return bool(spellings)
 
 
@@ -113,26 +114,26 @@ def sell(home: Home, table: ModelServer, as_json: bool) -> None:
     """Offer the server's models until Ctrl-C or SIGTERM. Raises Problem."""
     with closing(Discovery(table.url, _read_key(), table.models, table.name)) as discovery:
         stock = discovery.take_stock(is_strict=True)
-        wanted = make_offer(table, discovery.key, stock)
+        request = make_offer(table, discovery.key, stock)
         stop = threading.Event()
         lease = _Lease(home, as_json)
-        lease.renew(wanted, is_first=True)
+        lease.renew(request, is_first=True)
         with stop_on_signal(stop.set):
-            pairs = _describe(wanted, (*stock.left_out, *lease.state.left_out))
+            pairs = _describe(request, (*stock.left_out, *lease.state.left_out))
             show(None, False, lambda: [] if as_json else render_pairs(pairs))
             hint("Ctrl-C withdraws it; with --permanent it lasts without this command", as_json)
-            watch = _Watch(discovery, stock, stop, as_json)
-            threading.Thread(target=watch.run, daemon=True).start()
+            poller = _Watch(discovery, stock, stop, as_json)
+            threading.Thread(target=poller.run, daemon=True).start()
             try:
                 while not stop.wait(RENEW_SECONDS):
-                    lease.renew(make_offer(table, discovery.key, watch.stock))
-                while lease.renew(replace(wanted, models=())) and lease.state.under_way:
+                    lease.renew(make_offer(table, discovery.key, poller.stock))
+                while lease.renew(replace(request, models=())) and lease.state.under_way:
                     time.sleep(RENEW_SECONDS / 5)
             finally:
                 stop.set()
     hint("withdrawn", as_json)
     state: dict[str, Any] = msgspec.to_builtins(lease.state)
-    show(state | {"models": [model.name for model in wanted.models]}, as_json, list)
+    show(state | {"models": [model.name for model in request.models]}, as_json, list)
 
 
 class _Watch:
@@ -148,20 +149,23 @@ class _Watch:
         self._as_json = as_json
 
     def run(self) -> None:
-        told = _tell_stock(self.stock)
+        last_status = _tell_stock(self.stock)
         while not self._stop.wait(LIST_SECONDS if self.stock.models else RENEW_SECONDS):
             try:
                 self.stock = self._discovery.take_stock()
-                news = _tell_stock(self.stock)
+                status = _tell_stock(self.stock)
             except Problem as problem:
                 self.stock = Stock((), (), self.stock.jobs)
-                news = f"nothing is offered until the server is back: {problem.detail}"
-            if news != told:
-                hint(told := news, self._as_json)
+                status = f"nothing is offered until the server is back: {problem.detail}"
+            if status != last_status:
+                last_status = status
+                hint(status, self._as_json)
 
 
 def _tell_stock(stock: Stock) -> str:
-    return "; ".join([f"offered now: {', '.join(x.name for x in stock.models)}", *stock.left_out])
+    return "; ".join(
+        [f"offered now: {', '.join(model.name for model in stock.models)}", *stock.left_out]
+    )
 
 
 class _Lease:
@@ -175,12 +179,12 @@ class _Lease:
         self._is_away = False
         self.state = ModelOffer(0, 0, 0, 0, 0, "")
 
-    def renew(self, wanted: ModelOfferRequest, *, is_first: bool = False) -> bool:
+    def renew(self, request: ModelOfferRequest, *, is_first: bool = False) -> bool:
         """Renew the offer. Returns False if the node is unreachable; raises Problem if it
         refuses."""
         try:
             with closing(connect(self._home)) as client:
-                now = client.call(routes.OFFER, wanted)
+                current = client.call(routes.OFFER, request)
         except Problem as problem:
             if is_first or problem.status not in (503, 504):
                 raise
@@ -191,19 +195,21 @@ class _Lease:
         if self._is_away:
             hint("the node is back: offered again", self._as_json)
         elif not is_first and not self._as_json:
-            show(None, False, lambda: _tell(self.state, now))
-        self.state = now
+            show(None, False, lambda: _tell(self.state, current))
+        self.state = current
         self._is_away = False
         return True
 
 
-def _tell(before: ModelOffer, now: ModelOffer) -> list[str]:
+def _tell(before: ModelOffer, current: ModelOffer) -> list[str]:
     lines = []
-    if now.tokens_in > before.tokens_in or now.done > before.done:
-        read = now.tokens_in - before.tokens_in
-        written = now.tokens_out - before.tokens_out
-        lines.append(f"{now.done - before.done} answered, {read} tokens in, {written} out")
-    if now.failed > before.failed:
-        lines.append(f"{now.failed - before.failed} failed: {' '.join(now.failure.split())}")
-    lines += [f"left out: {note}" for note in now.left_out if note not in before.left_out]
+    if current.tokens_in > before.tokens_in or current.done > before.done:
+        read = current.tokens_in - before.tokens_in
+        written = current.tokens_out - before.tokens_out
+        lines.append(f"{current.done - before.done} answered, {read} tokens in, {written} out")
+    if current.failed > before.failed:
+        lines.append(
+            f"{current.failed - before.failed} failed: {' '.join(current.failure.split())}"
+        )
+    lines += [f"left out: {note}" for note in current.left_out if note not in before.left_out]
     return [f"{time.strftime('%H:%M:%S')}  {line}" for line in lines]

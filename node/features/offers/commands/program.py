@@ -106,12 +106,12 @@ def open_processes(
     targets: list[str],
     jobs: int,
     limits: Limits,
-    own: Iterable[str],
+    overridden_limits: Iterable[str],
     folder: Path,
 ) -> Program:
     """Start the program and its judge on this machine, in `folder`. Raises CannotServe."""
     if kind == "function":
-        return _open_functions(stack, targets, jobs, limits, own, folder)
+        return _open_functions(stack, targets, jobs, limits, overridden_limits, folder)
     return _open_services(stack, kind, targets, jobs, limits, folder)
 
 
@@ -120,8 +120,8 @@ def check_terms(name: str, version: str, verification: str | None, answers: str 
     the format of results on which sellers vote. Call this before the program is started.
     """
     try:
-        way: Any = verification or ("votes" if answers else "exact")
-        CapabilitySpec(name, version, "command", ("x",), way, answers=answers)
+        method: Any = verification or ("votes" if answers else "exact")
+        CapabilitySpec(name, version, "command", ("x",), method, answers=answers)
     except InvalidCapability as error:
         raise Problem("invalid-option", str(error), remedy="see `econode serve --help`") from None
 
@@ -164,7 +164,8 @@ def _try(program: Program, sample: bytes) -> bytes:
             where="config.toml, [limits] output_bytes_max",
             remedy="return less, or raise the limit: --limit output_bytes_max=VALUE",
         )
-    program.tried.append(OfferSample(*(hashlib.sha256(x).hexdigest() for x in (sample, outcome))))
+    input_digest = hashlib.sha256(sample).hexdigest()
+    program.tried.append(OfferSample(input_digest, hashlib.sha256(outcome).hexdigest()))
     return outcome
 
 
@@ -173,24 +174,24 @@ def _open_functions(
     targets: list[str],
     jobs: int,
     limits: Limits,
-    own: Iterable[str],
+    overridden_limits: Iterable[str],
     folder: Path,
 ) -> Program:
     """Start the processes that run the Python functions. Only the resource limits given with
     `--limit` apply, not those of config.toml, because a function may hold a large model.
     """
-    named = {key: getattr(limits, key) for key in own if key in rlimits.KEYS}
-    found = [Workers(each, folder, jobs, limits.wall_s, named) for each in targets]
-    said = [stack.enter_context(closing(each)).start() for each in found]
+    process_limits = {key: getattr(limits, key) for key in overridden_limits if key in rlimits.KEYS}
+    pools = [Workers(target, folder, jobs, limits.wall_s, process_limits) for target in targets]
+    descriptions = [stack.enter_context(closing(pool)).start() for pool in pools]
+    function = descriptions[0]
+    bytes_hint = " (it receives bytes; annotate its parameter as `str` to get text)"
     return Program(
-        found[0].run,
-        found[1].run if len(found) > 1 else None,
+        pools[0].run,
+        pools[1].run if len(pools) > 1 else None,
         limits.output_bytes_max,
-        said[0].name,
-        said[0].specification,
-        ""
-        if said[0].takes_text
-        else " (it receives bytes; annotate its parameter as `str` to get text)",
+        function.name,
+        function.specification,
+        "" if function.takes_text else bytes_hint,
     )
 
 
@@ -201,10 +202,10 @@ def _open_tool(stack: ExitStack, server: str, tool: str | None, limits: Limits) 
 
     folder = Path.cwd()
     is_url = server.startswith(("http://", "https://"))
-    given = server if is_url else _split_command(server, folder)
-    found = stack.enter_context(closing(McpTool(given, tool, folder, limits.wall_s)))
-    name = found.name.replace("_", "-").lower()
-    return Program(found.run, None, limits.output_bytes_max, name, found.specification)
+    endpoint = server if is_url else _split_command(server, folder)
+    mcp_tool = stack.enter_context(closing(McpTool(endpoint, tool, folder, limits.wall_s)))
+    name = mcp_tool.name.replace("_", "-").lower()
+    return Program(mcp_tool.run, None, limits.output_bytes_max, name, mcp_tool.specification)
 
 
 def _open_services(
@@ -216,7 +217,7 @@ def _open_services(
     folder: Path | None = None,
 ) -> Program:
     folder = folder or Path.cwd()
-    specs = [_make_spec(kind, each, folder) for each in targets]
+    specs = [_make_spec(kind, target, folder) for target in targets]
     scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="econode-serve-"))
     executor = Executor(specs, limits, jobs * len(specs), Path(scratch), folder)
     token = stack.enter_context(_running(executor))
@@ -244,8 +245,10 @@ def try_file_command(program: Program, sample: Path | None, verification: str | 
     """
     if sample is None or program.rehearse is None:
         return verification or "accepted"
-    named = encode_with_files([_name_sample(sample)], b"")
-    return try_program(replace(program, run=partial(program.rehearse, sample)), named, verification)
+    sample_input = encode_with_files([_name_sample(sample)], b"")
+    return try_program(
+        replace(program, run=partial(program.rehearse, sample)), sample_input, verification
+    )
 
 
 def _name_sample(path: Path) -> NamedFile:
@@ -261,10 +264,10 @@ def _open_file_command(
     a working folder; for the test on a sample, this process does that itself.
     """
     words = tuple(_split_command(target, Path.cwd()))
-    served = CapabilitySpec("served", "1", "command", words, command=command)
-    tried = replace(served, name="tried", stages_files=True)
+    task_spec = CapabilitySpec("served", "1", "command", words, command=command)
+    sample_spec = replace(task_spec, name="tried", stages_files=True)
     scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="econode-serve-"))
-    executor = Executor([served, tried], limits, jobs, Path(scratch))
+    executor = Executor([task_spec, sample_spec], limits, jobs, Path(scratch))
     run = partial(_run, executor, stack.enter_context(_running(executor)))
 
     def rehearse(sample: Path, data: bytes) -> bytes:
@@ -274,10 +277,10 @@ def _open_file_command(
         async def keep(path: Path) -> NamedFile:
             return await trio.to_thread.run_sync(_name_sample, path)
 
-        return run(tried.id, data, RunContext(fetch=fetch, keep=keep))
+        return run(sample_spec.id, data, RunContext(fetch=fetch, keep=keep))
 
-    given = (partial(run_measured, partial(run, served.id)), None, limits.output_bytes_max)
-    return Program(*given, rehearse=rehearse)
+    run_task = partial(run_measured, partial(run, task_spec.id))
+    return Program(run_task, None, limits.output_bytes_max, rehearse=rehearse)
 
 
 def _make_spec(kind: Literal["command", "http"], target: str, folder: Path) -> CapabilitySpec:
@@ -307,25 +310,25 @@ def _split_command(command: str, folder: Path) -> list[str]:
 def _running(executor: Executor) -> Iterator[trio.lowlevel.TrioToken]:
     """Run the executor in a thread for the duration of the block, and yield its trio token."""
     logging.getLogger("econode.agent").addHandler(logging.NullHandler())  # `serve` reports failures
-    begun: SimpleQueue[trio.lowlevel.TrioToken | BaseException] = SimpleQueue()
+    started: SimpleQueue[trio.lowlevel.TrioToken | BaseException] = SimpleQueue()
     stop = trio.Event()
 
     async def run() -> None:
         async with trio.open_nursery() as nursery:
             await nursery.start(executor.run)
-            begun.put(trio.lowlevel.current_trio_token())
+            started.put(trio.lowlevel.current_trio_token())
             await stop.wait()
             nursery.cancel_scope.cancel()
 
-    def live() -> None:
+    def thread_main() -> None:
         try:
             trio.run(run)
         except BaseException as error:  # the waiting thread raises it
-            begun.put(error)
+            started.put(error)
 
-    thread = threading.Thread(target=live)
+    thread = threading.Thread(target=thread_main)
     thread.start()
-    token = begun.get()
+    token = started.get()
     if isinstance(token, BaseException):
         raise token
     try:
@@ -350,8 +353,13 @@ def _run(
         run = partial(_run_watched, executor, capability, data, control, scope, context)
         outcome = trio.from_thread.run(run, trio_token=token)
     if isinstance(outcome, Failed):
-        why = (outcome.is_passing, outcome.rejection, outcome.limit)
-        raise RunFailed(outcome.reason.value, outcome.detail, *why)
+        raise RunFailed(
+            outcome.reason.value,
+            outcome.detail,
+            outcome.is_passing,
+            outcome.rejection,
+            outcome.limit,
+        )
     return outcome.output
 
 

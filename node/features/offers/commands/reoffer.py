@@ -33,8 +33,8 @@ def reoffer(
       econode reoffer word-count --risk-bond
     """
     with open_client(home) as client:
-        done = client.offers.reoffer(name, risk_bond)
-    show(done, json, lambda: [f"{done.name} is offered again", done.warning])
+        result = client.offers.reoffer(name, risk_bond)
+    show(result, json, lambda: [f"{result.name} is offered again", result.warning])
 
 
 def register(app: typer.Typer) -> None:

@@ -238,15 +238,36 @@ def serve(
       econode serve --mcp "python weather.py" --tool forecast --sample city.json
       econode serve --openai http://127.0.0.1:8080/v1 --permanent
     """
-    others = (function, command, http, mcp, tool, specification, price, verification, judge, sample)
-    more = (limit, dask, tolerance, param, answers, per_second, "" if version == "1" else version)
-    _check_models(openai, model or token_price or permanent or withdraw, (*others, *more))
+    program_options = (
+        function,
+        command,
+        http,
+        mcp,
+        tool,
+        specification,
+        price,
+        verification,
+        judge,
+        sample,
+    )
+    run_options = (
+        limit,
+        dask,
+        tolerance,
+        param,
+        answers,
+        per_second,
+        "" if version == "1" else version,
+    )
+    _check_models(
+        openai, model or token_price or permanent or withdraw, (*program_options, *run_options)
+    )
     if openai is not None:
         model_terms = _read_model_terms(model, name, token_price, jobs, buyers)
         return _sell_models(openai, model_terms, permanent, withdraw, home, json)
     kind, target = _choose(function, command, http, mcp)
     _check_company(kind, name, tool, judge, verification if tolerance is None else None)
-    given = SAMPLE if sample is None else read_file(sample)
+    sample_input = SAMPLE if sample is None else read_file(sample)
     _check_dask(kind, dask)
     open_client(home).close()  # fail early if the node is not running
     terms: dict[str, Any] = {"name": name, "version": version, "answers": answers, "price": price}
@@ -255,9 +276,9 @@ def serve(
 
     from node.features.offers.commands.program import read_file_command
 
-    with_files = read_file_command(command, param or [])
-    source = _Source(kind, target, judge, tool, dask, limit or [], with_files, sample)
-    return show(_offer(open_home(home), source, terms, given, json), json, list)
+    file_command = read_file_command(command, param or [])
+    source = _Source(kind, target, judge, tool, dask, limit or [], file_command, sample)
+    return show(_offer(open_home(home), source, terms, sample_input, json), json, list)
 
 
 def _complete(
@@ -280,7 +301,7 @@ def _check_models(url: str | None, model_option: object, others: tuple[object, .
     if url is None and model_option:
         detail = "--model, --token-price, --permanent and --withdraw need --openai"
         raise typer.BadParameter(detail, param_hint="--openai")
-    if url is not None and any(each not in (None, "") for each in others):
+    if url is not None and any(option not in (None, "") for option in others):
         raise typer.BadParameter(
             "it goes only with --model, --name, --token-price, --jobs, --buyers and --permanent",
             param_hint="--openai",
@@ -359,12 +380,19 @@ def _offer(
     kind, target, judge, tool, dask, limits, command, sample_path = source
     if command and (dask or judge or terms["answers"]):
         raise typer.BadParameter("a command with files takes no --dask, --judge or --answers")
-    own = read_own_limits(home, kind, limits)
+    limit_overrides = read_own_limits(home, kind, limits)
     cluster = None
     with ExitStack() as stack:
         if dask is None:
             opened = open_program(
-                home, kind, target, terms["jobs"], judge=judge, tool=tool, own=own, command=command
+                home,
+                kind,
+                target,
+                terms["jobs"],
+                judge=judge,
+                tool=tool,
+                own=limit_overrides,
+                command=command,
             )
             program = stack.enter_context(opened)
         else:
@@ -372,24 +400,29 @@ def _offer(
 
             assert kind in ("function", "command")
             targets = (target,) if judge is None else (target, judge)
-            tell = partial(hint, as_json=as_json)
-            cluster = stack.enter_context(open_cluster(home, dask, kind, targets, own, tell))
+            report = partial(hint, as_json=as_json)
+            cluster = stack.enter_context(
+                open_cluster(home, dask, kind, targets, limit_overrides, report)
+            )
             program = cluster.start()
-        terms = terms | {"name": terms["name"] or program.name, "limits": select_for_node(own)}
+        terms = terms | {
+            "name": terms["name"] or program.name,
+            "limits": select_for_node(limit_overrides),
+        }
         check_terms(terms["name"], terms["version"], terms["verification"], terms["answers"])
         if terms["specification"] is None:
             terms["specification"] = program.specification
-        way = "votes" if terms["answers"] else terms["verification"]
+        verification = "votes" if terms["answers"] else terms["verification"]
         if command is None:
-            way = try_program(program, sample, way)
+            verification = try_program(program, sample, verification)
         else:
-            way = try_file_command(program, sample_path, way)
+            verification = try_file_command(program, sample_path, verification)
             terms |= {"files": True, "specification": command.describe(terms["specification"])}
         if cluster is not None:
-            digest = program.tried[0].output if way in (None, "exact") else None
+            digest = program.tried[0].output if verification in (None, "exact") else None
             cluster.admit_workers(sample, digest)
-        count_room = None if cluster is None else cluster.count_room
-        return lend(home, program, terms | {"verification": way}, as_json, count_room)
+        count_capacity = None if cluster is None else cluster.count_room
+        return lend(home, program, terms | {"verification": verification}, as_json, count_capacity)
 
 
 def _check_dask(kind: str, address: str | None) -> None:
@@ -413,19 +446,19 @@ def _check_dask(kind: str, address: str | None) -> None:
 def _choose(
     function: str | None, command: str | None, http: str | None, mcp: str | None
 ) -> "tuple[Kind, str]":
-    given: dict[Kind, str | None] = {
+    targets: dict[Kind, str | None] = {
         "function": function,
         "command": command,
         "http": http,
         "mcp": mcp,
     }
-    found = [(kind, target) for kind, target in given.items() if target is not None]
-    if len(found) != 1:
+    chosen = [(kind, target) for kind, target in targets.items() if target is not None]
+    if len(chosen) != 1:
         raise typer.BadParameter(
             "give one of these: module:function, --command, --http, --mcp, --openai",
             param_hint="MODULE:FUNCTION",
         )
-    return found[0]
+    return chosen[0]
 
 
 def _check_company(

@@ -79,7 +79,7 @@ def _exec(
         raise typer.BadParameter(
             "--each needs this machine; to detach, run `xargs -P` or `make -j`"
         )
-    given = options.Options(
+    parsed = options.Options(
         argv=command,
         on=on,
         cores=cores,
@@ -94,8 +94,8 @@ def _exec(
         home=home,
     )
     if dry_run:
-        return starting.list_files(given)
-    return starting.execute(given)
+        return starting.list_files(parsed)
+    return starting.execute(parsed)
 
 
 def _logs(

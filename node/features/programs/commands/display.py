@@ -18,6 +18,7 @@ from protocols.programs.messages import STDERR, STDOUT
 _NAMED_MAX = 5
 _TERMINAL_SECONDS = 0.25
 _LOG_SECONDS = 15.0
+_PROGRESS_STEP_BYTES = 256 << 10
 
 
 class Display:
@@ -95,8 +96,8 @@ class Display:
                 text += " Any data arrives in a folder that --outputs names."
             if CODE in reasons:
                 text += " Code and pickles arrive after `econode peers --trust`."
-            over = ", over your own versions" * (CHANGED_HERE in reasons)
-            self.say(f"{text} To apply them{over}: econode job fetch {job} --accept")
+            overwrite_note = ", over your own versions" if CHANGED_HERE in reasons else ""
+            self.say(f"{text} To apply them{overwrite_note}: econode job fetch {job} --accept")
 
 
 class Meter:
@@ -112,7 +113,7 @@ class Meter:
 
     def add(self, size: int) -> None:
         self._done += size
-        if self._display is not None and self._done > self._shown + (256 << 10):
+        if self._display is not None and self._done > self._shown + _PROGRESS_STEP_BYTES:
             self._shown = self._done
             self._display.show_progress(f"{self._verb} {tell_bytes(self._done)}{self._of_total}")
 
@@ -134,9 +135,9 @@ def _write_all(stream: int, data: bytes) -> None:
 
 
 def name_some(paths: Collection[bytes]) -> str:
-    named = ", ".join(map(os.fsdecode, sorted(paths)[:_NAMED_MAX]))
+    listed = ", ".join(map(os.fsdecode, sorted(paths)[:_NAMED_MAX]))
     more = len(paths) - _NAMED_MAX
-    return f"{named} and {more:,} more" if more > 0 else named
+    return f"{listed} and {more:,} more" if more > 0 else listed
 
 
 def describe_reasons(reasons: Mapping[bytes, str]) -> str:
@@ -150,8 +151,8 @@ def describe_changes(report: Report) -> str:
     written = [entry.path for entry in report.applied if entry.kind is not Kind.DELETED]
     deleted = [entry.path for entry in report.applied if entry.kind is Kind.DELETED]
     parts = [f"wrote {name_some(written)}"] if written else []
-    parts += [f"deleted {name_some(deleted)}"] if deleted else []
-    parts += (
-        [f"{tell_count(len(report.set_aside), 'change')} set aside"] if report.set_aside else []
-    )
+    if deleted:
+        parts.append(f"deleted {name_some(deleted)}")
+    if report.set_aside:
+        parts.append(f"{tell_count(len(report.set_aside), 'change')} set aside")
     return "; ".join(parts) or "no file changed"

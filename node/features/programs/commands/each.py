@@ -41,6 +41,7 @@ _AWAY_SECONDS_MIN = 20.0
 least this long."""
 _TRANSFERS_AT_ONCE = 4
 _STOP_SECONDS = 5.0
+_SINGLE_RUN_PROBLEMS = ("run-failed", "file-changed")
 _NEEDED = (
     "PATH",
     "HOME",
@@ -115,18 +116,17 @@ class Each:
         words = [*argv, *re.findall(r"""[^\s=,;:<>|&()'"]+""", " ".join(argv))]
         entries = self._launch.scan.entries
         links = (path for path, entry in entries.items() if entry.kind is Kind.LINK)
-        named = {os.fsencode(os.path.normpath(word)) for word in words}
-        named.update(os.path.relpath(os.path.realpath(path)) for path in links)
-        named -= {
-            path for path, entry in entries.items() if entry.kind is Kind.FOLDER
-        } - self._paths
+        referenced = {os.fsencode(os.path.normpath(word)) for word in words}
+        referenced.update(os.path.relpath(os.path.realpath(path)) for path in links)
+        folders = {path for path, entry in entries.items() if entry.kind is Kind.FOLDER}
+        referenced -= folders - self._paths
         for path in entries:
             lineage = [path, *list_parents(path)]
             owners = self._paths.intersection(lineage)
             for owner in owners:
-                self._own_entries[owner].update((each, entries[each]) for each in lineage)
-            if not owners or not named.isdisjoint(lineage):
-                self._common.update((each, entries[each]) for each in lineage)
+                self._own_entries[owner].update((part, entries[part]) for part in lineage)
+            if not owners or not referenced.isdisjoint(lineage):
+                self._common.update((part, entries[part]) for part in lineage)
 
     def _skip_finished(self) -> None:
         history = self._launch.project.history
@@ -145,7 +145,10 @@ class Each:
         digest = hashlib.sha256()
         paths = [os.fsencode(item.text)] if item.path or item.stays_home else []
         paths += [
-            os.path.join(top, name) for x in paths for top, _, names in os.walk(x) for name in names
+            os.path.join(top, name)
+            for root in paths
+            for top, _, names in os.walk(root)
+            for name in names
         ]
         for path in sorted(paths):
             with suppress(OSError):  # it is gone, which also shows in the digest
@@ -178,28 +181,33 @@ class Each:
 
     def _start_machines(self) -> None:
         launch = self._launch
-        program = inputs.fill(self._options.argv, self._items[0].text, 1)[0][0]
-        able = []
+        first_argv, _ = inputs.fill(self._options.argv, self._items[0].text, 1)
+        program = first_argv[0]
+        usable_bids = []
         problems = []
         for bid in launch.list_bids():
             try:
                 launch.check(bid, program)
-                able.append(bid)
+                usable_bids.append(bid)
             except Problem as problem:
                 problems.append(problem)
-        own = self._count_own_slots() if self._options.on is None and shutil.which(program) else 0
-        if not (able or own):
+        local_slots = (
+            self._count_own_slots() if self._options.on is None and shutil.which(program) else 0
+        )
+        if not (usable_bids or local_slots):
             raise explain_no_seller(problems)
-        for each in problems if able else [explain_no_seller(problems)]:
-            self._display.say(each.detail)
-        launch.confirm(able)
-        places = [f"{own} here"] if own else []
-        places += [f"{self._count_slots(bid)} at {launch.reach(bid).name}" for bid in able]
+        for obstacle in problems if usable_bids else [explain_no_seller(problems)]:
+            self._display.say(obstacle.detail)
+        launch.confirm(usable_bids)
+        locations = [f"{local_slots} here"] if local_slots else []
+        locations += [
+            f"{self._count_slots(bid)} at {launch.reach(bid).name}" for bid in usable_bids
+        ]
         left = tell_count(len(self._items) - self._done, "input")
-        self._display.say(f"job {launch.job} runs {left}; at once {', '.join(places)}")
-        for bid in able:
+        self._display.say(f"job {launch.job} runs {left}; at once {', '.join(locations)}")
+        for bid in usable_bids:
             self._start(bid.peer, partial(self._open_partner, bid))
-        for _ in range(own):
+        for _ in range(local_slots):
             self._start(HOME, partial(self._work, HOME, "here", self._run_here))
 
     def _count_own_slots(self) -> int:
@@ -208,9 +216,8 @@ class Each:
 
     def _count_slots(self, bid: CommandBid) -> int:
         slots = max(1, bid.free_cores // self._cores)
-        return min(
-            slots, bid.memory_bytes // (self._options.memory_bytes or 1) or 1, len(self._items)
-        )
+        slots_by_memory = bid.memory_bytes // (self._options.memory_bytes or 1)
+        return min(slots, slots_by_memory or 1, len(self._items))
 
     def _start(self, machine: str, work: Callable[[], None]) -> None:
         def guard() -> None:
@@ -255,20 +262,23 @@ class Each:
             self._display.say(f"failed: {item.text}: {item.failure}")
         line = f"{self._done} of {len(self._items)} done"
         if self._places:
-            line += f" (ran {', '.join(f'{count} {x}' for x, count in self._places.items())})"
+            counts = ", ".join(f"{count} {location}" for location, count in self._places.items())
+            line += f" (ran {counts})"
         with suppress(Problem):  # the node has just stopped
             reason = f"{failed[0].text}: {failed[0].failure}" if failed else ""
             job = self._launch.report(reason, done=self._done, failed=len(failed), closed=True)
             line += f", {describe_cost(job)}"
         if self._report.applied or self._report.set_aside:
             line += f"; partners: {describe_changes(self._report)}"
-        self._display.say(line + "; --resume runs only the failed inputs" * bool(failed))
+        if failed:
+            line += "; --resume runs only the failed inputs"
+        self._display.say(line)
         self._display.tell_leftovers(self._report, self._launch.job)
-        return int(bool(failed or self._report.set_aside))
+        return 1 if failed or self._report.set_aside else 0
 
     # --- workers ----------------------------------------------------------------------------------
 
-    def _work(self, machine: str, place: str, run: _Run) -> None:
+    def _work(self, machine: str, location: str, run: _Run) -> None:
         while (item := self._list.take(machine)) is not None:
             with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as errors:
                 output = {STDOUT: out, STDERR: errors}
@@ -279,15 +289,12 @@ class Each:
                     if not self._list.is_stopped:
                         self._display.say_once(f"{error}; other machines take over if they can")
                     self._list.finish(item, machine)
-                    if isinstance(error, Problem) and error.type not in (
-                        "run-failed",
-                        "file-changed",
-                    ):
+                    if isinstance(error, Problem) and error.type not in _SINGLE_RUN_PROBLEMS:
                         return
                 else:
-                    self._finish(item, failure, place, output)
+                    self._finish(item, failure, location, output)
 
-    def _finish(self, item: Item, failure: str, place: str, output: _Output) -> None:
+    def _finish(self, item: Item, failure: str, location: str, output: _Output) -> None:
         with self._display.lock:
             if self._list.is_stopped:
                 return
@@ -295,11 +302,12 @@ class Each:
                 file.seek(0)
                 while data := file.read(BATCH_BYTES):
                     self._display.write(stream, data)
-            item.failure = failure and f"{failure}, {place}"
-            self._places[place] += 1
-            self._done += not failure
-            self._failed += bool(failure)
-            if not failure:
+            item.failure = f"{failure}, {location}" if failure else ""
+            self._places[location] += 1
+            if failure:
+                self._failed += 1
+            else:
+                self._done += 1
                 self._launch.project.history.put(self._topic, {item.key: self._identify(item)})
         self._list.finish(item)
 
@@ -319,7 +327,9 @@ class Each:
             self._processes.add(process)
         code = process.wait()
         self._processes.discard(process)
-        return f"exit code {code if code > 0 else 128 - code}" if code else ""
+        if code < 0:  # killed by a signal, which shells report as 128 plus its number
+            code = 128 - code
+        return f"exit code {code}" if code else ""
 
     def _open_partner(self, bid: CommandBid) -> None:
         seller = self._launch.reach(bid)
@@ -332,8 +342,8 @@ class Each:
                 )
             except FileChanged as changed:
                 del common[changed.path]  # a run on this machine writes it, so it is an output
-                told = f"{os.fsdecode(changed.path)} is being written here, so partners lack it"
-                self._display.say_once(told)
+                message = f"{os.fsdecode(changed.path)} is being written here, so partners lack it"
+                self._display.say_once(message)
             except Problem as problem:
                 self._display.say(problem.detail)
                 return
@@ -343,13 +353,13 @@ class Each:
 
     def _run_there(self, partner: _Partner, item: Item, output: _Output) -> str:
         launch = self._launch
-        on_away = partial(self._give_up_if_idle, partner.seller, time.monotonic())
-        seller = replace(partner.seller, on_away=on_away)
-        own = self._own_entries.get(item.path, {})
+        give_up = partial(self._give_up_if_idle, partner.seller, time.monotonic())
+        seller = replace(partner.seller, on_unreachable=give_up)
+        input_entries = self._own_entries.get(item.path, {})
         with partner.transfers:
             manifests = (
                 partner.manifest,
-                transfer.upload(seller, launch.project, own.values(), None),
+                transfer.upload(seller, launch.project, input_entries.values(), None),
             )
         argv, variables = inputs.fill(self._options.argv, item.text, item.number)
         order = launch.make_order(argv, variables, manifests=manifests, is_one_of_many=True)
@@ -371,7 +381,9 @@ class Each:
         delivery = launch.make_delivery(seller, str(item.number))
         try:
             with partner.transfers:
-                report = command.fetch(outcome, ChainMap(own, partner.common), delivery, None)
+                report = command.fetch(
+                    outcome, ChainMap(input_entries, partner.common), delivery, None
+                )
         except OSError as error:  # further results would be paid for, and lost as well
             detail = f"the files of {item.text} cannot be written: {error}"
             self._fault = Problem("undelivered", detail, remedy="correct that, and add --resume")
@@ -386,8 +398,8 @@ class Each:
             return "it changed a file that another run has changed too"
         return ""
 
-    def _give_up_if_idle(self, seller: Seller, began_s: float, away_s: float) -> None:
-        ran_s = time.monotonic() - began_s - away_s
-        is_overdue = away_s >= max(_AWAY_SECONDS_MIN, ran_s)
+    def _give_up_if_idle(self, seller: Seller, began_s: float, unreachable_s: float) -> None:
+        ran_s = time.monotonic() - began_s - unreachable_s
+        is_overdue = unreachable_s >= max(_AWAY_SECONDS_MIN, ran_s)
         if self._list.is_stopped or (is_overdue and self._list.has_idle_beside(seller.peer)):
             raise seller.blame("it cannot be reached")

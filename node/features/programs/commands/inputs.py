@@ -35,15 +35,15 @@ def read_inputs(source: str, argv: Sequence[str]) -> list[str]:
         if b"\0" in data:
             detail = f"expected lines of text in {source}, got binary data"
             raise Problem("invalid-request", detail, remedy=_QUOTE_IT)
-        found = [os.fsdecode(line) for line in data.splitlines() if line.strip()]
+        inputs = [os.fsdecode(line) for line in data.splitlines() if line.strip()]
     else:
         matches = sorted(glob.glob(os.path.expanduser(source), recursive=True))
-        own = (path for path in matches if not os.path.normpath(path).startswith(f"{RESULTS}/"))
-        found = [f"./{path}" if path.startswith("-") else path for path in own]
-    if not found:
+        paths = (path for path in matches if not os.path.normpath(path).startswith(f"{RESULTS}/"))
+        inputs = [f"./{path}" if path.startswith("-") else path for path in paths]
+    if not inputs:
         detail = f"expected a pattern with matches, or a file of lines, got {source!r}"
         raise Problem("no-input", detail, where="--each")
-    return found
+    return inputs
 
 
 def fill(argv: Sequence[str], text: str, number: int) -> tuple[list[str], dict[str, str]]:
@@ -60,38 +60,43 @@ def fill(argv: Sequence[str], text: str, number: int) -> tuple[list[str], dict[s
     words = argv if any(map(_PLACEHOLDER.search, argv)) else [*argv, "{}"]
     filled = [
         _refer_to_variables(word)
-        if _is_script(words[:at])
-        else _PLACEHOLDER.sub(lambda found: values[found[1]], word)
-        for at, word in enumerate(words)
+        if _is_script(words[:index])
+        else _PLACEHOLDER.sub(lambda match: values[match[1]], word)
+        for index, word in enumerate(words)
     ]
     return filled, {_VARIABLES[key]: value for key, value in values.items()}
 
 
 def _is_script(before: Sequence[str]) -> bool:
     """Whether these words end in a shell with only options, one of which is -c."""
-    shells = [at for at, word in enumerate(before) if os.path.basename(word) in _SHELLS]
+    shells = [index for index, word in enumerate(before) if os.path.basename(word) in _SHELLS]
     options = " ".join(before[shells[-1] + 1 :]) if shells else ""
     return _SHELL_OPTIONS.fullmatch(options) is not None
 
 
 def _refer_to_variables(script: str) -> str:
-    """A shell never runs a variable's value, whatever quotes and dollars it holds."""
+    """Replace a shell script's placeholders with references to environment variables. A shell never
+    runs a variable's value, whatever quotes and dollars it holds."""
     if script == "{}":
         return 'eval "$ECONODE_INPUT"'  # each input is itself a command
     closers = [""]  # the character that ends each open quote or substitution
 
-    def rewrite(found: re.Match[str]) -> str:
-        token = found[0]
+    def rewrite(match: re.Match[str]) -> str:
+        token = match[0]
         closer = closers[-1]
-        if found[1] is not None:
-            reference = f"${{{_VARIABLES[found[1]]}}}"
-            return {'"': reference, "'": f"'\"{reference}\"'"}.get(closer, f'"{reference}"')
+        if match[1] is not None:
+            reference = f"${{{_VARIABLES[match[1]]}}}"
+            if closer == '"':
+                return reference
+            if closer == "'":  # close the single quotes, and reopen them afterwards
+                return f"'\"{reference}\"'"
+            return f'"{reference}"'
         if token == closer or (closer == "'" and token == "\\'"):
             closers.pop()
         elif closer != "'" and token in ("$(", "`"):
             closers.append(")" if token == "$(" else token)
         elif closer not in ("'", '"') and token in ("'", '"', "("):
             closers.append(")" if token == "(" else token)
-        return found[0]
+        return match[0]
 
     return _IN_SCRIPT.sub(rewrite, script)

@@ -49,11 +49,11 @@ def describe_size(scan: Scan) -> str:
 
 
 def describe_cost(job: JobShown) -> str:
-    return f"{sum(each.paid for each in job.machines):.2f} credits"
+    return f"{sum(machine.paid for machine in job.machines):.2f} credits"
 
 
 class Launch:
-    """Methods raise Problem."""
+    """One invocation of `econode exec`, with its job and scanned folder. Methods raise Problem."""
 
     def __init__(self, options: Options, link: Link, project: Project, total: int) -> None:
         self.options = options
@@ -99,31 +99,31 @@ class Launch:
 
     def list_bids(self) -> list[CommandBid]:
         """The bids of the sellers that `--on` allows, the best first."""
-        first = self._first_bids
+        prefetched = self._first_bids
         self._first_bids = None
-        known = self.project.history.read("sellers")
+        known_sellers = self.project.history.read("sellers")
 
         def rank(bid: CommandBid) -> tuple[bool, bool, bool, float]:
             cores = self.options.cores or max(1, bid.free_cores)
-            is_new = bid.peer.encode() not in known
+            is_new = bid.peer.encode() not in known_sellers
             return bid.free_cores < cores, bid.rate > 0, is_new, bid.rank / cores
 
-        return sorted(first.result() if first else self._ask_bids(), key=rank)
+        return sorted(prefetched.result() if prefetched else self._ask_bids(), key=rank)
 
     def _ask_bids(self) -> list[CommandBid]:
-        if (named := self.options.on) is None:
+        if (partner := self.options.on) is None:
             return list(self.link.call(routes.BIDS).bids)
         with suppress(Unclear):  # a name that a peer claims will do, since the user is shown who
-            named = find_peer(named)
-        is_whole = named.startswith("12D3KooW") and len(named) == 52
-        bids = self.link.call(routes.BIDS, seller=named if is_whole else None).bids
-        found = [bid for bid in bids if _is_named(bid, named)]
-        if len(found) != 1:
+            partner = find_peer(partner)
+        is_peer_id = partner.startswith("12D3KooW") and len(partner) == 52
+        bids = self.link.call(routes.BIDS, seller=partner if is_peer_id else None).bids
+        matches = [bid for bid in bids if _is_named(bid, partner)]
+        if len(matches) != 1:
             sellers = ", ".join(tell_name(bid.peer, bid.name) for bid in bids) or "none"
-            detail = f"expected one sharing partner named {self.options.on!r}, found {len(found)}"
-            remedy = "see `econode status`" if is_whole else f"name one of these: {sellers}"
+            detail = f"expected one sharing partner named {self.options.on!r}, found {len(matches)}"
+            remedy = "see `econode status`" if is_peer_id else f"name one of these: {sellers}"
             raise Problem("no-seller", detail, remedy=remedy)
-        return found
+        return matches
 
     def reach(self, bid: CommandBid) -> Seller:
         return Seller(self.link, bid.peer, tell_name(bid.peer, bid.name))
@@ -150,8 +150,8 @@ class Launch:
         with open(program, "rb") as file:
             head = file.read(256)
         if head.startswith(b"#!") and (words := os.fsdecode(head[2:].split(b"\n")[0]).split()):
-            is_searched = words[0].endswith("/env") and len(words) == 2
-            return words[1] if is_searched else words[0], ""
+            uses_env = words[0].endswith("/env") and len(words) == 2
+            return words[1] if uses_env else words[0], ""
         if head.startswith(b"\x7fELF"):
             return "", _ELF_MACHINES.get(head[18:20], "another processor")
         return "", "macOS" if head.startswith(_MACH_O) else ""
@@ -159,28 +159,29 @@ class Launch:
     def confirm(self, bids: Sequence[CommandBid]) -> None:
         """Ask before the folder first goes to a seller."""
         history = self.project.history
-        new = [bid for bid in bids if history.get("sellers", bid.peer.encode()) is None]
-        told = history.read("left")
-        named = {os.fsencode(os.path.normpath(word)) for word in self.options.argv[1:]}
-        named.update(*map(list_parents, list(named)))
-        left = {
+        new_bids = [bid for bid in bids if history.get("sellers", bid.peer.encode()) is None]
+        already_reported = history.read("left")
+        referenced = {os.fsencode(os.path.normpath(word)) for word in self.options.argv[1:]}
+        referenced.update(*map(list_parents, list(referenced)))
+        excluded = {
             path: reason
             for path, reason in self.scan.left.items()
-            if new or path in named or (reason == SECRET and path not in told)
+            if new_bids or path in referenced or (reason == SECRET and path not in already_reported)
         }
-        for bid in new:
-            who = f"{bid.name} ({bid.peer})" if bid.name else bid.peer
+        for bid in new_bids:
+            recipient = f"{bid.name} ({bid.peer})" if bid.name else bid.peer
             self.display.say(
-                f"{self.project.folder} ({describe_size(self.scan)}) goes to {who}, who can read it"
+                f"{self.project.folder} ({describe_size(self.scan)}) goes to {recipient},"
+                " who can read it"
             )
-        if left:
+        if excluded:
             remedy = f"a line !NAME in {IGNORE_FILE} sends a file"
-            self.display.say(f"staying here: {describe_reasons(left)}; {remedy}")
-            history.put("left", dict.fromkeys(left, b""))
-        if new and not self.options.is_confirmed and not _ask("Send it?"):
+            self.display.say(f"staying here: {describe_reasons(excluded)}; {remedy}")
+            history.put("left", dict.fromkeys(excluded, b""))
+        if new_bids and not self.options.is_confirmed and not _ask("Send it?"):
             remedy = "--yes agrees, and --dry-run lists the files"
             raise Problem("not-confirmed", "the folder was not sent", remedy=remedy)
-        history.put("sellers", {bid.peer.encode(): b"" for bid in new})
+        history.put("sellers", {bid.peer.encode(): b"" for bid in new_bids})
 
     # --- runs -------------------------------------------------------------------------------------
 
@@ -228,10 +229,9 @@ def _guess_mistake(program: str) -> str:
 
 def _is_named(bid: CommandBid, text: str) -> bool:
     part = text.strip("…. ")
-    is_part = len(part) >= 6 and (bid.peer.startswith(part) or bid.peer.endswith(part))
-    return is_part or (bid.name or "~").lstrip("~").casefold() == (
-        text.lstrip("~").casefold() or None
-    )
+    matches_peer_id = len(part) >= 6 and (bid.peer.startswith(part) or bid.peer.endswith(part))
+    name = (bid.name or "").lstrip("~").casefold()
+    return matches_peer_id or (name != "" and name == text.lstrip("~").casefold())
 
 
 def _ask(question: str) -> bool:

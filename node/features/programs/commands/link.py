@@ -92,13 +92,13 @@ class Link:
 
 @dataclass
 class Seller:
-    """Requests to one seller. They are repeated while it is unreachable, until `on_away` raises; it
-    gets the seconds so far. Methods raise Problem."""
+    """Requests to one seller. They are repeated while it is unreachable, until `on_unreachable`
+    raises; it gets the seconds so far. Methods raise Problem."""
 
     link: Link
     peer: str
     name: str
-    on_away: Callable[[float], None] = lambda _: None
+    on_unreachable: Callable[[float], None] = lambda _: None
 
     def ask(self, request: messages.Request, kind: type[_T]) -> _T:
         return next(self.ask_all([messages.encode(request)], kind))
@@ -114,16 +114,16 @@ class Seller:
             yield self._decode(self._receive(*sent.popleft()), kind)
 
     def _receive(self, request: Request, ending: "Future[Ending]") -> bytes:
-        away_s = 0.0
+        unreachable_s = 0.0
         while isinstance(output := ending.result().output, Error):
             if output.type not in _PASSING:
                 raise Problem(output.type, output.detail, remedy=output.remedy)
-            self.on_away(away_s)
-            if away_s == _NOTICE_SECONDS:
+            self.on_unreachable(unreachable_s)
+            if unreachable_s == _NOTICE_SECONDS:
                 who = self.name if self.link.runs.is_connected else "your own node"
                 self.link.display.say_once(f"waiting for {who}; a command that has begun goes on")
             time.sleep(_RETRY_SECONDS)
-            away_s += _RETRY_SECONDS
+            unreachable_s += _RETRY_SECONDS
             request, ending = self.link.send(self.peer, request.data)
         return bytes(output)
 
@@ -140,8 +140,8 @@ class Seller:
         return Problem("seller-failed", f"{self.name}: {detail}", remedy=remedy)
 
     def wait_at_most(self, seconds: float) -> "Seller":
-        def give_up(away_s: float) -> None:
-            if away_s >= seconds:
+        def give_up(unreachable_s: float) -> None:
+            if unreachable_s >= seconds:
                 raise self.blame("it cannot be reached", "try again later; see `econode status`")
 
         return Seller(self.link, self.peer, self.name, give_up)

@@ -41,9 +41,9 @@ def read_memory(text: str | None) -> int:
     return size
 
 
-def read_variables(given: Sequence[str]) -> dict[str, str]:
+def read_variables(arguments: Sequence[str]) -> dict[str, str]:
     variables = {}
-    for text in given:
+    for text in arguments:
         name, has_value, value = text.partition("=")
         if not name or not (has_value or name in os.environ):
             detail = f"expected NAME=VALUE or the name of an exported variable, got {text!r}"
@@ -52,10 +52,10 @@ def read_variables(given: Sequence[str]) -> dict[str, str]:
     return variables
 
 
-def read_outputs(given: Sequence[str]) -> list[bytes]:
+def read_outputs(arguments: Sequence[str]) -> list[bytes]:
     """Each folder as a prefix of relative paths."""
     prefixes = []
-    for text in given:
+    for text in arguments:
         relative = os.path.relpath(os.path.realpath(text))
         if not text or relative.split("/")[0] == ".." or os.path.isfile(text):
             detail = f"expected a folder within the current one, got {text!r}"

@@ -25,12 +25,12 @@ _WITHHELD_POLLS_MAX = 60
 
 
 class RemoteCommand:
-    """Methods raise Problem."""
+    """Buys one run, follows its log and fetches its files. Methods raise Problem."""
 
     def __init__(self, seller: Seller, run: bytes | None = None) -> None:
         self.run = run or secrets.token_bytes(16)
         self.seller = seller
-        self._polled = replace(seller, on_away=self._on_away)
+        self._polled = replace(seller, on_unreachable=self._on_away)
         self._purchase: Future[Ending] | None = None
         self.cancel: Callable[[], None] = lambda: None
 
@@ -55,23 +55,24 @@ class RemoteCommand:
             error.type, detail.replace(self.seller.peer, self.seller.name), remedy=error.remedy
         )
 
-    def _on_away(self, away_s: float) -> None:
+    def _on_away(self, unreachable_s: float) -> None:
         if problem := self.find_problem():
             raise problem
-        self.seller.on_away(away_s)
+        self.seller.on_unreachable(unreachable_s)
 
     def poll(self, offset: int | None, phase: str | None = None) -> Progress:
         """Ask for the log, once the seller has the command and its payment."""
-        withheld = 0
+        empty_polls = 0
         while True:
-            is_coming = self._purchase is not None and not self._purchase.done()
+            is_purchase_pending = self._purchase is not None and not self._purchase.done()
             progress = self._polled.ask(Poll(self.run, offset, phase), Progress)
             if progress.is_known and not progress.is_withheld:
                 return progress
-            withheld += not is_coming
+            if not is_purchase_pending:
+                empty_polls += 1
             if problem := self.find_problem():
                 raise problem
-            if withheld > (_WITHHELD_POLLS_MAX if progress.is_known else 0):
+            if empty_polls > (_WITHHELD_POLLS_MAX if progress.is_known else 0):
                 raise self.seller.blame(progress.phase or "it no longer has this command")
 
     def follow(

@@ -74,7 +74,7 @@ def show_log(prefix: str, waits: bool, home: Path | None) -> int:
         return 0
     if outcome.exit_code is None:
         display.say(f"the command did not finish: {outcome.failure}")
-        return int(waits)
+        return 1 if waits else 0
     return outcome.exit_code if waits else 0
 
 
@@ -89,7 +89,8 @@ def fetch(prefix: str, accepts: bool, home: Path | None) -> int:
             state = "accepted"
             is_delivered = project.history.get(f"job {name}", b"base") == b""
             has_aside = is_delivered and project.history.read(f"job {name} aside")
-            if not (accepts and (job.command is None or has_aside)):
+            only_accepts = accepts and (job.command is None or has_aside)
+            if not only_accepts:
                 report, state = _fetch(link, job, project)
             if accepts:
                 report.set_aside.clear()
@@ -127,4 +128,5 @@ def _fetch(link: Link, job: JobShown, project: Project) -> tuple[Report, str]:
     if outcome is None:
         return report, f"still running, {cost} so far"
     forget_base(project, name)
-    return report, f"{outcome.failure or f'exit code {outcome.exit_code}'}, {cost}"
+    ending = outcome.failure or f"exit code {outcome.exit_code}"
+    return report, f"{ending}, {cost}"

@@ -25,6 +25,7 @@ _BID_SECONDS = 2.0
 _BIDS_BEFORE_QUEUEING = 30
 _SCANS_MAX = 3
 _PIPE_SECONDS = 1.0
+_GATHER_SECONDS = 0.002
 _INTERRUPTED = 128 + signal.SIGINT
 
 
@@ -48,7 +49,9 @@ def run_single(launch: Launch) -> int:
     returning.remember(launch)
     command = RemoteCommand(seller)
     command.buy(order, cores, launch.options)
-    return (_detach if launch.options.is_detached else _attend)(launch, command, order)
+    if launch.options.is_detached:
+        return _detach(launch, command, order)
+    return _attend(launch, command, order)
 
 
 def _choose(launch: Launch) -> CommandBid:
@@ -113,9 +116,15 @@ def _has_input(launch: Launch) -> bool:
     if stat.S_ISCHR(status.st_mode):
         return False
     # A script's own input is often a pipe that stays open and silent.
-    if not (is_ready := bool(select.select([0], [], [], _PIPE_SECONDS)[0])):
+    is_ready = _wait_for_input(_PIPE_SECONDS)
+    if not is_ready:
         launch.display.say("standard input is silent, so the detached command gets none")
     return is_ready
+
+
+def _wait_for_input(timeout_s: float | None) -> bool:
+    readable, _, _ = select.select([0], [], [], timeout_s)
+    return bool(readable)
 
 
 def _is_in_background() -> bool:
@@ -128,7 +137,7 @@ def _read_input() -> bytes:
     """Wait for input, and take all that is ready, up to one message."""
     data = b""
     with suppress(OSError):  # the terminal has gone
-        while len(data) < BATCH_BYTES and select.select([0], [], [], 0.002 if data else None)[0]:
+        while len(data) < BATCH_BYTES and _wait_for_input(_GATHER_SECONDS if data else None):
             if _is_in_background():  # a read would stop this process
                 time.sleep(_PIPE_SECONDS)
                 continue
@@ -202,16 +211,16 @@ class _Attendant:
 def _attend(launch: Launch, command: RemoteCommand, order: Order) -> int:
     display = launch.display
     seller = command.seller
-    attendant = _Attendant(command)
+    forwarder = _Attendant(command)
     if order.has_input:
-        start_thread(attendant.forward_input)
-    before = signal.signal(signal.SIGINT, attendant.on_interrupt)
+        start_thread(forwarder.forward_input)
+    previous_handler = signal.signal(signal.SIGINT, forwarder.on_interrupt)
     try:
         outcome = command.follow(
             display.write, lambda phase: display.say(f"{seller.name}: {phase}")
         )
     except Problem as problem:
-        if attendant.interrupts:
+        if forwarder.interrupts:
             return _INTERRUPTED
         if problem.type == "seller-failed":
             problem.remedy = (
@@ -219,7 +228,7 @@ def _attend(launch: Launch, command: RemoteCommand, order: Order) -> int:
             )
         raise
     finally:
-        signal.signal(signal.SIGINT, before)
+        signal.signal(signal.SIGINT, previous_handler)
     assert outcome is not None
     with returning.explain_delivery(launch.job):
         report = command.fetch(outcome, launch.scan.entries, launch.make_delivery(seller), display)
@@ -231,6 +240,6 @@ def _attend(launch: Launch, command: RemoteCommand, order: Order) -> int:
     display.tell_leftovers(report, launch.job)
     if outcome.exit_code is not None:
         return outcome.exit_code
-    if attendant.interrupts:
+    if forwarder.interrupts:
         return _INTERRUPTED
-    raise attendant.problem or command.find_problem() or seller.blame(outcome.failure)
+    raise forwarder.problem or command.find_problem() or seller.blame(outcome.failure)

@@ -17,7 +17,7 @@ from node.problem import Problem
 from protocols.programs.manifest import Kind
 
 OWN_FAILURE = 125
-"""As with `docker run` and `timeout`."""
+"""The exit code if Econode itself has failed, as with `docker run` and `timeout`."""
 
 
 def list_files(options: Options) -> int:
@@ -26,7 +26,7 @@ def list_files(options: Options) -> int:
         scan = project.scan()
     sent = sorted(path for path, entry in scan.entries.items() if entry.kind is not Kind.FOLDER)
     lines = [f"goes   {os.fsdecode(path)}" for path in sent]
-    lines += [f"stays  {os.fsdecode(path)}: {why}" for path, why in sorted(scan.left.items())]
+    lines += [f"stays  {os.fsdecode(path)}: {reason}" for path, reason in sorted(scan.left.items())]
     typer.echo("\n".join(map(make_printable, [*lines, f"{describe_size(scan)} would go"])))
     return 0
 
@@ -55,5 +55,5 @@ def _run(options: Options, link: Link, project: Project) -> int:
         return run_single(Launch(options, link, project, 1))
     from node.features.programs.commands import each, inputs
 
-    found = inputs.read_inputs(options.each, options.argv)
-    return each.Each(Launch(options, link, project, len(found)), found).run()
+    texts = inputs.read_inputs(options.each, options.argv)
+    return each.Each(Launch(options, link, project, len(texts)), texts).run()

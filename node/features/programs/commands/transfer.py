@@ -14,6 +14,7 @@ from protocols.programs.manifest import Entry, count_bytes, make_key
 from protocols.programs.messages import Chunks, Done, Get, Lacking, Offer
 
 _LEVELS = (1, 3, 6, 9)
+_BATCHES_PER_ADJUSTMENT = 12
 
 
 def upload(
@@ -28,7 +29,7 @@ def upload(
         _send(
             seller,
             list(compress(parts, lacking.flags)),
-            lambda keys: [parts[x] for x in keys],
+            lambda keys: [parts[key] for key in keys],
             None,
         )
         lacking = seller.ask(Offer(recipe), Lacking)
@@ -56,18 +57,20 @@ def _send(
 
 def _compress(batches: Iterator[list[bytes]]) -> Iterator[bytes]:
     """Compress harder while the line is slower than the compressor."""
-    step = 2
+    level_index = 2
     working_s = waiting_s = 0.0
     for number, chunks in enumerate(batches, 1):
         began_s = time.monotonic()
-        request = messages.encode(Chunks(chunks), _LEVELS[step])
+        request = messages.encode(Chunks(chunks), _LEVELS[level_index])
         ready_s = time.monotonic()
         yield request
         working_s += ready_s - began_s
         waiting_s += time.monotonic() - ready_s
-        if number % 12 == 0:
-            step += (waiting_s > 2 * working_s) - (waiting_s < working_s / 2)
-            step = min(max(0, step), len(_LEVELS) - 1)
+        if number % _BATCHES_PER_ADJUSTMENT == 0:
+            if waiting_s > 2 * working_s:
+                level_index = min(level_index + 1, len(_LEVELS) - 1)
+            elif waiting_s < working_s / 2:
+                level_index = max(level_index - 1, 0)
             working_s = waiting_s = 0.0
 
 
@@ -84,7 +87,7 @@ def download(seller: Seller, display: Display | None, keys: list[bytes]) -> Iter
 
 
 def download_manifest(seller: Seller, recipe: bytes) -> list[Entry]:
-    """Raises Problem."""
+    """Download the list of a command's changed files. Raises Problem."""
     try:
         manifest.check_size(recipe)
         return manifest.decode_manifest(

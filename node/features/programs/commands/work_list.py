@@ -35,7 +35,8 @@ class WorkList:
         self._fresh = deque[Item]()
         self._restricted = deque[Item]()
         for item in items:
-            (self._restricted if item.stays_home else self._fresh).append(item)
+            queue = self._restricted if item.stays_home else self._fresh
+            queue.append(item)
         self._running = 0
         self._workers = Counter[str]()
         self._idle = Counter[str]()
@@ -57,7 +58,8 @@ class WorkList:
             self._changed.wait_for(lambda: self._find(machine) or self._is_over())
             self._idle[machine] -= 1
             if item := self._find(machine):
-                (self._restricted if item.stays_home or item.tried else self._fresh).remove(item)
+                queue = self._restricted if item.stays_home or item.tried else self._fresh
+                queue.remove(item)
                 self._running += 1
             return item
 

@@ -77,16 +77,17 @@ class Batch:
         lines = _LINE.findall(
             self.note.path.read_text("ascii", "replace") if self.note.path else ""
         )
-        counts = {task: _count_items(client, task) for task in {line[2] for line in lines}}
-        for mark, at, task in reversed(lines):
-            if int(at or 0) < counts[task]:
-                earlier.setdefault(bytes.fromhex(mark), Placed(task, int(at or 0), counts[task]))
+        counts = {task: _count_items(client, task) for task in {task for _, _, task in lines}}
+        for mark, digits, task in reversed(lines):
+            index = int(digits or 0)
+            if index < counts[task]:
+                earlier.setdefault(bytes.fromhex(mark), Placed(task, index, counts[task]))
         if not earlier:
             return set()
-        ends = [0, *accumulate(map(measure, self.files))]
-        with show_transfer() as tell:
+        offsets = [0, *accumulate(map(measure, self.files))]
+        with show_transfer() as show_progress:
             for number in range(len(self.files)):
-                tell("comparing", ends[number], ends[-1])
+                show_progress("comparing", offsets[number], offsets[-1])
                 self.mark(number)
         return {number for number, mark in self._marks.items() if mark in earlier}
 

@@ -39,8 +39,8 @@ def plan_call(
     from node.features.files.routes import INPUTS
     from node.problem import Problem
 
-    if wrong := [each for each in params if "=" not in each]:
-        raise typer.BadParameter(f"expected NAME=VALUE, got {wrong[0]!r}", param_hint="--param")
+    if malformed := [param for param in params if "=" not in param]:
+        raise typer.BadParameter(f"expected NAME=VALUE, got {malformed[0]!r}", param_hint="--param")
     try:
         with open_client(home, committee) as client:
             takes_files = client.call(INPUTS, capability=capability).takes_files
@@ -50,7 +50,7 @@ def plan_call(
         return None  # the submission reports the error, after it has checked the inputs
     if params and not takes_files:
         raise typer.BadParameter(f"{capability} is not a command with files", param_hint="--param")
-    values = dict(each.split("=", 1) for each in params)
+    values = dict(param.split("=", 1) for param in params)
     body = json.dumps(values, sort_keys=True).encode() if values else b""
     return body if takes_files else None
 
@@ -81,10 +81,10 @@ class Uploads:
         """Upload a file, and return the task input that refers to it. Raises Problem."""
         from econode.formats.file_list import encode_with_files
 
-        def tell(what: str, done: int, _: int) -> None:
-            self._meter.tell(what, self.done + min(done, self._left.get(path, 0)), self._total)
+        def on_progress(verb: str, done: int, _: int) -> None:
+            self._meter.tell(verb, self.done + min(done, self._left.get(path, 0)), self._total)
 
-        file = self._client.put_file(path, self._sealed, tell)
+        file = self._client.put_file(path, self._sealed, on_progress)
         self.done += self._left.pop(path, 0)
         return encode_with_files([file], call)
 
@@ -102,15 +102,15 @@ def show_sending(client: "NodeClient", show: Callable[[str], None]) -> Iterator[
     meter = Meter(show)
 
     def watch() -> None:
-        first = last = None
+        baseline = last = None
         while not has_ended.wait(_LOOK_S):
             with suppress(Problem):  # the main thread reports an unreachable node
                 sent = client.call(LIST, limit=1).sent_bytes
-                first = sent if first is None else min(first, sent)
+                baseline = sent if baseline is None else min(baseline, sent)
                 if sent == last:
                     show("")
                 else:
-                    meter.tell("sent", sent - first, 0)
+                    meter.tell("sent", sent - baseline, 0)
                 last = sent
 
     thread = threading.Thread(target=watch, daemon=True)

@@ -28,47 +28,52 @@ def follow(
     return [_follow(client, funding, json, _ENDED if to_end else _OPENED) for funding in fundings]
 
 
-def _follow(client: "NodeClient", now: "Funding", json: bool, until: tuple[str, ...]) -> "Funding":
+def _follow(
+    client: "NodeClient", funding: "Funding", json: bool, until: tuple[str, ...]
+) -> "Funding":
     from node.problem import Problem
 
-    told = ""
+    shown_stage = ""
     while True:
-        if now.stage != told:
-            told = now.stage
-            hint(_describe_step(now), json)
-        if now.stage in until:
+        if funding.stage != shown_stage:
+            shown_stage = funding.stage
+            hint(_describe_step(funding), json)
+        if funding.stage in until:
             break
         time.sleep(POLL_S)
-        now = client.funding(now.id)
-    if now.stage == "failed":
+        funding = client.funding(funding.id)
+    if funding.stage == "failed":
         raise Problem(
             "funding-failed",
-            f"paying for the tasks from another committee's ledger failed: {now.reason};"
-            f" {now.returned or 0} of {now.amount} credits went back to committee {now.source}",
-            where=render_command("task show", now.id[:16], committee=now.target),
+            f"paying for the tasks from another committee's ledger failed: {funding.reason};"
+            f" {funding.returned or 0} of {funding.amount} credits went back to committee"
+            f" {funding.source}",
+            where=render_command("task show", funding.id[:16], committee=funding.target),
             status=409,
         )
-    return now
+    return funding
 
 
-def _describe_step(now: "Funding") -> str:
-    match now.stage:
+def _describe_step(funding: "Funding") -> str:
+    match funding.stage:
         case "leaving":
-            return f"{now.amount} credits leave {now.source}"
+            return f"{funding.amount} credits leave {funding.source}"
         case "crossing":
-            return f"{now.amount} credits left {now.source} at position {now.exported_position}"
+            position = funding.exported_position
+            return f"{funding.amount} credits left {funding.source} at position {position}"
         case "opening":
-            return f"they are in {now.target}: the tasks are being opened"
+            return f"they are in {funding.target}: the tasks are being opened"
         case "working":
-            return f"the tasks are open in {now.target}, position {now.opened_position}"
+            return f"the tasks are open in {funding.target}, position {funding.opened_position}"
         case "returning":
-            return f"the rest leaves {now.target}"
+            return f"the rest leaves {funding.target}"
         case "homeward":
-            return f"{now.returned} credits left {now.target} at position {now.returned_position}"
+            position = funding.returned_position
+            return f"{funding.returned} credits left {funding.target} at position {position}"
         case "done":
-            return f"{now.returned} credits are back in {now.source}"
+            return f"{funding.returned} credits are back in {funding.source}"
         case _:
-            return f"it failed: {now.reason}"
+            return f"it failed: {funding.reason}"
 
 
 def has_ended(funding: "Funding") -> bool:

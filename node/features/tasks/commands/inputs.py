@@ -29,9 +29,9 @@ def find_files(
 
     files = list(inputs)
     if folder is not None:
-        found = list(_walk(folder))
-        files += [path for path, is_file in found if is_file]
-        _tell_left_out([path for path, is_file in found if not is_file], json)
+        entries = list(_walk(folder))
+        files += [path for path, is_file in entries if is_file]
+        _tell_left_out([path for path, is_file in entries if not is_file], json)
     if not files:
         if folder is None:
             raise typer.BadParameter("give --input FILE or --dir DIR as the input of the tasks")
@@ -73,11 +73,11 @@ def _walk(folder: Path) -> Iterator[tuple[Path, bool]]:
         )
 
     count = 0
-    for above, folders, names in os.walk(folder, onerror=refuse):
+    for parent, folders, names in os.walk(folder, onerror=refuse):
         folders.sort()
-        linked = [name for name in folders if Path(above, name).is_symlink()]
+        linked = [name for name in folders if Path(parent, name).is_symlink()]
         for name in sorted([*names, *linked]):
-            path = Path(above, name)
+            path = Path(parent, name)
             count += 1
             yield path, path.is_file()
         if count > FILES_MAX:
@@ -90,10 +90,10 @@ def _walk(folder: Path) -> Iterator[tuple[Path, bool]]:
             )
 
 
-def _tell_left_out(others: list[Path], json: bool) -> None:
+def _tell_left_out(skipped: list[Path], json: bool) -> None:
     """Report the skipped entries: links to folders, broken links, pipes and the like."""
-    if others:
-        hint(f"note: skipped, because they are not regular files: {name_first(others)}", json)
+    if skipped:
+        hint(f"note: skipped, because they are not regular files: {name_first(skipped)}", json)
 
 
 def name_first(paths: Sequence[Path]) -> str:
@@ -107,14 +107,17 @@ def _check(file: Path, any_size: bool) -> None:
     from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
     try:
-        found = file.stat()
-        reason = "" if stat.S_ISREG(found.st_mode) else "it is not a regular file"
-        reason = reason or ("" if os.access(file, os.R_OK) else "it cannot be read")
+        status = file.stat()
+        reason = ""
+        if not stat.S_ISREG(status.st_mode):
+            reason = "it is not a regular file"
+        elif not os.access(file, os.R_OK):
+            reason = "it cannot be read"
     except OSError as error:
         reason = f"there is no such file: {error.strerror}"
     if reason:
         raise Problem("no-file", reason, where=str(file), remedy="nothing was submitted")
-    if found.st_size > BLOB_BYTES_MAX and not any_size:
+    if status.st_size > BLOB_BYTES_MAX and not any_size:
         raise Problem(
             "too-large",
             f"an input may have at most {BLOB_BYTES_MAX} bytes",
@@ -146,8 +149,8 @@ def tell_part(
     Shows the submitted tasks, the error, and the command that submits the other files. `is_noted`:
     the submission was recorded, so repeating the unchanged command resumes it.
     """
-    rest = AGAIN if is_noted else repeat_command("--skip", skipped + sent.count)
-    said = f"{sent.count} of {len(files)} tasks were submitted"
+    how_to_resume = AGAIN if is_noted else repeat_command("--skip", skipped + sent.count)
+    summary = f"{sent.count} of {len(files)} tasks were submitted"
     pairs = list(zip(sent.ids, map(str, files), strict=False))
     rows = [(shorten(task), file) for task, file in pairs]
     rows += [(shorten(funding.id), f"paid from {funding.source}") for funding in sent.fundings]
@@ -155,12 +158,12 @@ def tell_part(
     document["fundings"] = [funding.id for funding in sent.fundings]
     if isinstance(sent.stopped, KeyboardInterrupt):
         show(document, json, lambda: render_table(("task", "input"), rows))
-        hint(f"{said}; the rest: {rest}", json)
+        hint(f"{summary}; the rest: {how_to_resume}", json)
         raise sent.stopped
     assert sent.stopped is not None
     problem = sent.stopped
-    problem.detail = f"{said}, the others were not: {problem.detail}"
-    problem.remedy = f"{problem.remedy}; then the rest: {rest}".removeprefix("; then ")
+    problem.detail = f"{summary}, the others were not: {problem.detail}"
+    problem.remedy = f"{problem.remedy}; then the rest: {how_to_resume}".removeprefix("; then ")
     if json:
         show({**document, "error": problem.to_document()}, True, list)
         raise typer.Exit(1)

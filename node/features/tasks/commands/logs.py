@@ -64,8 +64,12 @@ def logs(
             text = (text + piece.text)[-JSON_CHARS_MAX:]
             last = piece
         assert last is not None
-        found = client.task(task) if last.failure else None
-    code = failure_codes.choose_code(found.reason_code, found.reason) if found else ""
+        failed_task = client.task(task) if last.failure else None
+    code = (
+        failure_codes.choose_code(failed_task.reason_code, failed_task.reason)
+        if failed_task
+        else ""
+    )
     is_rejected = code == failure_codes.INPUT_REJECTED
     if text and not text.endswith("\n") and not json:
         typer.echo()
@@ -89,7 +93,7 @@ def _read(client: "NodeClient", task: str, follow: bool, as_json: bool) -> "Iter
 
     agent = None
     offset = 0
-    told = ""
+    last_warning = ""
     while True:
         try:
             for _ in range(PIECES_MAX):
@@ -102,20 +106,22 @@ def _read(client: "NodeClient", task: str, follow: bool, as_json: bool) -> "Iter
             if not follow or piece.state in _OVER:
                 return
         except Problem as problem:
-            is_away = problem.type == "logs-unavailable"
-            if not (follow and is_away) or client.task(task).state in _OVER:
+            is_unreachable = problem.type == "logs-unavailable"
+            if not (follow and is_unreachable) or client.task(task).state in _OVER:
                 raise
-            if problem.detail != told:
-                hint(told := problem.detail, as_json)
+            if problem.detail != last_warning:
+                last_warning = problem.detail
+                hint(last_warning, as_json)
         time.sleep(FOLLOW_SECONDS)
 
 
-def _show(piece: "TaskLog", before: "TaskLog | None") -> None:
-    if piece.agent is not None and (before is None or before.agent != piece.agent):
+def _show(piece: "TaskLog", previous: "TaskLog | None") -> None:
+    if piece.agent is not None and (previous is None or previous.agent != piece.agent):
         hint(f"executor: {piece.agent}", False)
     if piece.skipped:
         hint(f"… {piece.skipped} bytes are no longer kept", False)
     typer.echo(piece.text, nl=False)
     percent = piece.progress_ppm // 10_000
-    if piece.running and percent != (0 if before is None else before.progress_ppm // 10_000):
+    last_percent = 0 if previous is None else previous.progress_ppm // 10_000
+    if piece.running and percent != last_percent:
         hint(f"progress: {percent} %", False)

@@ -61,7 +61,7 @@ class Saved:
             else Path(file.name)
             for file in files
         ]
-        self._stems = Counter(each.with_suffix("") for each in self._names)
+        self._stems = Counter(relative.with_suffix("") for relative in self._names)
         name, count = Counter(self._names).most_common(1)[0]
         try:
             if count > 1:
@@ -70,8 +70,8 @@ class Saved:
                     "inputs have the same name, so their results would be written to the same file",
                     where=str(name),
                 )
-            for number, each in enumerate(self._names):
-                OutputFolder(folder, replaces=replaces or number in paid).check(each)
+            for number, relative in enumerate(self._names):
+                OutputFolder(folder, replaces=replaces or number in paid).check(relative)
         except Problem as problem:
             remedy = problem.remedy or "submit them separately, each with its own output folder"
             problem.remedy = f"{remedy}; nothing was submitted"
@@ -113,8 +113,8 @@ class Saved:
         stem = name.with_suffix("") if self._stems[name.with_suffix("")] == 1 else name
         name = stem.with_name(stem.name + find_extension(file.name))
         folder = OutputFolder(self._path, replaces=True) if number in self._paid else self._folder
-        with open_output(folder.prepare(name)) as output, show_transfer() as tell:
-            client.get_file(file, task, output.write, tell)
+        with open_output(folder.prepare(name)) as output, show_transfer() as show_progress:
+            client.get_file(file, task, output.write, show_progress)
         return name
 
 
@@ -154,12 +154,12 @@ def show_ended(
     whether all have a result and none failed to save."""
     import msgspec
 
-    places: list[dict[str, str]] = (
+    outcomes: list[dict[str, str]] = (
         [{} for _ in tasks] if saved is None else saved.save(client, tasks)
     )
     document = [
-        {**msgspec.to_builtins(task), "file": str(file), **place}
-        for task, file, place in zip(tasks, files, places, strict=True)
+        {**msgspec.to_builtins(task), "file": str(file), **outcome}
+        for task, file, outcome in zip(tasks, files, outcomes, strict=True)
     ]
     rows = [
         (shorten(task.id), file, task.state, task.grade, task.price, shorten(task.executor, 16))
@@ -172,15 +172,14 @@ def show_ended(
             hint(line, False)
         done = [task for task in tasks if task.state in DONE]
         if saved is not None:
-            _tell_places(places)
-        elif len(tasks) == 1 == len(done):
+            _tell_places(outcomes)
+        elif len(tasks) == 1 and done:
             show_result(client, done[0])
         elif done:
             hint(f"see each result: `econode task result {shorten(done[0].id)}`", False)
             hint("`--out FOLDER` would have saved all of them", False)
-    return all(task.state in DONE for task in tasks) and not any(
-        "not_saved" in place for place in places
-    )
+    has_unsaved = any("not_saved" in outcome for outcome in outcomes)
+    return all(task.state in DONE for task in tasks) and not has_unsaved
 
 
 def list_reasons(tasks: "Sequence[Task]", files: Sequence[Path]) -> list[str]:
@@ -191,25 +190,25 @@ def list_reasons(tasks: "Sequence[Task]", files: Sequence[Path]) -> list[str]:
         if task.state not in DONE and task.reason:
             if len(tasks) == 1:
                 return [task.reason]
-            cause = _AGENT.sub(lambda found: " (" if found[1] == "; " else "", task.reason)
+            cause = _AGENT.sub(lambda match: " (" if match[1] == "; " else "", task.reason)
             failed.setdefault(cause, []).append(file)
     return [
-        f"{len(named)} of {len(tasks)} failed ({name_first(named)}): {cause}"
-        for cause, named in failed.items()
+        f"{len(inputs)} of {len(tasks)} failed ({name_first(inputs)}): {cause}"
+        for cause, inputs in failed.items()
     ]
 
 
-def _tell_places(places: Sequence[dict[str, str]]) -> None:
-    saved = [place["saved"] for place in places if "saved" in place]
+def _tell_places(outcomes: Sequence[dict[str, str]]) -> None:
+    saved = [outcome["saved"] for outcome in outcomes if "saved" in outcome]
     if len(saved) > _NAMED_MAX:
         hint(f"saved: {len(saved)} results, each under its input's name", False)
     else:
         for file in saved:
             hint(f"saved: {file}", False)
-    lost = [place["not_saved"] for place in places if "not_saved" in place]
-    for why in lost:
-        hint(f"not saved: {why}", False)
-    if lost:
+    failures = [outcome["not_saved"] for outcome in outcomes if "not_saved" in outcome]
+    for reason in failures:
+        hint(f"not saved: {reason}", False)
+    if failures:
         hint("the results are kept: `econode task result ID --out FILE`", False)
 
 
@@ -268,12 +267,12 @@ def _render_map(data: bytes) -> list[str] | None:
     if len(data) > SHOWN_BYTES_MAX:
         return None
     try:
-        found = cbor.decode(data, size_max=SHOWN_BYTES_MAX)
+        decoded = cbor.decode(data, size_max=SHOWN_BYTES_MAX)
     except InvalidCbor:
         return None
-    if not isinstance(found, dict):
+    if not isinstance(decoded, dict):
         return None
     return [
         f"{make_printable(str(name))}  {json.dumps(value, default=bytes.hex)}"
-        for name, value in found.items()
+        for name, value in decoded.items()
     ]

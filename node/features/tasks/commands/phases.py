@@ -57,11 +57,15 @@ class Phases:
     def describe(self) -> str:
         """Summarise the states: `2 bidding, 5 working on 3 nodes`. A single task has no count."""
         counts = Counter(self._states.values())
-        told = []
+        parts = []
         for state, count in counts.items():
-            words = state if len(self._states) == 1 else f"{count} {state}"
+            part = state if len(self._states) == 1 else f"{count} {state}"
             if state == "working":
-                workers = {self._workers[t] for t, now in self._states.items() if now == state}
-                words += f" on {len(workers)} node{'s' if len(workers) > 1 else ''}"
-            told.append(words)
-        return ", ".join(told)
+                workers = {
+                    self._workers[task]
+                    for task, current in self._states.items()
+                    if current == state
+                }
+                part += f" on {len(workers)} node{'s' if len(workers) > 1 else ''}"
+            parts.append(part)
+        return ", ".join(parts)

@@ -72,18 +72,19 @@ def plan(
       econode task plan --capability file-stats --count 20
     """
     duration_ms = read_deadline(deadline)
-    is_sized = file is not None and plan_call(home, committee, capability, []) is None
-    size = (
-        0 if file is None or not is_sized else find_files([file], None, 0, json)[0].stat().st_size
-    )
+    size = 0  # the size adds nothing to the price of a command with files
+    if file is not None and plan_call(home, committee, capability, []) is None:
+        size = find_files([file], None, 0, json)[0].stat().st_size
     parties = {"votes": votes, "voters": voters or (), "questions": questions}
     options = make_options(
         {}, **parties, checks=checks, tolerance=tolerance, **read_fit(needs, avoid)
     )
     with open_client(home, committee) as client:
-        found = client.auctions.plan_tasks(capability, count, budget, duration_ms, options, size)
-    show(found, json, lambda: _render(found))
-    if found.obstacles:
+        task_plan = client.auctions.plan_tasks(
+            capability, count, budget, duration_ms, options, size
+        )
+    show(task_plan, json, lambda: _render(task_plan))
+    if task_plan.obstacles:
         raise typer.Exit(1)
 
 
@@ -106,7 +107,7 @@ def _render(plan: "TaskPlan") -> list[str]:
         *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
         ("bidders", len(plan.bidders)),
         ("verifiers", _tell_verifiers(plan)),
-        *(_tell_choice(plan, each) for each in plan.choices),
+        *(_tell_choice(plan, choice) for choice in plan.choices),
         ("asks", tell_range(plan.asks) or "unknown"),
         ("recent awards", tell_range(plan.recent) or "none"),
         ("budget", f"{plan.budget} each"),
@@ -128,18 +129,22 @@ def _render(plan: "TaskPlan") -> list[str]:
     return render_pairs([*pairs, *_list_obstacles(plan)])
 
 
-def _tell_forecast(found: "JobForecast", count: int) -> list[tuple[str, str]]:
+def _tell_forecast(forecast: "JobForecast", count: int) -> list[tuple[str, str]]:
     lines = ["no times yet: they need 20 ended tasks"]
-    if found.half_ms and found.most_ms:
+    if forecast.half_ms and forecast.most_ms:
         half, most, job = (
-            f"{(x or 0) / 1000:,.1f} s" for x in (found.half_ms, found.most_ms, found.job_ms)
+            f"{(ms or 0) / 1000:,.1f} s"
+            for ms in (forecast.half_ms, forecast.most_ms, forecast.job_ms)
         )
-        lines = [f"half end within {half} of their award, nine in ten within {most}", found.why]
-        lines += [f"that held for {found.held} of the last {found.judged}"] * (found.judged > 0)
-        lines += [f"the job takes about {job} on idle sellers"] * (count > 1)
-    lines += [f"{found.failed} of the last {found.ended} failed"] * (found.ended > 0)
-    if found.credits and count > 1:
-        lines.append(found.shortfall or f"the job costs at least {found.credits} credits")
+        lines = [f"half end within {half} of their award, nine in ten within {most}", forecast.why]
+        if forecast.judged > 0:
+            lines.append(f"that held for {forecast.held} of the last {forecast.judged}")
+        if count > 1:
+            lines.append(f"the job takes about {job} on idle sellers")
+    if forecast.ended > 0:
+        lines.append(f"{forecast.failed} of the last {forecast.ended} failed")
+    if forecast.credits and count > 1:
+        lines.append(forecast.shortfall or f"the job costs at least {forecast.credits} credits")
     return [("" if number else "forecast", line) for number, line in enumerate(lines)]
 
 
@@ -149,7 +154,8 @@ def _tell_choice(plan: "TaskPlan", choice: "ChecksChoice") -> tuple[str, str]:
         return name, f"refused now: {choice.obstacle.replace('_', ' ')}"
     runs = f"{choice.runs_ppm / 1_000_000:.2g} further runs and {choice.batches} batches"
     costs = f"{choice.fees} credits of check fees in all; for each task up to {runs}"
-    return name, f"{'(chosen) ' * (choice.checks == plan.checks)}{choice.promise}; {costs}"
+    marker = "(chosen) " if choice.checks == plan.checks else ""
+    return name, f"{marker}{choice.promise}; {costs}"
 
 
 def _count_paid(plan: "TaskPlan") -> tuple[int, int]:
@@ -170,9 +176,14 @@ def _tell_total(plan: "TaskPlan") -> str:
 
     if plan.price is None:
         return "unknown"
-    fees = plan.count * (plan.check_fee or 0) // (ONE_IN if plan.checks.startswith("spot") else 1)
-    each = {plan.count * plan.price + paid * fees + plan.fees for paid in _count_paid(plan)}
-    total = " to ".join(map(str, sorted(each)))
+    check_fees = plan.count * (plan.check_fee or 0)
+    if plan.checks.startswith("spot"):
+        check_fees //= ONE_IN
+    totals = {
+        plan.count * plan.price + checkers * check_fees + plan.fees
+        for checkers in _count_paid(plan)
+    }
+    total = " to ".join(map(str, sorted(totals)))
     if plan.kind == "draw":
         return f"{total} credits with fees"
     return f"{total} credits with checks and fees; excellent results get a bonus beyond that"

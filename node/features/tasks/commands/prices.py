@@ -27,15 +27,19 @@ def check_before_paying(
     from node.schemas.refusals import explain_reason
 
     try:
-        asked = (terms.capability, count, terms.budget, terms.duration_ms, terms.options)
-        plan = client.auctions.plan_tasks(*asked, size)
+        plan = client.auctions.plan_tasks(
+            terms.capability, count, terms.budget, terms.duration_ms, terms.options, size
+        )
     except Problem:
         return False  # the submission itself reports the error
     if count > 1 and plan.forecast.shortfall:
         hint(f"warning: {plan.forecast.shortfall}", False)
-    how = terms.options.get_verification() or plan.verification
-    if how != "exact":
-        hint(f"results are {tell_how_checked(how, plan.checks.endswith('tolerance'))}", as_json)
+    verification = terms.options.get_verification() or plan.verification
+    if verification != "exact":
+        hint(
+            f"results are {tell_how_checked(verification, plan.checks.endswith('tolerance'))}",
+            as_json,
+        )
     for reason in ("too_few_judges", "too_few_voters", "too_few_to_compare"):
         if reason in plan.obstacles:
             problem = explain_reason(reason)
@@ -45,7 +49,7 @@ def check_before_paying(
                 remedy=f"{problem.remedy}; nothing was submitted",
                 status=problem.status,
             )
-    return how == "exact" or plan.checks.endswith("tolerance")
+    return verification == "exact" or plan.checks.endswith("tolerance")
 
 
 def tell_prices(asks: Sequence[int], recent: Sequence[int], input_bytes: int) -> str:
@@ -57,10 +61,10 @@ def tell_prices(asks: Sequence[int], recent: Sequence[int], input_bytes: int) ->
 def tell_unwanted(client: "NodeClient", tasks: Sequence["Task"], as_json: bool) -> None:
     """If tasks failed because their budget was below every seller's price, print the command with a
     sufficient budget."""
-    unwanted = [task for task in tasks if is_unwanted(task)]
-    if not unwanted:
+    unsold = [task for task in tasks if is_unwanted(task)]
+    if not unsold:
         return
-    task = max(unwanted, key=lambda each: each.input_bytes or 0)
+    task = max(unsold, key=lambda task: task.input_bytes or 0)
     price = find_price(client, task.capability, task.input_bytes or 0)
     if price is not None and price > task.budget:
         command = repeat_command("--budget", price)
@@ -68,6 +72,7 @@ def tell_unwanted(client: "NodeClient", tasks: Sequence["Task"], as_json: bool) 
 
 
 def is_unwanted(task: "Task") -> bool:
+    """Whether the task failed because no seller bid for it."""
     from econode.formats import failure_codes
 
     code = failure_codes.choose_code(task.reason_code, task.reason)

@@ -142,7 +142,8 @@ def run(
         check_names(program.files, "--file")
         node = econode.connect(open_home(home).path, committee=committee)
         is_native = isinstance(source, str) and _NAMES_PACKAGES.search(source)
-        code = (_run_native if is_native else _run_wasm)(node, program, terms, out, force)
+        run_program = _run_native if is_native else _run_wasm
+        code = run_program(node, program, terms, out, force)
     except econode.Error as error:
         from econode.formats import failure_codes
 
@@ -160,17 +161,17 @@ def _run_wasm(
     from node.scripts.python import OUT_OF_FUEL
 
     source, argv, data, files, fuel = program
-    given = b"" if data is None else _read(data)
-    held = {path.name: _read(path) for path in files}
+    stdin = b"" if data is None else _read(data)
+    contents = {path.name: _read(path) for path in files}
     capability, terms = choose_terms(source, fuel, terms)
     with connection as node:
-        done = _have_run(node, capability, pack(source, given, argv[1:], held, fuel), terms)
-    show_bytes({}, done.output, None, False)
-    typer.echo(done.errors, nl=False, err=True)
-    if done.exit_code == OUT_OF_FUEL:
+        result = _have_run(node, capability, pack(source, stdin, argv[1:], contents, fuel), terms)
+    show_bytes({}, result.output, None, False)
+    typer.echo(result.errors, nl=False, err=True)
+    if result.exit_code == OUT_OF_FUEL:
         hint("raise --fuel", False)
-    _save(done.files, f"task-{shorten(done.task)}", out, force)
-    return done.exit_code
+    _save(result.files, f"task-{shorten(result.task)}", out, force)
+    return result.exit_code
 
 
 def _run_native(
@@ -182,14 +183,18 @@ def _run_native(
     if fuel is not None:
         detail = "a script whose header names packages runs natively, and uses no fuel"
         raise Problem("invalid-option", detail, where="--fuel", remedy="leave it out")
-    given = b"" if data is None else _read(data) if data == STANDARD_INPUT else Path(data)
+    stdin: bytes | Path = b""
+    if data == STANDARD_INPUT:
+        stdin = _read(data)
+    elif data is not None:
+        stdin = Path(data)
     with tempfile.TemporaryDirectory(prefix="econode-run-") as folder:
         options = {"checks": "all", **terms, "node": connection, "folder": folder}
-        done = run_native(str(source), argv, given, files, options)
-        show_bytes({}, done.output, None, False)
-        typer.echo(done.errors, nl=False, err=True)
-        _save(done.files, f"run-{secrets.token_hex(4)}", out, force)
-    return done.exit_code
+        result = run_native(str(source), argv, stdin, files, options)
+        show_bytes({}, result.output, None, False)
+        typer.echo(result.errors, nl=False, err=True)
+        _save(result.files, f"run-{secrets.token_hex(4)}", out, force)
+    return result.exit_code
 
 
 def _have_run(node: "Node", capability: str, request: bytes, terms: "Terms") -> "ScriptResult":
@@ -243,11 +248,12 @@ def _read_script(path: Path) -> str | bytes:
             where=str(path),
             remedy=remedy,
         )
-    if len(code) > (most := MODULE_BYTES_MAX if is_module else SCRIPT_BYTES_MAX):
+    bytes_max = MODULE_BYTES_MAX if is_module else SCRIPT_BYTES_MAX
+    if len(code) > bytes_max:
         remedy = "strip debug information, and send data with --file"
         raise Problem(
             "too-large",
-            f"the program is too large: it has over {most} bytes",
+            f"the program is too large: it has over {bytes_max} bytes",
             where=str(path),
             remedy=remedy,
         )
@@ -285,10 +291,10 @@ def _save(written: Mapping[str, bytes | Path], label: str, out: Path | None, for
         for name in files:
             folder.check(name)
     except Problem as problem:
-        aside = out / label
-        folder = OutputFolder(aside, replaces=False)
+        fallback = out / label
+        folder = OutputFolder(fallback, replaces=False)
         refusal = problem
-        problem.remedy = f"the script's files are in {aside} instead; --force replaces files"
+        problem.remedy = f"the script's files are in {fallback} instead; --force replaces files"
     for name, content in files.items():
         folder.write(name, content)
     if refusal is not None:

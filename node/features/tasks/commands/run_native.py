@@ -60,8 +60,8 @@ def _open_pool(packages: Sequence[str], options: dict[str, Any]) -> econode.Exec
 @contextmanager
 def _reword_warnings() -> Iterator[None]:
     def show(message: Warning | str, *_: Any, **__: Any) -> None:
-        for pattern, words in _REWORDED.items():
-            message = re.sub(pattern, words, str(message))
+        for pattern, replacement in _REWORDED.items():
+            message = re.sub(pattern, replacement, str(message))
         if message:
             sys.stderr.write(f"warning: {message}\n")
 
@@ -73,23 +73,23 @@ def _reword_warnings() -> Iterator[None]:
 def run_native(
     source: str,
     argv: list[str],
-    given: Path | bytes,
+    stdin_source: Path | bytes,
     files: Sequence[Path],
     options: dict[str, Any],
 ) -> Ran:
     """Run a script on the network, and return its output and files.
 
-    `given` is the script's standard input, and `options` go to `econode.Executor`. Raises
+    `stdin_source` is the script's standard input, and `options` go to `econode.Executor`. Raises
     econode.Error, or Problem for a file that cannot be read.
     """
     packages = read_script_header(source)
     with _reword_warnings(), _open_pool(packages, options) as pool:
-        if isinstance(given, bytes):
+        if isinstance(stdin_source, bytes):
             spooled = Path(options["folder"], "input")
-            spooled.write_bytes(given)
-            given = spooled
+            spooled.write_bytes(stdin_source)
+            stdin_source = spooled
         try:
-            stdin = pool.share(given)
+            stdin = pool.share(stdin_source)
             shared = {path.name: pool.share(path) for path in files}
         except OSError as error:
             detail = f"cannot read the file: {error.strerror}"

@@ -55,12 +55,14 @@ class Wanted(NamedTuple):
     json: bool
 
 
-def run(terms: Terms, wanted: Wanted, committee: str | None, home: Path | None) -> None:
+def run(terms: Terms, settings: Wanted, committee: str | None, home: Path | None) -> None:
     """Submit the files; exit with 1 if a task failed. Without a `committee`, the node may choose
     among several."""
-    there = MAIN if committee is None else committee
-    call = plan_call(home, there, terms.capability, wanted.params)
-    files = find_files(wanted.inputs, wanted.folder, wanted.skip, wanted.json, call is not None)
+    target = MAIN if committee is None else committee
+    file_params = plan_call(home, target, terms.capability, settings.params)
+    files = find_files(
+        settings.inputs, settings.folder, settings.skip, settings.json, file_params is not None
+    )
     if terms.options.pool and len(files) > TASKS_PER_REQUEST:
         raise Problem(
             "too-many-files",
@@ -68,31 +70,38 @@ def run(terms: Terms, wanted: Wanted, committee: str | None, home: Path | None) 
             " credits set aside for a batch's bonuses)",
             remedy="submit smaller batches, each with its own pool; nothing was submitted",
         )
-    named = [path and path.resolve() for path in (wanted.folder, *wanted.inputs)]
-    command = (there, terms, named, wanted.skip, *wanted.params)
+    paths = [path and path.resolve() for path in (settings.folder, *settings.inputs)]
+    command = (target, terms, paths, settings.skip, *settings.params)
     with (
-        open_client(home, there) as client,
+        open_client(home, target) as client,
         open_batch(open_home(home).path, command, files) as batch,
     ):
-        batch.is_well = _Submission(client, terms, wanted, batch, call).run(committee is None)
+        batch.is_well = _Submission(client, terms, settings, batch, file_params).run(
+            committee is None
+        )
     if not batch.is_well:
         raise typer.Exit(1)
 
 
 class _Submission:
-    """One run of `econode task submit`. `call` holds the encoded --param values if the capability
-    is a command with files, and is None otherwise."""
+    """One run of `econode task submit`. `file_params` holds the encoded --param values if the
+    capability is a command with files, and is None otherwise."""
 
     def __init__(
-        self, client: NodeClient, terms: Terms, wanted: Wanted, batch: Batch, call: bytes | None
+        self,
+        client: NodeClient,
+        terms: Terms,
+        settings: Wanted,
+        batch: Batch,
+        file_params: bytes | None,
     ) -> None:
         self._client = client
         self._terms = terms
-        self._wanted = wanted
-        self._call = call
+        self._wanted = settings
+        self._call = file_params
         self._batch = batch
         self._files = batch.files
-        self._json = wanted.json
+        self._json = settings.json
         self._progress = Progress("submitting", len(batch.files))
         self._sent = Sent()
         self._uploads = Uploads(client, batch.files, terms.sealed, self._progress.note)
@@ -101,7 +110,7 @@ class _Submission:
         self._saved: Saved | None = None
         self._told: set[str] = set()
 
-    def run(self, is_anywhere: bool) -> bool:
+    def run(self, in_any_committee: bool) -> bool:
         """Submit the files, wait if asked to, and show the outcome. Returns whether all went
         well."""
         client = self._client
@@ -110,44 +119,44 @@ class _Submission:
         try:
             if self._terms.funded_by in (None, client.committee):
                 with explain(self._batch.note):
-                    self._run_job(is_anywhere and len(files) > 1 and not self._wanted.hurry)
+                    self._run_job(in_any_committee and len(files) > 1 and not self._wanted.hurry)
             else:
                 self._fund()
             if not self._wanted.wait:
                 self._show_sent()
                 return True
             ended = [task for _, task in sorted(self._ended.items())]
-            if not (is_well := show_ended(client, ended, files, self._saved, json)):
+            if not (has_succeeded := show_ended(client, ended, files, self._saved, json)):
                 tell_unwanted(client, ended, json)
         except (Problem, KeyboardInterrupt) as error:
             self._tell_stopped(error)
             raise
-        return is_well
+        return has_succeeded
 
-    def _run_job(self, is_anywhere: bool) -> None:
+    def _run_job(self, in_any_committee: bool) -> None:
         client = self._client
         terms = self._terms
-        wanted = self._wanted
+        settings = self._wanted
         batch = self._batch
         total = len(self._files)
-        name = wanted.name or terms.capability
-        order = {"name": name, "key": batch.note.key, "total": total, "budget": wanted.budget}
+        name = settings.name or terms.capability
+        order = {"name": name, "key": batch.note.key, "total": total, "budget": settings.budget}
         record = Record(client.caller, self._tell, kind="submit", **order)
         if batch.is_begun:
             finish(record.open())
         paid = batch.recall(client, record.earlier)
-        self._saved = plan_saving(wanted.out, wanted.force, self._files, wanted.folder, paid)
+        self._saved = plan_saving(settings.out, settings.force, self._files, settings.folder, paid)
         if paid:
-            found = f"{len(paid)} of {total} tasks of an interrupted run of this command"
-            hint(f"resuming {found}; they are not paid again", False)
+            resumed = f"{len(paid)} of {total} tasks of an interrupted run of this command"
+            hint(f"resuming {resumed}; they are not paid again", False)
         size = measure(self._files[0]) if self._call is None else 0
-        is_run_again = total > len(paid) and check_before_paying(
+        is_checked = total > len(paid) and check_before_paying(
             client, terms, total - len(paid), self._json, size
         )
         finish(record.open())
         # Put several inputs into one task only if checkers verify the results. An unchecked result
         # must be accepted by the owner, one by one, and so needs a task of its own.
-        pace = Pace(is_run_again and total > AHEAD and not wanted.hurry)
+        pace = Pace(is_checked and total > AHEAD and not settings.hurry)
         request = {"budget": terms.budget, "duration_ms": terms.duration_ms}
         feeder = Feeder(
             client.caller,
@@ -157,8 +166,8 @@ class _Submission:
             {**request, "options": msgspec.to_builtins(terms.options)},
             sealed=terms.sealed,
             key=None,
-            anywhere=is_anywhere,
-            hurry=wanted.hurry,
+            anywhere=in_any_committee,
+            hurry=settings.hurry,
         )
         feeder.join(record, Scheduler(pace), batch.mark)
         feeder.count_put = lambda: self._uploads.done
@@ -167,17 +176,21 @@ class _Submission:
         batch.is_begun = True
         has_answer = True
         try:
-            self._follow(feeder, record) if wanted.wait else self._leave(feeder)
+            if settings.wait:
+                self._follow(feeder, record)
+            else:
+                self._leave(feeder)
         except Error as error:
-            if has_answer := isinstance(error, Refused) and not feeder.undecided:
+            has_answer = isinstance(error, Refused) and not feeder.undecided
+            if has_answer:
                 batch.is_begun = was_begun or bool(self._ids) or error.type == "outcome-unknown"
             raise
         finally:
             with suppress(Error):  # a failure to update the job's record must not lose the results
                 if has_answer:
-                    is_whole = len(self._ended) == total
-                    finish(record.report(closed=True, **(self._count() if is_whole else {})))
-        if record.shown and total > 1 and not wanted.wait:
+                    counts = self._count() if len(self._ended) == total else {}
+                    finish(record.report(closed=True, **counts))
+        if record.shown and total > 1 and not settings.wait:
             hint(f"see the progress: `econode job show {shorten(record.shown['id'])}`", self._json)
 
     def _leave(self, feeder: Feeder[int]) -> None:
@@ -192,23 +205,23 @@ class _Submission:
         sending = nullcontext() if self._call is None else show_sending(client, progress.note_idly)
         events: Any = iterate(drive(feeder, watch.follower))
         with progress, sending, closing(events):
-            for each in events:
-                if isinstance(each, OpenTask):
+            for event in events:
+                if isinstance(event, OpenTask):
                     before = len(self._ended)
-                    self._note_ended(feeder, each)
-                    watch.drop(each, len(self._ended) - before)
+                    self._note_ended(feeder, event)
+                    watch.drop(event, len(self._ended) - before)
                     finish(record.report(done=len(self._ended)))
-                elif each.fault is not None:
-                    raise each.fault
+                elif event.fault is not None:
+                    raise event.fault
                 else:
-                    self._note_opened(each)
-                    watch.phases.add(each.task)
+                    self._note_opened(event)
+                    watch.phases.add(event.task)
 
     def _note_opened(self, parcel: Parcel[int] | OpenTask) -> dict[int, str]:
         items: Sequence[Item[Any]] = parcel.inputs
         names = {
-            item.number: f"{parcel.task}.{at}" if len(parcel.inputs) > 1 else parcel.task
-            for at, item in enumerate(items)
+            item.number: f"{parcel.task}.{index}" if len(parcel.inputs) > 1 else parcel.task
+            for index, item in enumerate(items)
             if item.number >= 0
         }
         self._ids |= names
@@ -216,8 +229,10 @@ class _Submission:
 
     def _note_ended(self, feeder: Feeder[Any], opened: OpenTask) -> None:
         if len(opened.inputs) == 1 and self._ids[opened.inputs[0].number] != opened.task:
-            asked = "; accept or reject it, or it is paid in full" * (opened.state == "delivered")
-            hint(f"the second copy {opened.task[:12]} won{asked}", self._json)
+            message = f"the second copy {opened.task[:12]} won"
+            if opened.state == "delivered":
+                message += "; accept or reject it, or it is paid in full"
+            hint(message, self._json)
         statuses = Statuses(self._client)
         for number, name in self._note_opened(opened).items():
             if (task := statuses.read(name)).left_out:
@@ -231,7 +246,7 @@ class _Submission:
     def _count(self) -> dict[str, Any]:
         reasons = [task.reason for task in self._ended.values() if task.state not in DONE]
         failed = len(reasons)
-        last = "".join(reasons[-1:])
+        last = reasons[-1] if reasons else ""
         return {"done": len(self._ended) - failed, "failed": failed, "reason": last}
 
     def _fund(self) -> None:
@@ -239,9 +254,9 @@ class _Submission:
         client = self._client
         sent = self._sent
         files = self._files
-        wanted = self._wanted
+        settings = self._wanted
         name, budget, duration_ms, options, payer, sealed = self._terms
-        self._saved = plan_saving(wanted.out, wanted.force, files, wanted.folder)
+        self._saved = plan_saving(settings.out, settings.force, files, settings.folder)
         with client.together(), self._progress:
             while sent.count < len(files):
                 part = []
@@ -251,7 +266,8 @@ class _Submission:
                         part.append(number)
                         size += measure(files[number])
                 tasks = [
-                    TaskRequest(name, x) for x in client.put_blobs(map(self._read, part), sealed)
+                    TaskRequest(name, blob)
+                    for blob in client.put_blobs(map(self._read, part), sealed)
                 ]
                 sent.fundings.append(
                     client.fund_tasks(tasks, budget, duration_ms, payer or "", options)
@@ -259,9 +275,9 @@ class _Submission:
                 name = sent.fundings[0].capability or name  # all parts run one version
                 sent.count += len(part)
                 self._progress.advance(len(part))
-        ended = funding.follow(client, sent.fundings, self._json, to_end=wanted.wait)
-        self._ids = dict(enumerate(task for each in ended for task in each.tasks))
-        if wanted.wait:
+        ended = funding.follow(client, sent.fundings, self._json, to_end=settings.wait)
+        self._ids = dict(enumerate(task for transfer in ended for task in transfer.tasks))
+        if settings.wait:
             self._ended = {number: client.task(task) for number, task in self._ids.items()}
 
     def _read(self, number: int) -> bytes:
@@ -274,12 +290,12 @@ class _Submission:
             self._told.add(topic or text)
             hint(text, False)
 
-    def _hear(self, news: str | Refused) -> None:
-        if isinstance(news, str):
-            self._tell(news)
+    def _hear(self, notice: str | Refused) -> None:
+        if isinstance(notice, str):
+            self._tell(notice)
         else:
-            then = "as tasks end" if news.type == "must-wait" else "if sellers return"
-            self._tell(f"waiting: {news.detail}; the rest is submitted {then}", "waiting")
+            when = "as tasks end" if notice.type == "must-wait" else "if sellers return"
+            self._tell(f"waiting: {notice.detail}; the rest is submitted {when}", "waiting")
 
     def _show_sent(self) -> None:
         pairs = [(task, self._files[number]) for number, task in sorted(self._ids.items())]
@@ -293,18 +309,22 @@ class _Submission:
         files = self._files
         sent.ids = [task for _, task in sorted(ids.items())]
         sent.stopped = error
-        sent.count, is_noted = (
-            sent.count or len(ids),
-            self._batch.note.is_kept and not sent.fundings,
-        )
+        sent.count = sent.count or len(ids)
+        is_resumable = self._batch.note.is_kept and not sent.fundings
         if 0 < sent.count < len(files):
             order = sorted(range(len(files)), key=lambda number: number not in ids)
-            tell_part(sent, [files[x] for x in order], self._wanted.skip, self._json, is_noted)
+            tell_part(
+                sent,
+                [files[number] for number in order],
+                self._wanted.skip,
+                self._json,
+                is_resumable,
+            )
         if isinstance(error, KeyboardInterrupt) and not sent.count:
             tell_unsure()
         elif isinstance(error, KeyboardInterrupt):
             if ids:
                 self._show_sent()
-            tell_goes_on(sent.ids or [each.id for each in sent.fundings], self._json)
-            if is_noted:
+            tell_goes_on(sent.ids or [transfer.id for transfer in sent.fundings], self._json)
+            if is_resumable:
                 hint(AGAIN, self._json)

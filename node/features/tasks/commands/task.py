@@ -177,19 +177,27 @@ def submit(
     if capability is None:
         raise typer.BadParameter("give --capability NAME, or --graph FILE, to say what to run")
     times = {"lease": lease, "grace": grace, "heartbeat": heartbeat, "accept": answer_within}
-    how = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
+    checking = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
     parties = {"panel": panel, "votes": votes, "voters": voters or (), "questions": questions}
     pay = {"mechanism": mechanism, "pool": bonus_pool, "check_fee": check_fee}
     options = make_options(
-        times, **how, **parties, **pay, checks=checks, tolerance=tolerance, **read_fit(needs, avoid)
+        times,
+        **checking,
+        **parties,
+        **pay,
+        checks=checks,
+        tolerance=tolerance,
+        **read_fit(needs, avoid),
     )
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
-    job = wait or out is not None, hurry, name, job_budget, json
-    wanted = Wanted(inputs or [], folder, skip, out, force, param or [], *job)
+    wait = wait or out is not None
+    settings = Wanted(
+        inputs or [], folder, skip, out, force, param or [], wait, hurry, name, job_budget, json
+    )
     if wish is not None:
-        find_files(wanted.inputs, folder, skip, True, True)  # report wrong paths before waiting
+        find_files(settings.inputs, folder, skip, json=True, any_size=True)  # fail before waiting
         await_seller(lambda: open_client(home, committee), terms, *wish, json)
-    run(terms, wanted, committee if _is_named(context) else None, home)
+    run(terms, settings, committee if _is_named(context) else None, home)
 
 
 def _is_named(context: typer.Context) -> bool:
@@ -219,7 +227,11 @@ def list_tasks(
     """
     with open_client(home, committee) as client:
         page: Any = read_newest(client.history.tasks, client.tasks, state, limit, cursor)
-        coming = [f for f in client.fundings().fundings if not f.tasks and not has_ended(f)]
+        pending_fundings = [
+            funding
+            for funding in client.fundings().fundings
+            if not funding.tasks and not has_ended(funding)
+        ]
     head = ("task", "state", "capability", "budget", "price", "grade", "paid", "opened")
     rows = [
         (
@@ -237,9 +249,9 @@ def list_tasks(
     show(page, json, lambda: render_table(head, rows) if rows else ["no tasks"])
     for line in count_waiting(page.tasks):
         hint(line, json)
-    for funding in coming:
-        shown = render_command("task show", funding.id[:16], home=home, committee=committee)
-        hint(f"paid from {funding.source}, not open yet: {shown}", json)
+    for funding in pending_fundings:
+        show_command = render_command("task show", funding.id[:16], home=home, committee=committee)
+        hint(f"paid from {funding.source}, not open yet: {show_command}", json)
     if cursor is None:
         hint_unlisted(page, len(rows), state, json)
     if page.next is not None:
@@ -269,22 +281,23 @@ def show_task(
         if funding is not None and not funding.tasks:
             show(funding, json, lambda: render_pairs(describe(funding)))
             return
-        found = client.task(task)
-        votes = describe_votes(client, found)
+        record = client.task(task)
+        votes = describe_votes(client, record)
     hidden = ("scores", "score", "holders") if votes else ()
-    known = [
+    rows = [
         (name, ", ".join(map(_tell, value)) if isinstance(value, (list, tuple)) else value)
-        for name, value in msgspec.to_builtins(found).items()
+        for name, value in msgspec.to_builtins(record).items()
         if value not in (None, "", [], ()) and not name.startswith("waiting") and name not in hidden
     ]
-    known += votes
-    known += [("waiting", tell_waiting(found))] if found.waiting else []
+    rows += votes
+    if record.waiting:
+        rows.append(("waiting", tell_waiting(record)))
     if funding is None:
-        show(found, json, lambda: render_pairs(known))
+        show(record, json, lambda: render_pairs(rows))
         return
-    known += describe(funding)
-    document = {**msgspec.to_builtins(found), "funding": msgspec.to_builtins(funding)}
-    show(document, json, lambda: render_pairs(known))
+    rows += describe(funding)
+    document = {**msgspec.to_builtins(record), "funding": msgspec.to_builtins(funding)}
+    show(document, json, lambda: render_pairs(rows))
 
 
 def _tell(value: Any) -> str:
@@ -315,20 +328,20 @@ def result(
     from node.text.outputs import open_output
 
     with open_client(home, committee) as client:
-        found = client.task(task)
-        data = client.result(found.id)
+        record = client.task(task)
+        data = client.result(record.id)
         if (file := find_returned(data)) is not None and (output is not None or not json):
             with (
                 nullcontext(sys.stdout.buffer) if output is None else open_output(output) as target,
-                show_transfer() as tell,
+                show_transfer() as show_progress,
             ):
-                client.get_file(file, found.id, target.write, tell)
+                client.get_file(file, record.id, target.write, show_progress)
             if output is not None:
-                show({"id": found.id, "file": str(output)}, json, lambda: [f"saved: {output}"])
+                show({"id": record.id, "file": str(output)}, json, lambda: [f"saved: {output}"])
             return
     if is_sealed(data):
         hint("the task is encrypted: only its requester's node can read it", json)
-    show_bytes({"id": found.id, "output": found.output}, data, output, json)
+    show_bytes({"id": record.id, "output": record.output}, data, output, json)
 
 
 for command in (logs, accept, reject, cancel):

@@ -296,8 +296,8 @@ def read_fit(needs: list[str] | None, avoid: list[str] | None) -> dict[str, Any]
 
     names = [name.strip() for option in avoid or () for name in option.split(",")]
     read_avoided(names)
-    given = {"needs": split_needs(needs or ()), "avoid": names}
-    return {name: value for name, value in given.items() if value}
+    options = {"needs": split_needs(needs or ()), "avoid": names}
+    return {name: value for name, value in options.items() if value}
 
 
 def make_options(durations: dict[str, str | None], **values: Any) -> Any:
@@ -309,8 +309,8 @@ def make_options(durations: dict[str, str | None], **values: Any) -> Any:
     from node.problem import Problem
     from node.schemas.task_options import TaskOptions
 
-    given = {name: text for name, text in durations.items() if text is not None}
-    times = {f"{name}_ms": parse_duration(text) for name, text in given.items()}
+    texts = {name: text for name, text in durations.items() if text is not None}
+    times = {f"{name}_ms": parse_duration(text) for name, text in texts.items()}
     try:
         return msgspec.convert(values | times, TaskOptions)
     except msgspec.ValidationError as error:
@@ -359,8 +359,8 @@ def reject(
 
 def _answer(task: str, paid_ppm: int, committee: str, home: Any, json: bool) -> None:
     with open_client(home, committee) as client:
-        found = client.answer_task(client.task(task).id, paid_ppm)
-    _show(found, json)
+        updated = client.answer_task(client.task(task).id, paid_ppm)
+    _show(updated, json)
 
 
 def cancel(
@@ -380,8 +380,8 @@ def cancel(
       econode task cancel 3f9a
     """
     with open_client(home, committee) as client:
-        found = client.cancel_task(client.task(task).id)
-    _show(found, json)
+        updated = client.cancel_task(client.task(task).id)
+    _show(updated, json)
 
 
 def _show(task: Any, json: bool) -> None:
@@ -392,5 +392,5 @@ def _show(task: Any, json: bool) -> None:
         ("grade", task.grade),
         ("reason", task.reason),
     ]
-    known = [(name, value) for name, value in pairs if value not in (None, "")]
-    show(task, json, lambda: render_pairs(known))
+    rows = [(name, value) for name, value in pairs if value not in (None, "")]
+    show(task, json, lambda: render_pairs(rows))

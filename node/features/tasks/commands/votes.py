@@ -26,7 +26,7 @@ def describe_votes(client: "NodeClient", task: "Task") -> list[tuple[str, Any]]:
     shown = [*answers[:ANSWERS_SHOWN]]
     if len(answers) > ANSWERS_SHOWN:
         shown.append(f"and {len(answers) - ANSWERS_SHOWN} more: econode task result {task.id[:8]}")
-    agreed = [f"{shorten(each.judge)} {each.score} %" for each in task.scores]
+    agreed = [f"{shorten(vote.judge)} {vote.score} %" for vote in task.scores]
     return [
         *(("answer" if number == 0 else "", line) for number, line in enumerate(shown)),
         ("sure", f"{task.score} % of the voting weight supports it"),

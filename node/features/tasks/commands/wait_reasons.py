@@ -20,8 +20,8 @@ def tell_waiting(task: "Task") -> str:
 
 def count_waiting(tasks: "Iterable[Task]") -> list[str]:
     """One line for each reason for waiting, with its number of tasks."""
-    found = Counter(tell_waiting(task) for task in tasks if task.waiting)
-    return [f"{count} waiting: {reason}" for reason, count in found.items()]
+    counts = Counter(tell_waiting(task) for task in tasks if task.waiting)
+    return [f"{count} waiting: {reason}" for reason, count in counts.items()]
 
 
 def tell_halt(halt: "HaltedMarket") -> str:

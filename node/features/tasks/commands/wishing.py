@@ -53,23 +53,23 @@ def await_seller(
     from node.problem import Problem
 
     order = schemas.WishOrder(terms.capability, specification, terms.budget, terms.options)
-    until = time.monotonic() + wait_ms / 1000
-    told = ""
+    deadline = time.monotonic() + wait_ms / 1000
+    last_obstacle = ""
 
-    def find_lack() -> str:
+    def renew_wish() -> str:
         try:
             with connect() as client:
                 return client.call(routes.WISH, order).lack
         except Problem as problem:
-            if not told or problem.status not in (503, 504):
+            if not last_obstacle or problem.status not in (503, 504):
                 raise
             return "your own node does not answer"
 
-    while lack := find_lack():
-        if time.monotonic() >= until:
-            detail = f"no seller came within {render_duration(wait_ms)}: {lack}"
+    while obstacle := renew_wish():
+        if time.monotonic() >= deadline:
+            detail = f"no seller came within {render_duration(wait_ms)}: {obstacle}"
             raise Problem("no-seller", detail, remedy=NO_SELLER_REMEDY, status=409)
-        if lack != told:
-            hint(f"waiting for a seller, with a public wish: {lack}", as_json)
-        told = lack
+        if obstacle != last_obstacle:
+            hint(f"waiting for a seller, with a public wish: {obstacle}", as_json)
+        last_obstacle = obstacle
         time.sleep(RENEW_S)
