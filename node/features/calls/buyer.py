@@ -49,6 +49,7 @@ CONVERSATIONS_MAX = 16_384
 _WAIT_SECONDS = 0.25
 _AGAIN_SECONDS = 0.5
 _BILL_SECONDS = 2.0
+_TRIES_PER_SELLER = 2
 
 Deliver = Callable[[list[bytes]], Awaitable[None]]
 """A callback that takes output as it arrives. Once output is delivered, the call cannot move to
@@ -173,18 +174,24 @@ class _Search:
         if record.context is None or not isinstance(meter, TokenMeter):
             return compute_most(rates, meter)
         limits = self.limits[record.seller] = fit_limits(meter, rates, record.context, budget)
-        most = rates.compute_price(limits.inputs, limits.outputs)
+        price_max = rates.compute_price(limits.inputs, limits.outputs)
         grows = record.quote and record.quote.grows and meter.outputs_max
-        if grows and most <= (self.second_price_max or most):
+        if grows and price_max <= (self.second_price_max or price_max):
             self.budgets[record.seller] = budget
-            self.limits[record.seller], most = plan_growth(meter, rates, record.context, budget)
-        return most
+            self.limits[record.seller], price_max = plan_growth(
+                meter, rates, record.context, budget
+            )
+        return price_max
 
     def compare(self, priced: list[tuple[Record, int]]) -> list[tuple[Record, int]]:
         """Price the call again at each seller, without token limits, to compare the sellers. With
         limits that are fitted to the budget, an expensive seller would seem as cheap as any other.
         """
-        return [(x, compute_most(x.rates, self.meter)) for x, _ in priced if x.rates is not None]
+        return [
+            (record, compute_most(record.rates, self.meter))
+            for record, _ in priced
+            if record.rates is not None
+        ]
 
 
 async def _wait_for_bill(exchange: Exchange) -> None:
@@ -260,12 +267,17 @@ class Buyer:
 
     def _dial(self) -> None:
         since = trio.current_time() - IDLE_SECONDS
-        lively = sorted((x for x in self.markets.values() if x.used > since), key=lambda x: -x.used)
-        dealing = [
-            x.seller for x in self.deals.all.values() if x.session is not None or x.exchanges
+        active_markets = sorted(
+            (market for market in self.markets.values() if market.used > since),
+            key=lambda market: -market.used,
+        )
+        active_sellers = [
+            deal.seller
+            for deal in self.deals.all.values()
+            if deal.session is not None or deal.exchanges
         ]
-        invited = [seller for market in lively for seller in market.invited]
-        self._node.dial("calls", dict.fromkeys([*dealing, *invited]))
+        invited = [seller for market in active_markets for seller in market.invited]
+        self._node.dial("calls", dict.fromkeys([*active_sellers, *invited]))
 
     async def look_at_market(self, *, is_known: bool) -> None:
         """Have a light node, which holds no ledger, fetch the current offers. If the capability
@@ -274,7 +286,7 @@ class Buyer:
         """
         main = self._node.main
 
-        async def look() -> None:
+        async def fetch_offers() -> None:
             with suppress(Problem):  # an alarm reports unreachable members
                 await main.look_at_market()
 
@@ -282,7 +294,7 @@ class Buyer:
             await main.look_at_market()
         elif main.light and trio.current_time() > self._looked + FRESH_SECONDS:
             self._looked = trio.current_time()
-            self._get_nursery().start_soon(look)
+            self._get_nursery().start_soon(fetch_offers)
 
     # --- one call -----------------------------------------------------------------------------
 
@@ -296,10 +308,10 @@ class Buyer:
         search = _Search(order, market, asker, order.make_meter(order.data))
         while True:
             try:
-                deal, record, most = await self._find_seller(search)
+                deal, record, price_max = await self._find_seller(search)
             except Problem as problem:
                 raise problem if search.rejected is None else search.rejected[1] from None
-            exchange = await self._exchange(search, deal, record, most, deliver)
+            exchange = await self._exchange(search, deal, record, price_max, deliver)
             end = exchange.end
             seller = compute_peer_id(record.seller)
             if isinstance(end, Paid) and exchange.cancelled_at is None:
@@ -317,7 +329,7 @@ class Buyer:
                 raise Problem("too-slow", detail, remedy="read responses as they come", status=503)
             if end.rejection is not None:
                 rejection = order.explain(end)
-                search.tries[record.seller] = 2
+                search.tries[record.seller] = _TRIES_PER_SELLER
                 search.second_price_max = routing.limit_second_price(
                     compute_most(exchange.rates, search.meter)
                 )
@@ -330,25 +342,28 @@ class Buyer:
                 paid = f"{exchange.paid / MICRO} credits were" if exchange.paid else "nothing was"
                 remedy = f"{paid} paid for it; send the request again"
                 raise Problem("seller-failed", detail, where=seller, remedy=remedy, status=502)
-            search.tries[record.seller] += 1 if end.may_repeat and not exchange.paid else 2
+            may_retry = end.may_repeat and not exchange.paid
+            search.tries[record.seller] += 1 if may_retry else _TRIES_PER_SELLER
             record.note = end.detail
 
     def _has_other_seller(self, search: _Search) -> bool:
-        is_coming = any(map(self._wire.can_reach, search.market.waiting - search.tries.keys()))
-        return is_coming or bool(self._list_priced(search, read_trio_ms()))
+        expects_quote = any(map(self._wire.can_reach, search.market.waiting - search.tries.keys()))
+        return expects_quote or bool(self._list_priced(search, read_trio_ms()))
 
     def _note_silence(self, search: _Search, record: Record, *, has_delivered: bool) -> None:
         """Record that a seller was silent for too long, and exclude it from this call. Raises
         Problem if some of its output was already delivered, since the call then cannot move to
         another seller.
         """
-        why = f"it made no output in {search.order.silence_s:.0f} s, the limit by [calls] silence_s"
-        record.note_failure(why, read_trio_ms())
-        record.note = why
-        search.tries[record.seller] = 2
+        reason = (
+            f"it made no output in {search.order.silence_s:.0f} s, the limit by [calls] silence_s"
+        )
+        record.note_failure(reason, read_trio_ms())
+        record.note = reason
+        search.tries[record.seller] = _TRIES_PER_SELLER
         search.overdue.add(record.seller)
         if has_delivered:
-            detail = f"the seller failed in the middle of its answer: {why}"
+            detail = f"the seller failed in the middle of its answer: {reason}"
             where = compute_peer_id(record.seller)
             remedy = "send the request again"
             raise Problem("seller-failed", detail, where=where, remedy=remedy, status=502)
@@ -360,21 +375,21 @@ class Buyer:
     def _note_answer(self, search: _Search, record: Record) -> None:
         self.note_conversation(search.order.conversation, record.seller)
         if search.rejected is not None:
-            why = "it rejected an input that another seller took"
-            search.rejected[0].note_failure(why, read_trio_ms())
+            reason = "it rejected an input that another seller took"
+            search.rejected[0].note_failure(reason, read_trio_ms())
 
     async def _exchange(
-        self, search: _Search, deal: Deal, record: Record, most: int, deliver: Deliver | None
+        self, search: _Search, deal: Deal, record: Record, price_max: int, deliver: Deliver | None
     ) -> Exchange:
         order = search.order
         began = trio.current_time()
-        exchange = self._make_exchange(search, deal, record, most)
+        exchange = self._make_exchange(search, deal, record, price_max)
         exchange.may_move = lambda: (
             order.may_move
             and not (deliver and exchange.first_at)
             and self._has_rival(search.market, exchange)
         )
-        self.deals.add(deal, exchange, most)
+        self.deals.add(deal, exchange, price_max)
         record.under_way += 1
         try:
             await self.deals.send_input(deal, exchange, deal.session)
@@ -392,21 +407,23 @@ class Buyer:
         exchange.pieces = collected
         return exchange
 
-    def _make_exchange(self, search: _Search, deal: Deal, record: Record, most: int) -> Exchange:
+    def _make_exchange(
+        self, search: _Search, deal: Deal, record: Record, price_max: int
+    ) -> Exchange:
         order = search.order
         assert record.rates is not None
         run = order.run if deal.keeps_runs else None
         data = search.choose_input(record)[0]
         ceiling = None
         if (budget := search.budgets.get(record.seller)) is not None:
-            ceiling = self.runs.make_ceiling(search.asker, record.seller, most, budget)
+            ceiling = self.runs.make_ceiling(search.asker, record.seller, price_max, budget)
         exchange = Exchange(
             run.id if run else secrets.token_bytes(messages.RUN_ID_BYTES),
             record.seller,
             order.capability,
             order.make_meter(data),
             record.rates.scale_to_cores(order.cores),
-            on_end=partial(self._note_end, search, record, ceiling or most),
+            on_end=partial(self._note_end, search, record, ceiling or price_max),
             data=data,
             limits=search.limits[record.seller],
             run=run,
@@ -488,14 +505,14 @@ class Buyer:
                 await deliver(pieces)
 
     def _note_end(
-        self, search: _Search, record: Record, most: int | BoughtCeiling, end: Paid | Unpaid
+        self, search: _Search, record: Record, price_max: int | BoughtCeiling, end: Paid | Unpaid
     ) -> None:
         record.under_way -= 1
         price = end.price if isinstance(end, Paid) else 0
-        if isinstance(most, BoughtCeiling):
-            most.payer.release()
+        if isinstance(price_max, BoughtCeiling):
+            price_max.payer.release()
         elif (payer := search.order.payer) is None:
-            self._spending.settle(search.asker, most, price)
+            self._spending.settle(search.asker, price_max, price)
         elif search.order.run is not None and search.order.run.is_cancelled:
             payer.release()  # the caller may have left long ago
         if isinstance(end, Paid):
@@ -523,7 +540,7 @@ class Buyer:
         market = self.markets.get(capability)
         if market is None:
             if len(self.markets) >= MARKETS_MAX:
-                oldest = min(self.markets.values(), key=lambda each: each.used)
+                oldest = min(self.markets.values(), key=lambda candidate: candidate.used)
                 del self.markets[oldest.capability]
             market = self.markets[capability] = Market(capability, name, list_sellers)
         market.used = trio.current_time()
@@ -547,44 +564,46 @@ class Buyer:
         market = search.market
         if trio.current_time() - market.asked_at > FRESH_SECONDS:
             self.start_asking(market)
-        while (found := self._choose(search)) is None:
+        while (choice := self._choose(search)) is None:
             with trio.move_on_after(_WAIT_SECONDS):
                 await market.lot.park()
-        return found
+        return choice
 
     def _choose(self, search: _Search) -> tuple[Deal, Record, int] | None:
         market = search.market
         now_ms = read_trio_ms()
         priced = self._list_priced(search, now_ms)
-        ready = [(record, most) for record, most in priced if self._is_ready(record, most)]
+        ready = [
+            (record, price_max) for record, price_max in priced if self._is_ready(record, price_max)
+        ]
         if not priced:
             self._wait_or_refuse(search)
             return None
         if market.is_deciding and not ready:
             return None
-        familiar = self._conversations.get(search.order.conversation or b"")
-        record = search.order.choose(search.compare(priced), now_ms, familiar)
-        prices = {each.seller: most for each, most in priced}
-        if record is not None and all(each is not record for each, _ in ready):
+        previous_seller = self._conversations.get(search.order.conversation or b"")
+        record = search.order.choose(search.compare(priced), now_ms, previous_seller)
+        prices = {candidate.seller: price_max for candidate, price_max in priced}
+        if record is not None and all(candidate is not record for candidate, _ in ready):
             others = self._prepare(search, record, prices[record.seller], ready)
-            record = search.order.choose(search.compare(others), now_ms, familiar)
+            record = search.order.choose(search.compare(others), now_ms, previous_seller)
         if record is None:
             return None
         reserve = partial(self._spending.reserve, grows=record.seller in search.budgets)
         if not (search.order.payer or reserve(search.asker, prices[record.seller])):
             return None
         deal = self.deals.all[record.seller]
-        most = prices[record.seller]
+        price_max = prices[record.seller]
         search.uncovered_since = None
         needs_cover = not (deal.tab.credit or self._is_free(record))
         if self.deals.nursery and needs_cover and self._wire.can_reach(record.seller):
-            self._prepayments.cover(deal.tab, most, self.deals.nursery)
-        return deal, record, most
+            self._prepayments.cover(deal.tab, price_max, self.deals.nursery)
+        return deal, record, price_max
 
     def _list_priced(self, search: _Search, now_ms: int) -> list[tuple[Record, int]]:
         """The sellers that may get the call, each with the most that it would cost there."""
         order = search.order
-        able = []
+        eligible = []
         for seller, record in search.market.records.items():
             if (
                 order.seller not in (None, seller)
@@ -592,46 +611,63 @@ class Buyer:
                 or record.is_barred(now_ms)
             ):
                 continue
-            seen = search.failures.setdefault(seller, record.paused_until_ms)
-            has_failed = record.paused_until_ms > seen and not self._is_ready(record, 0)
+            initial_pause_ms = search.failures.setdefault(seller, record.paused_until_ms)
+            has_failed = record.paused_until_ms > initial_pause_ms and not self._is_ready(record, 0)
             if order.needs_limits and record.context is None:
                 record.note = "its release is too old for this request"
             elif objection := order.judge(seller, record.rates):
                 record.note = objection
-            elif search.tries[seller] < 2 and not has_failed:
-                able.append((record, record.rates.scale_to_cores(order.cores)))
+            elif search.tries[seller] < _TRIES_PER_SELLER and not has_failed:
+                eligible.append((record, record.rates.scale_to_cores(order.cores)))
         cap = self._node.config.calls.credits_max * MICRO
-        left = self._spending.find_left(search.asker)
-        budget = cap if left is None else min(cap, left)
-        if able and order.shorten is not None and all(x.context is None for x, _ in able):
-            self._shorten(search, [rates for _, rates in able], budget)
-        priced = [(record, search.price(record, rates, budget)) for record, rates in able]
-        search.too_dear = min((most for _, most in priced if most > cap), default=None)
-        priced = [each for each in priced if each[1] <= min(cap, search.second_price_max or cap)]
-        affordable = [each for each in priced if left is None or each[1] <= left]
+        credits_left = self._spending.find_left(search.asker)
+        budget = cap if credits_left is None else min(cap, credits_left)
+        if (
+            eligible
+            and order.shorten is not None
+            and all(record.context is None for record, _ in eligible)
+        ):
+            self._shorten(search, [rates for _, rates in eligible], budget)
+        priced = [(record, search.price(record, rates, budget)) for record, rates in eligible]
+        search.too_dear = min(
+            (price_max for _, price_max in priced if price_max > cap), default=None
+        )
+        price_limit = min(cap, search.second_price_max or cap)
+        priced = [(record, price_max) for record, price_max in priced if price_max <= price_limit]
+        affordable = [
+            (record, price_max)
+            for record, price_max in priced
+            if credits_left is None or price_max <= credits_left
+        ]
         if priced and not affordable:
-            self._spending.refuse(search.asker, min(most for _, most in priced))
+            self._spending.refuse(search.asker, min(price_max for _, price_max in priced))
         return affordable
 
     def _is_free(self, record: Record) -> bool:
         """Whether the seller is one of the owner's machines, and needs no tab for these calls."""
         return record.seller in self._node.own_machines and record.rates == Rates(0, 0, 0)
 
-    def _is_ready(self, record: Record, most: int) -> bool:
+    def _is_ready(self, record: Record, price_max: int) -> bool:
         deal = self.deals.get(record.seller)
-        return deal.is_ready and deal.tab.covers(most)
+        return deal.is_ready and deal.tab.covers(price_max)
 
-    def _shorten(self, search: _Search, rates: list[Rates], left: int) -> None:
+    def _shorten(self, search: _Search, rates: list[Rates], credits_left: int) -> None:
         """If the caller cannot afford the longest possible answer even at the cheapest seller,
         rewrite the input to ask for only as many tokens as it can afford.
         """
         order = search.order
         meter = search.meter
-        best = min(rates, key=lambda each: compute_most(each, meter))
-        if order.shorten is not None and compute_most(best, meter) > left and best.per_output:
-            spare = left - best.compute_price(meter.inputs_max + 2 * OUTPUT_TOKENS_MIN, 0)
-            if spare // best.per_output >= OUTPUT_TOKENS_MIN:
-                order.data = order.shorten(spare // best.per_output)
+        cheapest = min(rates, key=lambda quoted: compute_most(quoted, meter))
+        if (
+            order.shorten is not None
+            and compute_most(cheapest, meter) > credits_left
+            and cheapest.per_output
+        ):
+            spare = credits_left - cheapest.compute_price(
+                meter.inputs_max + 2 * OUTPUT_TOKENS_MIN, 0
+            )
+            if spare // cheapest.per_output >= OUTPUT_TOKENS_MIN:
+                order.data = order.shorten(spare // cheapest.per_output)
                 search.meter = order.make_meter(order.data)
 
     def _wait_or_refuse(self, search: _Search) -> None:
@@ -639,8 +675,8 @@ class Buyer:
         market = search.market
         seller = search.order.seller
         if seller is not None and search.too_dear is None:
-            why = market.records[seller].note if seller in market.records else ""
-            detail = f"seller {compute_peer_id(seller)} gave no result: {why or UNREACHED}"
+            reason = market.records[seller].note if seller in market.records else ""
+            detail = f"seller {compute_peer_id(seller)} gave no result: {reason or UNREACHED}"
             raise Problem("seller-failed", detail, status=502)
         if market.is_asking and (market.waiting - search.tries.keys() or market.is_deciding):
             return
@@ -652,17 +688,17 @@ class Buyer:
             remedy = "send less, or ask for fewer tokens; [calls] credits_max is in config.toml"
             raise Problem("too-dear", detail, remedy=remedy, status=403)
         rules = self._node.config.calls
-        ruled = " that [calls] in config.toml allows" if rules.sellers or rules.avoid else ""
-        why = market.explain() or f"no other node{ruled} offers it now"
+        restriction = " that [calls] in config.toml allows" if rules.sellers or rules.avoid else ""
+        reason = market.explain() or f"no other node{restriction} offers it now"
         raise Problem(
             "no-seller",
-            f"no seller takes this call of {market.name}: {why}",
+            f"no seller takes this call of {market.name}: {reason}",
             remedy="`econode tabs` shows the sellers that this node knows",
             status=502,
         )
 
     def _prepare(
-        self, search: _Search, record: Record, most: int, ready: list[tuple[Record, int]]
+        self, search: _Search, record: Record, price_max: int, ready: list[tuple[Record, int]]
     ) -> list[tuple[Record, int]]:
         """Start getting a session and enough cover at the best seller, `record`, which is not ready
         for the call.
@@ -690,7 +726,7 @@ class Buyer:
             if now - search.market.asked_at > 2 * _AGAIN_SECONDS:
                 self.start_asking(search.market)  # the seller may work on account by now
         else:
-            problem = self._prepayments.cover(deal.tab, most, self._get_nursery())
+            problem = self._prepayments.cover(deal.tab, price_max, self._get_nursery())
         if search.uncovered_since is None or deal.exchanges:
             search.uncovered_since = now
         waited_s = now - search.uncovered_since
@@ -701,10 +737,18 @@ class Buyer:
             )
             problem = Problem("not-ordered", detail, remedy="see `econode status`", status=503)
         if problem is None and waited_s < PING_SECONDS:
-            return [x for x in ready if deal.exchanges and x[1] <= routing.SPREAD_FACTOR * most]
-        others = [self.deals.get(x.seller) for x, _ in self._list_priced(search, read_trio_ms())]
+            price_limit = routing.SPREAD_FACTOR * price_max
+            similar = [(rival, price) for rival, price in ready if price <= price_limit]
+            return similar if deal.exchanges else []
+        others = [
+            self.deals.get(rival.seller) for rival, _ in self._list_priced(search, read_trio_ms())
+        ]
         for other in others:  # they may have cover left
             self.deals.begin(other)
-        if problem and not ready and all(x.is_ready or x.session is None for x in others):
+        if (
+            problem
+            and not ready
+            and all(rival.is_ready or rival.session is None for rival in others)
+        ):
             raise problem
         return ready

@@ -55,12 +55,14 @@ class Claims:
             tried: set[HeldTab] = set()
             for _ in range(CLAIM_SECONDS):
                 await await_beat(_LOOK_SECONDS)
-                over = {tab for tab in self._list_own() if tab.closes_ms} - tried
-                idle = [tab for tab in over if self._seller.end_if_idle(tab.buyer)]
+                lapsed = {tab for tab in self._list_own() if tab.closes_ms} - tried
+                idle = [tab for tab in lapsed if self._seller.end_if_idle(tab.buyer)]
                 tried.update(idle)
                 if idle:  # store the lapse first, or a restart could sell under a closed tab
                     await self._node.main.flush()
-                await self._order([CloseTab(x.buyer, x.number, self._read(x)[1]) for x in idle])
+                await self._order(
+                    [CloseTab(tab.buyer, tab.number, self._read(tab)[1]) for tab in idle]
+                )
             await self._claim(CLAIM_FEES if round_number % _ROUNDS_PER_SWEEP else LEAVE_FEES)
 
     async def leave(self) -> None:
@@ -93,12 +95,18 @@ class Claims:
         """The credits that a tab owes this seller, and the buyer's signed total."""
         terms = self._totals.make_terms(tab.buyer, tab.seller, tab.number)
         statement = self._totals.get(terms)
-        return compute_due(tab, terms.read(statement).amount) if statement else 0, statement
+        due = compute_due(tab, terms.read(statement).amount) if statement else 0
+        return due, statement
 
-    async def _claim(self, fees: int) -> None:
-        least = fees * max(1, self._node.main.chain.state.parameters.operation_fee)
-        found = ((x.buyer, *self._read(x)) for x in self._list_own() if x.cover - x.paid >= least)
-        await self._order([ClaimTab(buyer, x) for buyer, due, x in found if x and due >= least])
+    async def _claim(self, fee_multiple: int) -> None:
+        threshold = fee_multiple * max(1, self._node.main.chain.state.parameters.operation_fee)
+        claims: list[ClaimTab | CloseTab] = []
+        for tab in self._list_own():
+            if tab.cover - tab.paid >= threshold:
+                due, statement = self._read(tab)
+                if statement and due >= threshold:
+                    claims.append(ClaimTab(tab.buyer, statement))
+        await self._order(claims)
 
     async def _order(self, bodies: list[ClaimTab | CloseTab]) -> None:
         async def send(body: ClaimTab | CloseTab) -> None:

@@ -29,34 +29,45 @@ def _list(home: HomeOption = None, as_json: JsonOption = False) -> None:
     from node.features.calls import routes
 
     with open_client(home) as client:
-        found = client.call(routes.LIST)
-    show(found, as_json, lambda: _render(found))
+        listing = client.call(routes.LIST)
+    show(listing, as_json, lambda: _render(listing))
 
 
-def _render(found: "Tabs") -> list[str]:
+def _render(listing: "Tabs") -> list[str]:
     from node.commands.prepaid import list_call_rows
 
     head = ("role", "peer", "calls", "used", "unspent", "paid out", "under way")
     rows = [
-        (x.role, x.peer, x.calls, f"{x.total:.3f}", f"{x.cover - x.total:.3f}", x.paid, x.under_way)
-        for x in found.tabs
+        (
+            tab.role,
+            tab.peer,
+            tab.calls,
+            f"{tab.total:.3f}",
+            f"{tab.cover - tab.total:.3f}",
+            tab.paid,
+            tab.under_way,
+        )
+        for tab in listing.tabs
     ]
     lines = list(render_table(head, rows)) if rows else ["no tabs: the first call opens one"]
-    if labelled := list_call_rows(found.prepaid, {}):
+    if labelled := list_call_rows(listing.prepaid, {}):
         lines += ["", *(f"{label}: {text}" for label, text in labelled)]
     sellers = [
         (
-            x.name,
-            x.peer,
-            _render_rates(x.rates),
-            "" if x.first_byte_ms is None else f"{x.first_byte_ms:.0f} ms",
-            x.note,
+            seller.name,
+            seller.peer,
+            _render_rates(seller.rates),
+            "" if seller.first_byte_ms is None else f"{seller.first_byte_ms:.0f} ms",
+            seller.note,
         )
-        for x in found.sellers
+        for seller in listing.sellers
     ]
     if sellers:
         lines += ["", *render_table(("name", "seller", "price", "first byte", "note"), sellers)]
-    lines += ["", f"since the start: {found.spent:.3f} credits spent, {found.earned:.3f} earned"]
+    lines += [
+        "",
+        f"since the start: {listing.spent:.3f} credits spent, {listing.earned:.3f} earned",
+    ]
     return lines
 
 

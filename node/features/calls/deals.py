@@ -143,8 +143,8 @@ class Deals:
         cover = self._totals.read_cover(deal.tab.terms.buyer, deal.seller)
         total = deal.tab.begin(cover.claimed, cover.escrowed)
         self._store_total(deal.tab)
-        kept: list[Exchange | BoughtRun] = [*deal.exchanges.values(), *deal.delivered.values()]
-        wanted = tuple(messages.WantedRun(each.id, each.paid) for each in kept[: messages.RUNS_MAX])
+        runs: list[Exchange | BoughtRun] = [*deal.exchanges.values(), *deal.delivered.values()]
+        wanted = tuple(messages.WantedRun(run.id, run.paid) for run in runs[: messages.RUNS_MAX])
         account = deal.account.begin() if self._debts.is_usable else UNSET
         self._wire.send(deal.seller, messages.BeginSession(session, total, wanted, account))
 
@@ -169,11 +169,11 @@ class Deals:
             elif (exchange := deal.exchanges.get(message.call)) is not None:
                 self._take(deal, exchange, message)
         except InvalidBytes as error:
-            why = f"it broke the protocol: {make_plain(str(error))}"
-            self.interrupt(deal, why, "cheated")
+            reason = f"it broke the protocol: {make_plain(str(error))}"
+            self.interrupt(deal, reason, "cheated")
             logger.warning(
                 "a seller gets no calls for a day: %s",
-                why,
+                reason,
                 extra=about("seller_cheated", seller=compute_peer_id(peer)),
             )
 
@@ -187,8 +187,8 @@ class Deals:
             self._store_total(deal.account)
         deal.is_ready = True
         deal.keeps_runs = ready.runs is not UNSET
-        received = {each.run: each.received for each in ready.runs or ()}
-        wanted = {each.id for each in deal.exchanges.values()} | deal.delivered.keys()
+        received = {call.run: call.received for call in ready.runs or ()}
+        wanted = {call.id for call in deal.exchanges.values()} | deal.delivered.keys()
         if given_up := received.keys() - wanted:
             self.release(deal, list(given_up))
         for exchange in list(deal.exchanges.values()):
@@ -197,7 +197,7 @@ class Deals:
         self.wake()
 
     def _resume(self, deal: Deal, exchange: Exchange, received: int | None) -> None:
-        """Continue a call of whose input the seller has so many bytes; None means all."""
+        """Continue a call. The seller has `received` bytes of its input; None means all."""
         exchange.frozen = None
         if received is None:
             if exchange.cancelled_at is not None:
@@ -218,9 +218,9 @@ class Deals:
             self.nursery.start_soon(self._begin_later, deal, gone.session)
             return
         is_over = self._totals.is_over(deal.tab.terms.buyer, deal.seller)
-        is_well = deal.is_ready and (deal.exchanges or deal.keeps_runs or is_over)
+        is_blameless = deal.is_ready and (deal.exchanges or deal.keeps_runs or is_over)
         detail = make_plain(gone.detail) or "it has lost the session"
-        self.interrupt(deal, detail, "well" if is_well else "failed")
+        self.interrupt(deal, detail, "well" if is_blameless else "failed")
 
     def on_away(self, peer: bytes) -> None:
         if (deal := self.all.get(peer)) is not None:
@@ -228,7 +228,7 @@ class Deals:
             self.interrupt(deal, "the connection was lost", "failed" if is_busy else "well")
 
     def interrupt(
-        self, deal: Deal, why: str, verdict: Literal["well", "failed", "cheated"]
+        self, deal: Deal, reason: str, verdict: Literal["well", "failed", "cheated"]
     ) -> None:
         """End a session, and the calls that cannot be resumed. Unless the verdict is "well", a
         failure is recorded against the seller; "cheated" means that it broke the protocol.
@@ -241,10 +241,10 @@ class Deals:
         if verdict != "well" and not (is_resumed and deal.exchanges):
             for market in self._markets.values():
                 if record := market.records.get(deal.seller):
-                    record.note_failure(why, read_trio_ms(), has_cheated=verdict == "cheated")
+                    record.note_failure(reason, read_trio_ms(), has_cheated=verdict == "cheated")
         for exchange in list(deal.exchanges.values()):
             if not is_resumed or (exchange.cancelled_at is not None and exchange.run is None):
-                end = Unpaid(why, may_repeat=verdict == "well", is_outage=verdict != "cheated")
+                end = Unpaid(reason, may_repeat=verdict == "well", is_outage=verdict != "cheated")
                 self.end(deal, exchange, end)
         self.wake()
 
@@ -260,19 +260,21 @@ class Deals:
     def _watch(self, deal: Deal, session: int, now: float) -> None:
         is_resumed = deal.keeps_runs and deal.exchanges
         limit_s = RESUMED_SILENCE_SECONDS if is_resumed else SILENCE_SECONDS
-        cancelled = (each.cancelled_at or now for each in deal.exchanges.values() if deal.is_ready)
-        if now - min(deal.heard, min(cancelled, default=now)) > limit_s:
+        cancel_times = (
+            exchange.cancelled_at or now for exchange in deal.exchanges.values() if deal.is_ready
+        )
+        if now - min(deal.heard, min(cancel_times, default=now)) > limit_s:
             self.interrupt(deal, f"it was silent for {limit_s:.0f} s", "failed")
         elif deal.is_ready:
             self._wire.send(deal.seller, messages.Ping(session))
 
     # --- calls --------------------------------------------------------------------------------
 
-    def add(self, deal: Deal, exchange: Exchange, most: int) -> None:
-        """Enter a call, and reserve `most` of the cover for it."""
+    def add(self, deal: Deal, exchange: Exchange, price_max: int) -> None:
+        """Enter a call, and reserve `price_max` of the cover for it."""
         if not deal.exchanges:
             deal.heard = trio.current_time()
-        exchange.call = deal.tab.open(most)
+        exchange.call = deal.tab.open(price_max)
         deal.exchanges[exchange.call] = exchange
         if exchange.run is not None:
             self.runs.put(exchange.run)
@@ -339,8 +341,8 @@ class Deals:
             case messages.Fail():
                 code = make_plain(message.code) if message.failure == "rejected" else None
                 detail = make_plain(message.detail) or "it gave no reason"
-                is_well = exchange.cancelled_at is not None or message.failure == "repriced"
-                self.end(deal, exchange, Unpaid(detail, code, is_well, message.report or b""))
+                is_blameless = exchange.cancelled_at is not None or message.failure == "repriced"
+                self.end(deal, exchange, Unpaid(detail, code, is_blameless, message.report or b""))
 
     def _take_output(self, deal: Deal, exchange: Exchange, data: bytes) -> None:
         if not (data and exchange.wants_output):
@@ -445,7 +447,7 @@ class Deals:
             deal.delivered[run.id] = run
 
     def remove(self, deal: Deal, exchange: Exchange, end: Paid | Unpaid) -> None:
-        """End an exchange for its caller, without a word to the seller."""
+        """End an exchange for its caller, without notifying the seller."""
         del deal.exchanges[exchange.call]
         deal.tab.drop(exchange.call)
         deal.used = trio.current_time()
@@ -493,7 +495,7 @@ def _fit_last_bill(exchange: Exchange) -> None:
         return
     if payer.list_funds() and run.rates.per_output:
         payer.release()
-        held = payer.hold(run.rates.compute_price(run.input_bytes, run.ceiling_ms) - run.paid)
-        for_time = max(0, run.paid + held - run.rates.compute_price(run.input_bytes, 0))
-        run.ceiling_ms = min(run.ceiling_ms, for_time // run.rates.per_output)
+        reserved = payer.hold(run.rates.compute_price(run.input_bytes, run.ceiling_ms) - run.paid)
+        time_budget = max(0, run.paid + reserved - run.rates.compute_price(run.input_bytes, 0))
+        run.ceiling_ms = min(run.ceiling_ms, time_budget // run.rates.per_output)
     exchange.meter.outputs_max = run.ceiling_ms

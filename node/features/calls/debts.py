@@ -44,7 +44,9 @@ class Debts:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._me = node.key.public
-        self._file = RecordFile(node.home.path / FILE, Account, lambda x: x.buyer + x.seller)
+        self._file = RecordFile(
+            node.home.path / FILE, Account, lambda account: account.buyer + account.seller
+        )
         self._cores = count_workers(node.config)
         self.count_accounts: Callable[[], int] = lambda: 0
         self.is_new_key: Callable[[bytes, bytes, int], bool] = lambda *_: False
@@ -121,9 +123,9 @@ class Debts:
             self._file.put(replace(account, amount=amount, statement=statement))
 
     def list_unsettled(self) -> list[Account]:
-        stored = [each for each in self._file.records.values() if each.owed]
-        present = (self.get(each.buyer, each.seller) for each in stored)
-        return [each for each in present if each.owed]
+        stored = [account for account in self._file.records.values() if account.owed]
+        refreshed = (self.get(account.buyer, account.seller) for account in stored)
+        return [account for account in refreshed if account.owed]
 
     def _is_committee_steady(self) -> bool:
         main = self._node.main
@@ -136,8 +138,8 @@ class Debts:
 
     def _pursue(self, account: Account, nursery: trio.Nursery) -> None:
         if account.seller == self._me:
-            if (later := accounts.count_wait(account, 1)) is not account:
-                self._file.put(later)
+            if (aged := accounts.count_wait(account, 1)) is not account:
+                self._file.put(aged)
         elif trio.current_time() >= self._paid_at.get(account.seller, -inf) + SETTLE_SECONDS:
             self._paid_at[account.seller] = inf
             nursery.start_soon(self._settle, account)
@@ -146,7 +148,7 @@ class Debts:
 
     def count_affordable(self, seller: bytes) -> int:
         """How much more this node could owe, and still settle all its debts."""
-        owed = sum(each.owed for each in self.list_unsettled() if each.buyer == self._me)
+        owed = sum(account.owed for account in self.list_unsettled() if account.buyer == self._me)
         return max(0, self._count_payable(self._me, seller) * MICRO - owed)
 
     def _count_payable(self, buyer: bytes, seller: bytes) -> int:
@@ -186,19 +188,23 @@ class Debts:
         """How much more a buyer may owe, by its free credits and by the owner's limit."""
         if not self.is_usable or self._node.main.chain.state.is_banned(buyer):
             return 0
-        owed_by_all = sum(each.at_risk for each in self.list_unsettled() if each.seller == self._me)
+        owed_by_all = sum(
+            account.at_risk for account in self.list_unsettled() if account.seller == self._me
+        )
         by_balance = self._count_payable(buyer, self._me) * MICRO - self.get(buyer, self._me).owed
         return max(0, min(by_balance, self.limit - owed_by_all - unbilled_to_others))
 
     def has_defaulted(self, buyer: bytes) -> bool:
         """Whether the buyer has an overdue debt here, or is a new key of such a debtor."""
         return any(
-            each.buyer == buyer or self.is_new_key(buyer, each.buyer, each.accounts_known)
-            for each in self.list_unsettled()
-            if each.is_overdue
+            account.buyer == buyer or self.is_new_key(buyer, account.buyer, account.accounts_known)
+            for account in self.list_unsettled()
+            if account.is_overdue
         )
 
     def may_begin(self, buyer: bytes) -> bool:
         """Whether a new call of this buyer may begin without cover."""
-        was_away = self.is_committee_away or trio.current_time() < self._away_at + _RETURN_SECONDS
-        return was_away and not self.has_defaulted(buyer)
+        was_unreachable = (
+            self.is_committee_away or trio.current_time() < self._away_at + _RETURN_SECONDS
+        )
+        return was_unreachable and not self.has_defaulted(buyer)

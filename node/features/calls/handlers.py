@@ -67,8 +67,8 @@ class CallHandlers(Handlers):
         calls = self._node.services[CallService]
         with self._keys.hold(request.scope, data) as keyed:
             if keyed is not None and (earlier := calls.recall(keyed.key)):
-                check_same(earlier[0], keyed.request)
-                receipt = earlier[1]
+                earlier_request, receipt = earlier
+                check_same(earlier_request, keyed.request)
             else:
                 receipt = await calls.call(name, data)
                 if keyed is not None:

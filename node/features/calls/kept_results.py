@@ -44,7 +44,7 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
 
 
 class KeptResults:
-    """A result that cannot be stored stays in memory, and `trouble` says why."""
+    """The results on disk. One that cannot be stored stays in memory, and `trouble` says why."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
@@ -61,14 +61,15 @@ class KeptResults:
         """Add the stored results to their customers' runs."""
         for header in self._read_headers():
             customer = customers.setdefault(header.buyer, Customer(header.buyer))
+            _, run_ms = header.units
             run = SoldRun(
                 customer,
                 header.run,
                 header.capability,
                 header.rates,
                 is_timed=True,
-                ceiling_ms=header.units[1],
-                limit_ms=max(1, header.units[1]),
+                ceiling_ms=run_ms,
+                limit_ms=max(1, run_ms),
                 is_in_window=False,
                 output_bytes=header.output_bytes,
                 files=list(header.files),
@@ -94,9 +95,9 @@ class KeptResults:
         async with self._writing:
             if run in self or not _is_kept(run):
                 return
-            own = self._bytes_by_buyer[run.customer.buyer] + run.output_bytes
-            whole = self._bytes_by_buyer.total() + run.output_bytes
-            if max(2 * own, whole) > self._node.config.calls.result_bytes_max:
+            buyer_bytes = self._bytes_by_buyer[run.customer.buyer] + run.output_bytes
+            total_bytes = self._bytes_by_buyer.total() + run.output_bytes
+            if max(2 * buyer_bytes, total_bytes) > self._node.config.calls.result_bytes_max:
                 self.trouble = "buyers' results wait in memory; raise [calls] result_bytes_max"
                 return
             try:

@@ -21,7 +21,7 @@ class _Watch:
 
 
 class LoadReports:
-    """`send_quote` takes a buyer and a model's id."""
+    """Reports load changes to subscribed buyers. `send_quote` takes a buyer and a model's id."""
 
     def __init__(self, wares: Wares, send_quote: Callable[[bytes, bytes], object]) -> None:
         self._wares = wares
@@ -31,8 +31,8 @@ class LoadReports:
 
     def note_asked(self, buyer: bytes, quote: Quote) -> None:
         if quote.load:
-            watch = _Watch(read_trio_ms() + WATCH_MS, quote.load.others)
-            put_newest(self._watches, (buyer, quote.capability), watch, _WATCHES)
+            subscription = _Watch(read_trio_ms() + WATCH_MS, quote.load.others)
+            put_newest(self._watches, (buyer, quote.capability), subscription, _WATCHES)
 
     def note_change(self) -> None:
         self._changed.set()
@@ -45,10 +45,10 @@ class LoadReports:
             await trio.sleep(_PAUSE_SECONDS)
 
     def _report(self) -> None:
-        for (buyer, id_), watch in list(self._watches.items()):
-            model = self._wares.models.get(id_)
-            if model is None or read_trio_ms() >= watch.until_ms:
-                del self._watches[buyer, id_]
-            elif (others := model.describe_load(buyer).others) != watch.others:
-                watch.others = others
-                self._send_quote(buyer, id_)
+        for (buyer, model_id), subscription in list(self._watches.items()):
+            model = self._wares.models.get(model_id)
+            if model is None or read_trio_ms() >= subscription.until_ms:
+                del self._watches[buyer, model_id]
+            elif (others := model.describe_load(buyer).others) != subscription.others:
+                subscription.others = others
+                self._send_quote(buyer, model_id)

@@ -33,6 +33,7 @@ ones."""
 QUOTE_SECONDS, RIVALS_SECONDS = 5.0, 0.15
 """The wait for a first quote, and then for better ones."""
 _LOOK_SECONDS = 0.01
+_RANDOM_INVITES = 2
 ABOVE_POSTED = "it asks for more than the prices that it has posted"
 UNREACHED = "it cannot be reached, or takes no calls"
 
@@ -80,7 +81,7 @@ class Market:
 
     def explain(self) -> str:
         """Why each invited seller cannot take a call."""
-        notes = ((each, self.records[each].note) for each in self.invited)
+        notes = ((seller, self.records[seller].note) for seller in self.invited)
         return "; ".join(f"{compute_peer_id(seller)}: {note}" for seller, note in notes if note)
 
 
@@ -112,16 +113,29 @@ class Scout:
         random, so that a few cheap offers that never answer cannot hide all others."""
         now_ms = read_trio_ms()
         records = market.records
-        most = market.asked_max
+        limit = market.asked_max
         offering = [seller for seller in market.list_sellers() if self.allows(seller)]
-        fit = [x for x in offering if x not in records or not records[x].is_barred(now_ms)]
-        used = [x for x in fit if x in records and records[x].rates and records[x].first_byte_us]
-        own = [x for x in fit if x in self._node.own_machines and self._wire.can_reach(x)]
-        most += len(own)
-        chosen = list(dict.fromkeys([*own, *used[: most // 2], *fit]))[: most - 2]
-        others = [seller for seller in fit if seller not in chosen]
-        chosen += random.sample(others, min(len(others), most - len(chosen)))
-        barred = [seller for seller in offering if seller not in fit][:most]
+        eligible = [
+            seller
+            for seller in offering
+            if seller not in records or not records[seller].is_barred(now_ms)
+        ]
+        in_use = [
+            seller
+            for seller in eligible
+            if seller in records and records[seller].rates and records[seller].first_byte_us
+        ]
+        own = [
+            seller
+            for seller in eligible
+            if seller in self._node.own_machines and self._wire.can_reach(seller)
+        ]
+        limit += len(own)
+        by_preference = list(dict.fromkeys([*own, *in_use[: limit // 2], *eligible]))
+        chosen = by_preference[: limit - _RANDOM_INVITES]
+        others = [seller for seller in eligible if seller not in chosen]
+        chosen += random.sample(others, min(len(others), limit - len(chosen)))
+        barred = [seller for seller in offering if seller not in eligible][:limit]
         for seller, record in list(records.items()):
             if seller not in chosen:
                 record.rates = None
@@ -146,18 +160,23 @@ class Scout:
     async def collect(self, market: Market) -> None:
         """Ask the invited sellers as they become reachable, until all answer or time is up."""
         unasked = set(market.waiting)
-        first = None
+        first_quote_at = None
         try:
             with trio.move_on_after(QUOTE_SECONDS):
                 while market.waiting:
-                    for seller in [each for each in unasked if self._wire.can_reach(each)]:
+                    for seller in [seller for seller in unasked if self._wire.can_reach(seller)]:
                         unasked.remove(seller)
                         self._wire.send(seller, Ask(market.capability))
                     await trio.sleep(_LOOK_SECONDS if market.is_deciding else RIVALS_SECONDS)
-                    answered = (x for x in market.invited if x not in market.waiting)
-                    if first is None and any(market.records[x].rates for x in answered):
-                        first = trio.current_time()
-                    if first is not None and trio.current_time() - first > RIVALS_SECONDS:
+                    answered = (seller for seller in market.invited if seller not in market.waiting)
+                    if first_quote_at is None and any(
+                        market.records[seller].rates for seller in answered
+                    ):
+                        first_quote_at = trio.current_time()
+                    if (
+                        first_quote_at is not None
+                        and trio.current_time() - first_quote_at > RIVALS_SECONDS
+                    ):
                         market.is_deciding = False
                         market.lot.unpark_all()
             for seller in market.waiting:

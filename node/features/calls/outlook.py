@@ -42,8 +42,12 @@ class Outlook:
 
     def _list_sellers(self) -> list[bytes]:
         known = [terms.seller for terms, _ in self._node.services[Totals].list_open()]
-        known += [x for market in self._buyer.markets.values() for x in market.invited]
-        known += [x for x, offers in self._node.services[Listings].list_offers().items() if offers]
+        known += [seller for market in self._buyer.markets.values() for seller in market.invited]
+        known += [
+            seller
+            for seller, offers in self._node.services[Listings].list_offers().items()
+            if offers
+        ]
         return sorted(dict.fromkeys(known), key=lambda seller: not self._wire.can_reach(seller))
 
     def describe(self) -> Prepaid:
@@ -53,8 +57,8 @@ class Outlook:
             self._node.services[Reserves].describe(),
             runs=tuple(self._list_runs()),
             selling=sum(run.work is not None for run in self._node.services[Seller].list_runs()),
-            owes=sum(round_up(each.owed) for each in unsettled if each.buyer == me),
-            is_owed=sum(round_up(each.owed) for each in unsettled if each.seller == me),
+            owes=sum(round_up(account.owed) for account in unsettled if account.buyer == me),
+            is_owed=sum(round_up(account.owed) for account in unsettled if account.seller == me),
         )
         if not prepaid.committee_unreachable:
             return prepaid
@@ -64,10 +68,14 @@ class Outlook:
 
     def _list_runs(self) -> Iterator[RunsAt]:
         for seller, deal in self._buyer.deals.all.items():
-            runs = [x for x in deal.exchanges.values() if x.run and x.cancelled_at is None]
+            runs = [
+                exchange
+                for exchange in deal.exchanges.values()
+                if exchange.run and exchange.cancelled_at is None
+            ]
             if runs:
-                frozen = sum(each.frozen is not None for each in runs)
-                finished = sum(each.run.has_ended for each in runs if each.run)
+                frozen = sum(exchange.frozen is not None for exchange in runs)
+                finished = sum(exchange.run.has_ended for exchange in runs if exchange.run)
                 yield RunsAt(
                     compute_peer_id(seller), len(runs) - finished, frozen, finished, deal.is_ready
                 )
@@ -96,4 +104,6 @@ class Outlook:
             if has_offer:
                 return ""
             return "its release cannot say whether it sells now"
-        return "" if record.rates else record.note or "it sells nothing now"
+        if record.rates:
+            return ""
+        return record.note or "it sells nothing now"

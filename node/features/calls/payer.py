@@ -36,7 +36,9 @@ class Payer:
         if self.job is not None and (self.job.open or self.job.turn.locked()):
             return True
         has_limit = self._spending.find_left(self.asker) is not None
-        return any(x.job is self.job or (has_limit and x.asker == self.asker) for x in spenders)
+        return any(
+            other.job is self.job or (has_limit and other.asker == self.asker) for other in spenders
+        )
 
     def find_objection(self) -> Problem | None:
         """Return an error if the run's job was cancelled or its token has become invalid."""

@@ -35,15 +35,15 @@ other uses."""
 _AGAIN_SECONDS = 2.0
 
 
-def require_tabs(place: Place, what: str) -> None:
+def require_tabs(place: Place, purpose: str) -> None:
     """Raise Problem unless the committee's rules support tabs.
 
     Older rules record prepayments in cells (small agreed values), which a light node cannot see,
     since it holds no ledger. So a light node needs the later rules, which hold tabs in escrow.
     """
     if place.light:
-        require_rules(place, SINCE.escrowed_tabs, f"{what} by a light node")
-    require_rules(place, SINCE.prepaid_series, what)
+        require_rules(place, SINCE.escrowed_tabs, f"{purpose} by a light node")
+    require_rules(place, SINCE.prepaid_series, purpose)
 
 
 @dataclass(slots=True)
@@ -78,45 +78,50 @@ class Prepayments:
         """By seller with packs under way. The feature `functions` keeps it up to date."""
         node.services.share(self)
 
-    def cover(self, tab: Tab, most: int, nursery: trio.Nursery) -> Problem | None:
-        """Prepay in the background, if that is due before a call that may cost `most`. Returns the
-        reason if the call lacks cover and cannot get it."""
+    def cover(self, tab: Tab, price_max: int, nursery: trio.Nursery) -> Problem | None:
+        """Prepay in the background, if that is due before a call that may cost `price_max`. Returns
+        the reason if the call lacks cover and cannot get it."""
         seller = tab.terms.seller
-        (lacking, wanted) = tab.plan_prepayment(most)
-        demand = self._find_demand(tab, most)
+        shortfall, wanted = tab.plan_prepayment(price_max)
+        demand = self._find_demand(tab, price_max)
         is_short = demand is not None and demand.held > tab.left
         if not wanted and not is_short:
             return None
         if (payment := self._payments.get(seller)) is not None and (
             payment.problem is None or trio.current_time() - payment.since < _AGAIN_SECONDS
         ):
-            return payment.problem if lacking else None
+            return payment.problem if shortfall else None
         if self._is_stale(tab):
             return None
         try:
-            credits = self._afford(tab, lacking, wanted)
+            credits = self._afford(tab, shortfall, wanted)
         except Problem as problem:
-            return problem if lacking else None
+            return problem if shortfall else None
         for_packs = self._plan_for_packs(tab, demand) if demand and is_short else 0
         credits = max(credits, for_packs)
-        if lacking or for_packs or 2 * credits >= SPARE_MIN:
+        if shortfall or for_packs or 2 * credits >= SPARE_MIN:
             self._payments[seller] = _Payment(credits)
             nursery.start_soon(self._pay, seller)
         return None
 
-    def _find_demand(self, tab: Tab, most: int) -> Demand | None:
+    def _find_demand(self, tab: Tab, price_max: int) -> Demand | None:
         """The demand of a seller's packs, or that of its answers with a ceiling and one more call,
         whichever is higher. Each such answer counts as a slot."""
         seller = tab.terms.seller
         packs = self.demands.get(seller)
-        held = tab.reserved + most
-        if not tab.has_answered or held <= max(tab.left, packs.held if packs else 0):
+        needed = tab.reserved + price_max
+        if not tab.has_answered or needed <= max(tab.left, packs.held if packs else 0):
             return packs
         deals = self._deals.all.values()
-        sellers = [x.seller for deal in deals for x in deal.exchanges.values() if x.ceiling]
+        sellers = [
+            exchange.seller
+            for deal in deals
+            for exchange in deal.exchanges.values()
+            if exchange.ceiling
+        ]
         if seller not in sellers:
             return packs
-        return Demand(sellers.count(seller) + 1, len(sellers) + 1, held)
+        return Demand(sellers.count(seller) + 1, len(sellers) + 1, needed)
 
     def find_reach(self, tab: Tab, demand: Demand) -> int:
         """The most unspent credits to which a tab may be filled for packs.
@@ -134,14 +139,14 @@ class Prepayments:
         )
         free = main.chain.state.stake.get(self._node.key.public, "free")
         free -= main.chain.state.parameters.operation_fee + self._find_deposit(tab)
-        whole = min(free + unspent, limit)
-        kept = whole // KEPT_PARTS
-        part = (whole - kept) * demand.slots // demand.all_slots
-        possible = tab.unspent + whole - kept - unspent - pending
+        total = min(free + unspent, limit)
+        set_aside = total // KEPT_PARTS
+        seller_share = (total - set_aside) * demand.slots // demand.all_slots
+        possible = tab.unspent + total - set_aside - unspent - pending
         ceiling = UNSPENT_MAX
         if self._may_widen(seller):
             ceiling *= min(demand.slots, SLOTS_MAX)
-        return min(part, possible, ceiling)
+        return min(seller_share, possible, ceiling)
 
     def _may_widen(self, seller: bytes) -> bool:
         if not self._node.main.committee.rules.escrowed_tabs:
@@ -167,16 +172,16 @@ class Prepayments:
     def list_unspent(self) -> dict[bytes, int]:
         """The unspent credits in each of this buyer's tabs, by seller."""
         me = self._node.key.public
-        held = self._node.main.chain.state.books.tabs
+        ledger_tabs = self._node.main.chain.state.books.tabs
         sellers = [terms.seller for terms, _ in self._totals.list_open() if terms.buyer == me]
-        sellers += [tab.seller for tab in held.list_of(me) if tab.buyer == me]
+        sellers += [tab.seller for tab in ledger_tabs.list_of(me) if tab.buyer == me]
         return {seller: self._count_unspent(seller) for seller in dict.fromkeys(sellers)}
 
     def may_fund(self, seller: bytes) -> bool:
         """Whether cover may be added to a seller's tab now. No prepayment may be under way, and
         this node's copy of the committee's log must not be missing an earlier prepayment.
         """
-        is_paying = any(each.problem is None for each in self._payments.values())
+        is_paying = any(payment.problem is None for payment in self._payments.values())
         return not is_paying and not self._is_stale(self._deals.get(seller).tab)
 
     async def fund(self, seller: bytes, credits: int) -> bool:
@@ -204,33 +209,36 @@ class Prepayments:
         unclaimed = cover.credits - round_up(cover.claimed)
         return max(0, min(self._deals.get(seller).tab.unspent, unclaimed))
 
-    def _afford(self, tab: Tab, lacking: int, wanted: int) -> int:
-        """Choose how many credits to prepay: at least `lacking`, which the call needs, and up to
-        `wanted` as far as the balance and the owner's limit allow. Raises Problem if even `lacking`
-        is too much.
+    def _afford(self, tab: Tab, shortfall: int, wanted: int) -> int:
+        """Choose how many credits to prepay: at least `shortfall`, which the call needs, and up to
+        `wanted` as far as the balance and the owner's limit allow. Raises Problem if even
+        `shortfall` is too much.
         """
         state = self._node.main.chain.state
         me = self._node.key.public
         deposit = self._find_deposit(tab)
-        extra = state.parameters.operation_fee + deposit
-        if (free := state.stake.get(me, "free")) < lacking + extra:
-            parts = f"fee and a deposit of {deposit}" if deposit else "fee"
+        overhead = state.parameters.operation_fee + deposit
+        if (free := state.stake.get(me, "free")) < shortfall + overhead:
+            overhead_text = f"fee and a deposit of {deposit}" if deposit else "fee"
             raise Problem(
                 "insufficient-credits",
-                f"this call needs {lacking + extra} credits with the {parts}, and {free} are free",
+                f"this call needs {shortfall + overhead} credits with the {overhead_text},"
+                f" and {free} are free",
                 remedy=f"{MORE_CREDITS}; for a model, ask for fewer tokens (max_tokens)",
                 status=409,
             )
         unspent = sum(self.list_unspent().values())
-        unspent += sum(each.credits for each in self._payments.values() if each.problem is None)
-        if (room := self._node.config.calls.prepaid_max - unspent) < lacking:
+        unspent += sum(
+            payment.credits for payment in self._payments.values() if payment.problem is None
+        )
+        if (below_limit := self._node.config.calls.prepaid_max - unspent) < shortfall:
             raise Problem(
                 "prepaid-limit",
-                f"tabs hold {unspent} unspent credits, and {lacking} more exceed prepaid_max",
+                f"tabs hold {unspent} unspent credits, and {shortfall} more exceed prepaid_max",
                 remedy="see `econode tabs`, or raise [calls] prepaid_max in config.toml",
                 status=403,
             )
-        return max(lacking, min(wanted, room, (free - extra) // FREE_SHARE))
+        return max(shortfall, min(wanted, below_limit, (free - overhead) // FREE_SHARE))
 
     async def _pay(self, seller: bytes) -> None:
         await self._order(seller)
@@ -249,8 +257,8 @@ class Prepayments:
                 main, FundTab(seller, credits) if has_escrow else Prepay(seller, PURPOSE, credits)
             )
         except EconodeError as error:
-            lost = Problem("not-ordered", str(error), status=503)
-            payment.problem = error if isinstance(error, Problem) else lost
+            not_ordered = Problem("not-ordered", str(error), status=503)
+            payment.problem = error if isinstance(error, Problem) else not_ordered
             payment.since = trio.current_time()
         finally:
             if payment.problem is None:

@@ -71,11 +71,11 @@ class Reserves:
             if terms.buyer == self._node.key.public:
                 self._counted[terms.seller] = terms.tab, terms.read(statement).calls
         try:
-            found = read_json(self._path, _File, FILE_BYTES_MAX, "the next call writes it again")
+            stored = read_json(self._path, _File, FILE_BYTES_MAX, "the next call writes it again")
         except Problem as problem:
             self._trouble = f"{problem.detail}; {problem.remedy}"
         else:
-            used_ms = found.used_ms if found else {}
+            used_ms = stored.used_ms if stored else {}
             self._used_ms = {bytes.fromhex(seller): ms for seller, ms in used_ms.items()}
 
     async def run(self) -> None:
@@ -122,7 +122,7 @@ class Reserves:
                 if abs(now_ms - used_ms.get(seller, 0)) >= _PRECISION_MS:
                     put_newest(used_ms, seller, now_ms, SELLERS_MAX)
                     self._is_saved = False
-        for seller in [each for each, ms in used_ms.items() if abs(now_ms - ms) >= RECENT_MS]:
+        for seller in [key for key, ms in used_ms.items() if abs(now_ms - ms) >= RECENT_MS]:
             del used_ms[seller]
             self._is_saved = False
         if not self._is_saved:
@@ -149,8 +149,8 @@ class Reserves:
                 if await self._prepayments.fund(seller, credits):
                     self._pauses.pop(seller, None)
                     continue
-                pause_s = 2 * self._pauses.get(seller, (0.0, 0.0))[1]
-                pause_s = min(max(PAUSE_SECONDS_MIN, pause_s), PAUSE_SECONDS_MAX)
+                _, last_pause_s = self._pauses.get(seller, (0.0, 0.0))
+                pause_s = min(max(PAUSE_SECONDS_MIN, 2 * last_pause_s), PAUSE_SECONDS_MAX)
                 pause = trio.current_time() + pause_s, pause_s
                 put_newest(self._pauses, seller, pause, SELLERS_MAX)
 
@@ -175,7 +175,8 @@ class Reserves:
         fee = state.parameters.operation_fee
         plan = plan_reserves(recent, tabs, Funds(free, node.config.calls.prepaid_max, fee))
         for seller, credits in plan.items():
-            is_paused = trio.current_time() < self._pauses.get(seller, (0.0, 0.0))[0]
+            paused_until, _ = self._pauses.get(seller, (0.0, 0.0))
+            is_paused = trio.current_time() < paused_until
             if not is_paused and self._prepayments.may_fund(seller):
                 return (seller, credits) if describe_trading(main).works else None
         return None

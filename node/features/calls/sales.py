@@ -35,7 +35,7 @@ class Session:
 
 @dataclass(slots=True, eq=False)
 class Follower:
-    """A run's place in the present session. `offset` is the next byte of output to send, or None
+    """A run's state in the present session. `offset` is the next byte of output to send, or None
     while the buyer wants none."""
 
     session: Session
@@ -51,6 +51,8 @@ class Follower:
 
 @dataclass(slots=True, eq=False)
 class SoldRun:
+    """One call at this seller: its terms, input, output and billing."""
+
     customer: "Customer"
     id: bytes
     capability: bytes
@@ -105,7 +107,9 @@ class SoldRun:
         """The billable units so far."""
         is_working = self.work is not None and self.work.has_begun
         inputs, outputs = self.work.count_units() if self.work and is_working else self.units
-        return inputs, min(outputs, self.ceiling_ms) if self.limit_ms else outputs
+        if self.limit_ms:
+            outputs = min(outputs, self.ceiling_ms)
+        return inputs, outputs
 
     def compute_price(self) -> int:
         has_begun = self.work.has_begun if self.work else self.ended_ms is not None

@@ -45,6 +45,7 @@ INPUT_BYTES_HELD_MAX = 512 << 20
 be stored have the same limit."""
 _ANSWER_SECONDS = 2.0
 _GOODBYE_SECONDS = 0.1
+_AMOUNT_MAX = (1 << 63) - 1
 _OVER = "the tab's term is over"
 
 
@@ -113,9 +114,12 @@ class Seller:
             if not customer.runs:
                 del self.customers[buyer]
             return
-        has_calls = any(not (x.follower and x.follower.has_ending) for x in session.runs.values())
+        has_calls = any(
+            not (run.follower and run.follower.has_ending) for run in session.runs.values()
+        )
         is_owed = has_calls or any(run.is_in_window for run in session.runs.values())
-        if trio.current_time() - session.heard_at > (SILENCE_SECONDS if is_owed else IDLE_SECONDS):
+        timeout_s = SILENCE_SECONDS if is_owed else IDLE_SECONDS
+        if trio.current_time() - session.heard_at > timeout_s:
             self._end_session(buyer, "the buyer was silent")
         elif customer.till is not None:
             if self._totals.is_over(buyer, self._me, GRACE_MS // 2):
@@ -145,7 +149,9 @@ class Seller:
         """
         if (customer := self.customers.get(buyer)) is None:
             return True
-        if customer.session and any(x.work or x.count_unpaid() for x in customer.runs.values()):
+        if customer.session and any(
+            run.work or run.count_unpaid() for run in customer.runs.values()
+        ):
             return False
         self._end_session(buyer, _OVER)
         if customer.till is not None:
@@ -222,8 +228,8 @@ class Seller:
                 f"this account left calls unpaid, and is served again in {pause_ms // 1000 + 1} s"
             )
         if (customer := self.customers.get(buyer)) and customer.waiting_bytes:
-            whole = sum(each.waiting_bytes for each in self.customers.values())
-            if max(4 * customer.waiting_bytes, whole) > INPUT_BYTES_HELD_MAX:
+            total_bytes = sum(other.waiting_bytes for other in self.customers.values())
+            if max(4 * customer.waiting_bytes, total_bytes) > INPUT_BYTES_HELD_MAX:
                 return "it has no room for further results until this account fetches some"
         return self._wares.find(capability, buyer)
 
@@ -235,23 +241,25 @@ class Seller:
         ware = self._wares.find(run.capability, run.customer.buyer)
         return not isinstance(ware, str) and self._describe_capacity(run.capability, ware).queue > 0
 
-    def _send_quote(self, buyer: bytes, asked: bytes) -> messages.Quote:
-        quote = self._quote(buyer, asked)
+    def _send_quote(self, buyer: bytes, requested_id: bytes) -> messages.Quote:
+        quote = self._quote(buyer, requested_id)
         self._wire.send(buyer, quote)
         return quote
 
-    def _quote(self, buyer: bytes, asked: bytes) -> messages.Quote:
-        capability = self._wares.choose_any(buyer) if asked == messages.ANY_WARE else asked
+    def _quote(self, buyer: bytes, requested_id: bytes) -> messages.Quote:
+        capability = (
+            self._wares.choose_any(buyer) if requested_id == messages.ANY_WARE else requested_id
+        )
         ware = self._offer(buyer, capability)
         if isinstance(ware, str):
-            return messages.Quote(asked, None, 1, ware, wide_tabs=True, keeps_runs=True)
+            return messages.Quote(requested_id, None, 1, ware, wide_tabs=True, keeps_runs=True)
         is_timed = self._wares.is_timed(capability)
         model = self._wares.models.get(capability)
         account_max = 0
         if self._debts.may_begin(buyer) and (credit := self.billing.count_credit(buyer)):
-            account_max = min(self._debts.get(buyer, self._me).amount + credit, (1 << 63) - 1)
+            account_max = min(self._debts.get(buyer, self._me).amount + credit, _AMOUNT_MAX)
         return messages.Quote(
-            asked,
+            requested_id,
             ware.rates,
             choose_window(ware.jobs),
             slots=min(ware.jobs, messages.WINDOW_MAX) if is_timed else UNSET,
@@ -322,7 +330,7 @@ class Seller:
         The buyer says which runs those were for. A run is dropped if the totals fall short of that
         by more than one step of its time, which a crash of the buyer can cause.
         """
-        paid_by_run = {each.run: each.paid for each in wanted}
+        paid_by_run = {entry.run: entry.paid for entry in wanted}
         backing = newly_signed + customer.unconfirmed
         customer.unconfirmed = unpaid = 0
         for run in list(customer.runs.values()):
@@ -336,9 +344,9 @@ class Seller:
                 backing -= claimed
         self.billing.note_loss(customer.buyer, unpaid - backing)
 
-    def _end_session(self, buyer: bytes, why: str = "") -> None:
-        """End a session, and those of its calls that have no run id. If `why` is given, it is sent
-        to the buyer."""
+    def _end_session(self, buyer: bytes, reason: str = "") -> None:
+        """End a session, and those of its calls that have no run id. If `reason` is given, it is
+        sent to the buyer."""
         customer = self.customers.get(buyer)
         if customer is None or (session := customer.session) is None:
             return
@@ -352,8 +360,8 @@ class Seller:
             if not run.is_durable:
                 lost += self._runs.drop(run)
         self.billing.note_loss(buyer, lost)
-        if why:
-            self._wire.send(buyer, messages.Gone(session.number, "lost", why))
+        if reason:
+            self._wire.send(buyer, messages.Gone(session.number, "lost", reason))
 
     # --- calls --------------------------------------------------------------------------------
 
@@ -390,8 +398,8 @@ class Seller:
         run.pieces.append(call.data)
         run.input_bytes += len(call.data)
         customer.input_bytes += len(call.data)
-        whole = sum(each.input_bytes for each in self.customers.values())
-        is_full = max(4 * customer.input_bytes, whole) > INPUT_BYTES_HELD_MAX
+        total_bytes = sum(other.input_bytes for other in self.customers.values())
+        is_full = max(4 * customer.input_bytes, total_bytes) > INPUT_BYTES_HELD_MAX
         if run.input_bytes > BODY_BYTES_MAX or is_full:
             self._refuse(run, "the seller has no room for so much input")
         elif not call.more:
@@ -420,11 +428,11 @@ class Seller:
         self._runs.attach(run, Follower(session, call.call, 0))
         return run
 
-    def _refuse(self, run: SoldRun, why: str) -> None:
+    def _refuse(self, run: SoldRun, reason: str) -> None:
         if run.is_durable:
-            self._runs.fail(run, CallFailed("failed", why))
+            self._runs.fail(run, CallFailed("failed", reason))
         else:
-            self._end_session(run.customer.buyer, why)
+            self._end_session(run.customer.buyer, reason)
 
     def _start(self, session: Session, run: SoldRun) -> None:
         buyer = run.customer.buyer
@@ -438,8 +446,10 @@ class Seller:
         window = max(session.windows.get(capability, 0), choose_window(ware.jobs))
         session.windows[capability] = window
         runs = run.customer.runs.values()
-        unpaid = [each for each in runs if each.fills_window() and each.capability == capability]
-        running = sum(each.ended_ms is None for each in unpaid)
+        unpaid = [
+            other for other in runs if other.fills_window() and other.capability == capability
+        ]
+        running = sum(other.ended_ms is None for other in unpaid)
         if not self._accepts_rates(run, ware, data) or running > window:
             self._send_quote(buyer, capability)
             self._runs.fail(run, CallFailed("repriced", "its rates or its window have changed"))

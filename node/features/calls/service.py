@@ -53,10 +53,12 @@ class CallService:
 
     async def call(self, name: str, data: bytes, deliver: Deliver | None = None) -> Receipt:
         await self._buyer.look_at_market(is_known=name in self._names)
-        chosen = self._choose(name)
-        sellers = partial(self._list_sellers, chosen)
-        judge = partial(self._judge, chosen.id)
-        return await self._buyer.call(Order(chosen.id, name, sellers, data, judge=judge), deliver)
+        capability = self._choose(name)
+        sellers = partial(self._list_sellers, capability)
+        judge = partial(self._judge, capability.id)
+        return await self._buyer.call(
+            Order(capability.id, name, sellers, data, judge=judge), deliver
+        )
 
     def remember(self, key: str, request: bytes, receipt: Receipt) -> None:
         """Cache a call's result under its idempotency `key`, for repeats. `request` is the
@@ -72,36 +74,38 @@ class CallService:
         return self._results.get(key)
 
     def _choose(self, name: str) -> Chosen:
-        until, chosen = self._names.get(name, (0.0, None))
-        if chosen is None or trio.current_time() > until:
-            chosen = self._listings.choose(name)
-            put_newest(self._names, name, (trio.current_time() + NAME_SECONDS, chosen), NAMES_MAX)
-        if chosen.takes_files:
+        until, capability = self._names.get(name, (0.0, None))
+        if capability is None or trio.current_time() > until:
+            capability = self._listings.choose(name)
+            put_newest(
+                self._names, name, (trio.current_time() + NAME_SECONDS, capability), NAMES_MAX
+            )
+        if capability.takes_files:
             detail = f"{name} works on files, which only a task can name"
             raise Problem("needs-task", detail, remedy=f"use: econode run {name}", status=409)
-        return chosen
+        return capability
 
-    def _list_sellers(self, chosen: Chosen) -> list[bytes]:
+    def _list_sellers(self, capability: Chosen) -> list[bytes]:
         """The sellers of a capability, the cheapest first. Those that may have stopped are last."""
         prices = {}
-        for agent, offered in self._listings.list_offers().items():
-            for each in offered:
-                is_same = (each.id, each.verification) == (chosen.id, chosen.verification)
-                if is_same and takes_calls(each):
-                    posted = self.read_rates(agent, chosen.id)
-                    prices[agent] = float("inf") if posted is None else posted.per_call
-        return sorted(prices, key=lambda agent: (not self._seems_present(agent), prices[agent]))
+        for seller, offered in self._listings.list_offers().items():
+            for offer in offered:
+                is_same = (offer.id, offer.verification) == (capability.id, capability.verification)
+                if is_same and takes_calls(offer):
+                    posted = self.read_rates(seller, capability.id)
+                    prices[seller] = float("inf") if posted is None else posted.per_call
+        return sorted(prices, key=lambda seller: (not self._seems_present(seller), prices[seller]))
 
     def _seems_present(self, seller: bytes) -> bool:
         has_offer = bool(self._node.main.chain.state.get_offer(seller))
         return has_offer or self._node.services[Wire].can_reach(seller)
 
-    def read_rates(self, agent: bytes, capability: bytes) -> Rates | None:
+    def read_rates(self, seller: bytes, capability: bytes) -> Rates | None:
         """The rates in a seller's price list; None if it has posted none for the capability."""
-        told = self._node.logs.directory.get_data(agent, *PRICES)
+        price_list = self._node.logs.directory.get_data(seller, *PRICES)
         try:
-            if told:
-                return make_rates(_decode_prices(told.value)[capability])
+            if price_list:
+                return make_rates(_decode_prices(price_list.value)[capability])
             return None
         except (InvalidBytes, KeyError):
             return None
@@ -112,7 +116,7 @@ class CallService:
 
     def describe(self) -> schemas.Tabs:
         return schemas.Tabs(
-            tabs=tuple(self._describe(*each) for each in self._totals.list_open()),
+            tabs=tuple(self._describe(*tab) for tab in self._totals.list_open()),
             sellers=tuple(self._list_known()),
             spent=self._buyer.spent / MICRO,
             earned=self._seller.billing.earned / MICRO,
@@ -124,7 +128,7 @@ class CallService:
         total = terms.read(statement)
         deal = self._buyer.deals.all.get(terms.seller)
         cover = self._totals.read_cover(terms.buyer, terms.seller)
-        held = self._node.main.chain.state.books.tabs.get(terms.buyer, terms.seller)
+        escrow = self._node.main.chain.state.books.tabs.get(terms.buyer, terms.seller)
         return schemas.OpenTab(
             role="buyer" if is_buyer else "seller",
             peer=compute_peer_id(terms.seller if is_buyer else terms.buyer),
@@ -132,8 +136,8 @@ class CallService:
             calls=total.calls,
             total=total.amount / MICRO,
             under_way=len(deal.exchanges) if deal else self._seller.count_under_way(terms.buyer),
-            cell="" if held else name_prepaid(terms.seller, PURPOSE),
-            paid=held.paid if held else cover.credits,
+            cell="" if escrow else name_prepaid(terms.seller, PURPOSE),
+            paid=escrow.paid if escrow else cover.credits,
             ends_ms=cover.ends_ms,
         )
 

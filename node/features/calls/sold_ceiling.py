@@ -37,8 +37,8 @@ class SoldCeiling:
 
     def allows(self, price: int, ahead: int = 0) -> bool:
         """Whether the answer may cost `price`. Asks for `ahead` more once half of that is left."""
-        lacking = self._offered - self.amount
-        if lacking and self.reserve(lacking):
+        unreserved = self._offered - self.amount
+        if unreserved and self.reserve(unreserved):
             self.amount = self._offered
         is_frozen = price > self._offered
         is_low = price + ahead // 2 > self.wanted

@@ -37,7 +37,10 @@ _UNSTORED_MS = 3_000
 
 
 class SoldRuns:
-    """`has_queue` says whether calls wait for a worker that a given run could free."""
+    """Starts, freezes and ends a seller's runs.
+
+    `has_queue` says whether calls wait for a worker that a given run could free.
+    """
 
     nursery: trio.Nursery
 
@@ -50,7 +53,7 @@ class SoldRuns:
         self.kept = KeptResults(node)
 
     def start(self, run: SoldRun, ware: Ware, data: bytes, meter: ByteMeter) -> None:
-        most = compute_most(run.rates, meter)
+        price_max = compute_most(run.rates, meter)
         work = run.work = Work(run.customer.buyer, data, meter, partial(self._emit, run, meter))
         run.is_timed = meter.is_timed
         if not (run.is_timed and run.is_durable):
@@ -64,16 +67,16 @@ class SoldRuns:
         if meter.has_limits:
             work.announce = partial(self._announce, run)
         if run.ceiling is not None:
-            most = run.ceiling.amount
+            price_max = run.ceiling.amount
             work.ceiling = run.ceiling
             run.ceiling.on_request = partial(self.resume, run)
             run.ceiling.reserve = partial(self._billing.extend, run)
-        self.nursery.start_soon(self._work, run, work, ware, most)
+        self.nursery.start_soon(self._work, run, work, ware, price_max)
 
-    async def _work(self, run: SoldRun, work: Work, ware: Ware, most: int) -> None:
+    async def _work(self, run: SoldRun, work: Work, ware: Ware, price_max: int) -> None:
         with run.scope:
             try:
-                await self._admit(run, most)
+                await self._admit(run, price_max)
                 await ware.run(work)
                 if run.ceiling is not None:  # servers count the input only at the end
                     await run.ceiling.reach(run.compute_price() - work.discount)
@@ -92,11 +95,11 @@ class SoldRuns:
         self._end(run)
         await self._send(run)
 
-    async def _admit(self, run: SoldRun, most: int) -> None:
-        until = trio.current_time() + COVER_SECONDS
+    async def _admit(self, run: SoldRun, price_max: int) -> None:
+        deadline = trio.current_time() + COVER_SECONDS
         await trio.lowlevel.checkpoint_if_cancelled()
-        while not self._billing.admit(run, most):
-            if trio.current_time() > until:
+        while not self._billing.admit(run, price_max):
+            if trio.current_time() > deadline:
                 raise CallFailed("failed", "its log shows too little prepayment for this call")
             await trio.sleep(_COVER_PAUSE_SECONDS)
 
@@ -107,9 +110,9 @@ class SoldRuns:
             run.pieces.clear()
             run.work = run.frozen = None
 
-    def fail(self, run: SoldRun, failed: CallFailed) -> None:
+    def fail(self, run: SoldRun, failure: CallFailed) -> None:
         """End a run without a further bill."""
-        run.failed = failed
+        run.failed = failure
         run.scope.cancel()
         self._end(run)
         self._send_ending(run)
@@ -166,7 +169,9 @@ class SoldRuns:
             self._wire.send(run.customer.buyer, started)
 
     async def _emit(self, run: SoldRun, meter: ByteMeter, data: bytes) -> None:
-        for piece, _ in split(data) if data else ():
+        if not data:
+            return
+        for piece, _ in split(data):
             if run.scope.cancel_called:
                 return
             try:
@@ -221,7 +226,7 @@ class SoldRuns:
         if not _needs_no_output(run) and (follower.offset is None or self._count_unsent(run)):
             return
         follower.has_ending = True
-        if (failed := run.failed) is None:
+        if (failure := run.failed) is None:
             self._billing.send_bill(run, follower)
             return
         run.customer.release(run)
@@ -229,8 +234,8 @@ class SoldRuns:
         if not run.is_durable:
             self.drop(run)
         ids = follower.session.number, follower.call
-        detail = failed.detail[:DETAIL_CHARS_MAX]
-        fail = messages.Fail(*ids, failed.failure, detail, failed.code, failed.report or UNSET)
+        detail = failure.detail[:DETAIL_CHARS_MAX]
+        fail = messages.Fail(*ids, failure.failure, detail, failure.code, failure.report or UNSET)
         self._wire.send(run.customer.buyer, fail)
 
     # --- upkeep -----------------------------------------------------------------------------------
@@ -280,7 +285,8 @@ class SoldRuns:
             if run.ended_ms is None or not run.output:
                 continue
             is_old = read_clock_ms() > run.ended_ms + _UNSTORED_MS and not run.is_sending
-            is_due = is_old or is_stopping or run.units[1] >= CHARGE_MS
+            _, run_ms = run.units
+            is_due = is_old or is_stopping or run_ms >= CHARGE_MS
             if run.limit_ms and is_due and not _needs_no_output(run):
                 await self.kept.store(run)
             if (run in self.kept or _needs_no_output(run)) and not run.is_sending:
@@ -292,7 +298,8 @@ class SoldRuns:
 
 def _is_paid(run: SoldRun, work: Work) -> bool:
     # The ceiling does not count here, since a buyer can lower it as it cancels.
-    due_ms = work.count_units()[1] - UNSIGNED_MS_MAX
+    _, run_ms = work.count_units()
+    due_ms = run_ms - UNSIGNED_MS_MAX
     return run.failed is not None or run.paid >= run.rates.per_output * due_ms
 
 

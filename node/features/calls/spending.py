@@ -67,21 +67,21 @@ class Spending:
         grant = asker.grant
         grant.begin_period(read_clock_ms())
         purse = self._get(asker)
-        others = grant.reserved - purse.reserved
-        return max(0, asker.grant.limit - grant.spent - others) * MICRO + purse.change
+        reserved_elsewhere = grant.reserved - purse.reserved
+        return max(0, asker.grant.limit - grant.spent - reserved_elsewhere) * MICRO + purse.change
 
     def find_held(self, asker: Asker | None) -> int:
         return 0 if asker is None else self._get(asker).held
 
-    def refuse(self, asker: Asker | None, most: int) -> None:
+    def refuse(self, asker: Asker | None, price_max: int) -> None:
         """Raise the spending-limit Problem for a call that may cost more than `find_left`."""
         assert asker is not None
-        asker.book.reserve(asker.grant, round_up(most))
+        asker.book.reserve(asker.grant, round_up(price_max))
 
-    def reserve(self, asker: Asker | None, most: int, *, grows: bool = False) -> bool:
-        """Reserve `most`, the highest possible price of a call, from the token's limit. The caller
-        has checked it against `find_left`. A call whose price `grows` leaves a quarter of the limit
-        to the growth of those under way.
+    def reserve(self, asker: Asker | None, price_max: int, *, grows: bool = False) -> bool:
+        """Reserve `price_max`, the highest possible price of a call, from the token's limit. The
+        caller has checked it against `find_left`. A call whose price `grows` leaves a quarter of
+        the limit to the growth of those under way.
 
         Returns False if the token's other calls must end first. Raises Problem if the token has
         expired or was revoked.
@@ -89,27 +89,27 @@ class Spending:
         if asker is None:
             return True
         purse = self._get(asker)
-        left = self.find_left(asker)
-        if left is not None and grows and most:
-            left -= left // 4
-        if left is not None and purse.held and purse.held + most > left:
+        remaining = self.find_left(asker)
+        if remaining is not None and grows and price_max:
+            remaining -= remaining // 4
+        if remaining is not None and purse.held and purse.held + price_max > remaining:
             return False
-        credits = purse.count_credits(purse.held + most) - purse.reserved
+        credits = purse.count_credits(purse.held + price_max) - purse.reserved
         asker.book.reserve(asker.grant, credits)
         purse.reserved += credits
-        purse.held += most
+        purse.held += price_max
         return True
 
-    def settle(self, asker: Asker | None, most: int, price: int) -> None:
-        """Release the reservation `most` of a call that has ended, and charge its actual price to
-        the token.
+    def settle(self, asker: Asker | None, price_max: int, price: int) -> None:
+        """Release the reservation `price_max` of a call that has ended, and charge its actual price
+        to the token.
         """
         if asker is None:
             return
         purse = self._get(asker)
         credits = purse.count_credits(price)
         purse.change += credits * MICRO - price
-        purse.held -= most
+        purse.held -= price_max
         released = purse.reserved - purse.count_credits(purse.held)
         asker.book.release(asker.grant, released)
         purse.reserved -= released

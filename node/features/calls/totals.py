@@ -25,7 +25,8 @@ from protocols.economy.tabs.rules import GRACE_MS
 NAME = "call-totals"
 TABS_MAX = 65_536
 """The most slots in the file, one for each tab. This is more tabs than a committee can hold."""
-SLOT_BYTES = 2 + STATEMENT_BYTES_MAX
+_LENGTH_BYTES = 2
+SLOT_BYTES = _LENGTH_BYTES + STATEMENT_BYTES_MAX
 FILE_BYTES_MAX = TABS_MAX * SLOT_BYTES
 _SYNC_SECONDS = 1.0
 
@@ -49,11 +50,14 @@ class TotalFile:
         except FileNotFoundError:
             return {}
         slots = (data[start : start + SLOT_BYTES] for start in range(0, len(data), SLOT_BYTES))
-        found = (slot[2 : 2 + int.from_bytes(slot[:2])] for slot in slots)
-        return {number: statement for number, statement in enumerate(found) if statement}
+        statements = (
+            slot[_LENGTH_BYTES : _LENGTH_BYTES + int.from_bytes(slot[:_LENGTH_BYTES])]
+            for slot in slots
+        )
+        return {number: statement for number, statement in enumerate(statements) if statement}
 
     def write(self, slot: int, statement: bytes) -> None:
-        data = (len(statement).to_bytes(2) + statement).ljust(SLOT_BYTES, b"\0")
+        data = (len(statement).to_bytes(_LENGTH_BYTES) + statement).ljust(SLOT_BYTES, b"\0")
         descriptor = self._open()
         try:
             os.pwrite(descriptor, data, slot * SLOT_BYTES)
@@ -63,7 +67,8 @@ class TotalFile:
 
     async def sync(self) -> None:
         if self._is_dirty:
-            self._is_dirty, descriptor = False, self._open()
+            descriptor = self._open()
+            self._is_dirty = False
             try:
                 await trio.to_thread.run_sync(os.fsync, descriptor)
             finally:
@@ -123,10 +128,10 @@ class Totals:
 
     async def rewind(self, cut: Cut) -> None:
         """Drop the totals of lost tabs, which would supersede the tabs of the other history."""
-        for pair, kept in list(self._kept.items()):
-            if cut.is_main and cut.is_exact and kept.tab > self.read_cover(*pair).tab:
+        for pair, stored in list(self._kept.items()):
+            if cut.is_main and cut.is_exact and stored.tab > self.read_cover(*pair).tab:
                 del self._kept[pair]
-                self._write(kept.slot, b"")
+                self._write(stored.slot, b"")
         with suppress(OSError):  # as in `run`
             await self._file.sync()
 
@@ -134,8 +139,8 @@ class Totals:
         return [f"no calls are sold: {self.trouble}"] if self.trouble else []
 
     def list_warnings(self) -> list[str]:
-        told = f"{self._damaged} totals in {self._file.path} are damaged; peers send them again"
-        return [told] if self._damaged else []
+        warning = f"{self._damaged} totals in {self._file.path} are damaged; peers send them again"
+        return [warning] if self._damaged else []
 
     def read_cover(self, buyer: bytes, seller: bytes) -> Cover:
         return read_cover(self._node.main.chain.state.books, buyer, seller)
@@ -176,22 +181,22 @@ class Totals:
 
     def list_open(self) -> Iterator[tuple[Terms, bytes]]:
         """Yield the tabs that are open in the log, each with its latest signed total."""
-        for pair, kept in self._kept.items():
-            if self.read_cover(*pair).tab == kept.tab:
-                yield self.make_terms(*pair, kept.tab), kept.statement
+        for pair, stored in self._kept.items():
+            if self.read_cover(*pair).tab == stored.tab:
+                yield self.make_terms(*pair, stored.tab), stored.statement
 
     def is_superseded(self, terms: Terms) -> bool:
         """Whether the file holds a total for a later tab between the same buyer and seller. That
         happens after a restore from a backup, while the committee's log here still shows an earlier
         tab.
         """
-        kept = self._kept.get((terms.buyer, terms.seller))
-        return kept is not None and kept.tab > terms.tab > 0
+        stored = self._kept.get((terms.buyer, terms.seller))
+        return stored is not None and stored.tab > terms.tab > 0
 
     def get(self, terms: Terms) -> bytes | None:
-        kept = self._kept.get((terms.buyer, terms.seller))
-        if kept is not None and kept.tab == terms.tab:
-            return kept.statement
+        stored = self._kept.get((terms.buyer, terms.seller))
+        if stored is not None and stored.tab == terms.tab:
+            return stored.statement
         return None
 
     def put(self, terms: Terms, statement: bytes) -> None:
@@ -203,8 +208,9 @@ class Totals:
 
     def _find_slot(self) -> int:
         if len(self._kept) >= TABS_MAX:
-            return self._kept.pop(next(x for x in self._kept if not self.read_cover(*x).tab)).slot
-        taken = {kept.slot for kept in self._kept.values()}
+            closed_pair = next(pair for pair in self._kept if not self.read_cover(*pair).tab)
+            return self._kept.pop(closed_pair).slot
+        taken = {stored.slot for stored in self._kept.values()}
         return next(slot for slot in count() if slot not in taken)
 
     def _write(self, slot: int, statement: bytes) -> None:

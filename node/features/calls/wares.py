@@ -122,10 +122,11 @@ def takes_calls(offered: OfferedCapability) -> bool:
 def make_rates(cost: Cost) -> Rates:
     """Convert a task's price into rates for calls. The rate per byte is rounded up, or it could be
     0."""
-    per_byte = -(-(cost.per_kib * (MIB // KIB) + cost.per_mib) * MICRO // MIB)
+    per_mib = cost.per_kib * (MIB // KIB) + cost.per_mib
+    per_byte = (per_mib * MICRO + MIB - 1) // MIB
     per_call, per_input = (
-        min(each + each * cost.margin_ppm // PPM, RATE_MAX)
-        for each in (cost.base * MICRO, per_byte)
+        min(rate + rate * cost.margin_ppm // PPM, RATE_MAX)
+        for rate in (cost.base * MICRO, per_byte)
     )
     return Rates(per_call, per_input, 0)
 
@@ -223,13 +224,15 @@ class Wares:
         if (ware := ware or self._timed.get(capability)) is None:
             if capability not in self.derived or not self._timed:
                 return "it does not offer that now"
-            if isinstance(made := self.derived[capability](next(iter(self._timed.values()))), str):
-                return made
-            ware = made
+            base_ware = next(iter(self._timed.values()))
+            ware_or_refusal = self.derived[capability](base_ware)
+            if isinstance(ware_or_refusal, str):
+                return ware_or_refusal
+            ware = ware_or_refusal
         if not ware.serves(buyer):
             return "it serves other buyers only"
-        free = self._offers.sharing.free
-        is_free = free and self.is_timed(capability) and compute_peer_id(buyer) in free
+        free_peers = self._offers.sharing.free
+        is_free = free_peers and self.is_timed(capability) and compute_peer_id(buyer) in free_peers
         return _Free(ware) if is_free else ware
 
     def find_refusal(self, buyer: bytes) -> str:
@@ -265,14 +268,18 @@ class Wares:
         self._known = (self._offers.changes, trio.current_time() + _KNOWN_SECONDS)
         state = self._node.main.chain.state
         me = self._node.key.public
-        away = {each.capability for each in state.list_strikes(me) if each.renewed_ms is None}
-        away |= self._offers.list_away()
-        before = self._capabilities
+        unavailable = {
+            strike.capability for strike in state.list_strikes(me) if strike.renewed_ms is None
+        }
+        unavailable |= self._offers.list_away()
+        previous = self._capabilities
         self._capabilities = {}
         self._timed = {}
-        for offered in (each for each in self._offers.list_offered() if each.id not in away):
+        for offered in (
+            offer for offer in self._offers.list_offered() if offer.id not in unavailable
+        ):
             self._timed |= self.make_timed(offered)
             if takes_calls(offered):
-                ware = before.get(offered.id) or _Capability(self._node, offered)
+                ware = previous.get(offered.id) or _Capability(self._node, offered)
                 ware.update(offered)
                 self._capabilities[offered.id] = ware

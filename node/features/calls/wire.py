@@ -61,7 +61,9 @@ class Wire:
         """A callback for each bill. It gets the buyer, the seller, the run time in milliseconds,
         and the price in millionths of a credit.
         """
-        self._node, self._streams.meet, self._is_breaking = node, self._meet, False
+        self._node = node
+        self._streams.meet = self._meet
+        self._is_breaking = False
 
     async def _meet(self, peer: bytes) -> None:
         """On a light node (one without a ledger) that sells, ask the committee's members whether a

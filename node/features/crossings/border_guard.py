@@ -106,9 +106,13 @@ class BorderGuard:
         header = bundle.headers[-1] if bundle.headers else bundle.entry.header
         place = self._places[bundle.committee]
         await self._ledger.flush()
-        own = await self._ledger.get_certificate(place.id, header.position)
-        if own is None:
+        own_encoded = await self._ledger.get_certificate(place.id, header.position)
+        if own_encoded is None:
             return  # this node is behind, or has no certificate at that position
-        mine = Certificate.decode(own, place.node.network, size_max=CERTIFICATE_BYTES_MAX)
-        if schema.decode(mine.payload, Head, size_max=CERTIFICATE_BYTES_MAX) != get_head(header):
-            await self._docket.take_fork(place.id, own, bundle.certificate)
+        own_certificate = Certificate.decode(
+            own_encoded, place.node.network, size_max=CERTIFICATE_BYTES_MAX
+        )
+        if schema.decode(own_certificate.payload, Head, size_max=CERTIFICATE_BYTES_MAX) != get_head(
+            header
+        ):
+            await self._docket.take_fork(place.id, own_encoded, bundle.certificate)

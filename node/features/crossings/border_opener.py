@@ -24,7 +24,7 @@ async def reopen(place: Place, other: Place) -> Reopened:
 
     Acts on each side that is closed and on which this node is a member. Raises Problem.
     """
-    sides = [(here, there) for here, there in ((place, other), (other, place))]
+    sides = [(place, other), (other, place)]
     closed = [(here, there) for here, there in sides if is_closed(here, there)]
     if not closed:
         detail = (
@@ -32,17 +32,17 @@ async def reopen(place: Place, other: Place) -> Reopened:
             " between these committees have not lapsed, so there is nothing to reopen"
         )
         raise explain_reason("nothing_new", detail)
-    mine = [(here, there) for here, there in closed if here.seat.core.is_member]
-    if not mine:
+    member_sides = [(here, there) for here, there in closed if here.seat.core.is_member]
+    if not member_sides:
         names = " and ".join(here.name for here, _ in closed)
         raise explain_reason(
             "not_a_member",
             f"only members of {names} can reopen it: this node has no vote on resuming transfers"
             " between the committees",
         )
-    for here, there in mine:
+    for here, there in member_sides:
         _check_sight(here, there)
-    return Reopened(borders=tuple([await _vouch(here, there) for here, there in mine]))
+    return Reopened(borders=tuple([await _vouch(here, there) for here, there in member_sides]))
 
 
 def _check_sight(here: Place, there: Place) -> None:
@@ -69,20 +69,24 @@ def _check_sight(here: Place, there: Place) -> None:
 
 
 async def _vouch(here: Place, there: Place) -> Reopening:
-    now = there.committee
-    body = ReopenBorder(there.id, now.epoch, now.start, now.members)
+    committee = there.committee
+    body = ReopenBorder(there.id, committee.epoch, committee.start, committee.members)
     ordered = await purse.submit(here, body)
     try:
         await ordered.wait()
-    except Rejection as refused:
-        if refused.reason != "already_consented":
-            raise explain_refusal(refused) from None
-    told = [each for each in here.chain.state.vouched() if each.committee == there.id]
+    except Rejection as rejection:
+        if rejection.reason != "already_consented":
+            raise explain_refusal(rejection) from None
+    attestations = [
+        attestation
+        for attestation in here.chain.state.vouched()
+        if attestation.committee == there.id
+    ]
     return Reopening(
         committee=here.name,
         neighbour=there.name,
-        epoch=now.epoch,
+        epoch=committee.epoch,
         open=not is_closed(here, there),
-        words=len(told),
+        words=len(attestations),
         needed=here.committee.q,
     )

@@ -66,24 +66,24 @@ def compute_left_ms(place: Place, other: Place) -> int:
 
 def list_closing(places: Iterable[Place]) -> list[str]:
     """List an alarm for each bridge that is closed, or overdue for renewal and will soon close."""
-    known = {place.id: place for place in places}
-    found = []
-    for place in known.values():
+    places_by_id = {place.id: place for place in places}
+    alarms = []
+    for place in places_by_id.values():
         for border in place.chain.state.borders():
-            other = known.get(border.committee)
+            other = places_by_id.get(border.committee)
             if other is None or border.frozen:
                 continue
             left_ms = compute_left_ms(place, other)
             if left_ms < 0:
                 problem = _explain_closed(place, other)
-                found.append(f"{problem.detail}; {problem.remedy}")
+                alarms.append(f"{problem.detail}; {problem.remedy}")
             elif left_ms < place.chain.state.parameters.unbonding_ms // WARN_SHARE:
-                found.append(
+                alarms.append(
                     f"the bridge from {other.name} to {place.name} closes in"
                     f" {left_ms / DAY_MS:.1f} days unless it is renewed; a node that takes part in"
                     " both must run, with credits for a fee in each"
                 )
-    return found
+    return alarms
 
 
 def _explain_closed(place: Place, other: Place) -> Problem:

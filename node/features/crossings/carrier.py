@@ -106,58 +106,57 @@ class Carrier:
                     await self._news.wait()
                 self._news = trio.Event()
                 for source, target in list(list_pairs(self._places)):
-                    task = self._tasks.setdefault((source.id, target.id), _Task())
-                    await self._look(source, target, task)
-                    if not task.is_under_way and self._is_due(source, target, task):
-                        task.is_under_way = True
-                        nursery.start_soon(self._carry, source, target, task)
+                    backlog = self._tasks.setdefault((source.id, target.id), _Task())
+                    await self._look(source, target, backlog)
+                    if not backlog.is_under_way and self._is_due(source, target, backlog):
+                        backlog.is_under_way = True
+                        nursery.start_soon(self._carry, source, target, backlog)
 
-    async def _look(self, source: Place, target: Place, task: _Task) -> None:
-        """Update `task` with the first pending transfer and the senders, if they have changed."""
+    async def _look(self, source: Place, target: Place, backlog: _Task) -> None:
+        """Update `backlog` with the first pending transfer and the senders, if they changed."""
         border = target.chain.state.get_border(source.id)
         assert border is not None
         waiting = count_waiting(source, target)
         number = border.imported + 1 if waiting else 0
-        if number != task.number or not (waiting or is_old(target, border.time_ms)):
-            task.number = number
-            task.since = trio.current_time()
-            task.refusals = 0
-            task.senders = frozenset()
-        if number and not task.senders:
-            found = await list_exports(source, target, number)
-            task.senders = frozenset(fact.account for _, fact in found)
+        if number != backlog.number or not (waiting or is_old(target, border.time_ms)):
+            backlog.number = number
+            backlog.since = trio.current_time()
+            backlog.refusals = 0
+            backlog.senders = frozenset()
+        if number and not backlog.senders:
+            exports = await list_exports(source, target, number)
+            backlog.senders = frozenset(fact.account for _, fact in exports)
 
-    def _is_due(self, source: Place, target: Place, task: _Task) -> bool:
+    def _is_due(self, source: Place, target: Place, backlog: _Task) -> bool:
         """Whether it is this node's turn to submit an import or a renewal now."""
         now = trio.current_time()
         border = target.chain.state.get_border(source.id)
         assert border is not None
-        if border.frozen or not (task.number or is_old(target, border.time_ms)):
+        if border.frozen or not (backlog.number or is_old(target, border.time_ms)):
             return False
         if find_obstacle(source, target) is not None:
             return False  # an import would be refused, for a fee, until the owners intervene
-        if task.number and not task.senders:
+        if backlog.number and not backlog.senders:
             return False  # the export is executed, but not written to the ledger yet
-        turn = compute_turn(source, target, task.senders, task.number)
+        turn = compute_turn(source, target, backlog.senders, backlog.number)
         is_behind = source.seat.catch_up.is_behind() or target.seat.catch_up.is_behind()
-        return bool(
-            turn is not None
-            and not is_behind
-            and now >= max(task.since + turn * TURN_SECONDS, task.not_before)
-            and (task.number or now >= task.renew_not_before)
-        )
+        if turn is None or is_behind:
+            return False
+        if now < max(backlog.since + turn * TURN_SECONDS, backlog.not_before):
+            return False
+        return bool(backlog.number) or now >= backlog.renew_not_before
 
-    async def _carry(self, source: Place, target: Place, task: _Task) -> None:
+    async def _carry(self, source: Place, target: Place, backlog: _Task) -> None:
         try:
-            if task.number:
-                await self._import(source, target, task)
+            if backlog.number:
+                await self._import(source, target, backlog)
             else:
-                await self._renew(source, target, task)
+                await self._renew(source, target, backlog)
         finally:
-            task.is_under_way = False
+            backlog.is_under_way = False
         self._news.set()
 
-    async def _import(self, source: Place, target: Place, task: _Task) -> None:
+    async def _import(self, source: Place, target: Place, backlog: _Task) -> None:
         me = source.node.key.public
         body = await _prove(source, target)
         ordered = None if body is None else target.account.try_submit(body)
@@ -166,10 +165,10 @@ class Carrier:
                 source.account.try_submit(Export(target.id, me, 1))
             await trio.sleep(PROOF_SECONDS)
         else:
-            await self._wait(source, target, ordered, task)
+            await self._wait(source, target, ordered, backlog)
 
-    async def _renew(self, source: Place, target: Place, task: _Task) -> None:
-        task.renew_not_before = trio.current_time() + RENEW_PAUSE_SECONDS
+    async def _renew(self, source: Place, target: Place, backlog: _Task) -> None:
+        backlog.renew_not_before = trio.current_time() + RENEW_PAUSE_SECONDS
         me = source.node.key.public
         if is_old(source, source.chain.get_time_ms()) and _can_pay(source, me):
             logger.info(
@@ -184,25 +183,25 @@ class Carrier:
                 and not count_waiting(source, target)
             ):
                 await trio.sleep(PROOF_SECONDS)
-        await self._import(source, target, task)
+        await self._import(source, target, backlog)
 
-    async def _wait(self, source: Place, target: Place, ordered: Ordered, task: _Task) -> None:
+    async def _wait(self, source: Place, target: Place, ordered: Ordered, backlog: _Task) -> None:
         try:
             await ordered.wait()
-        except Rejection as refused:
+        except Rejection as rejection:
             # Usually another node has delivered the transfer first. If the cause is another, a
             # retry would be refused again for a fee, so wait longer after each refusal.
-            log = logger.info if refused.reason in _OTHERS_WERE_FASTER else logger.warning
+            log = logger.info if rejection.reason in _OTHERS_WERE_FASTER else logger.warning
             log(
                 "%s refused an import from %s: %s",
                 target.name,
                 source.name,
-                refused.reason,
-                extra=about("crossing_refused", committee=target.name, reason=refused.reason),
+                rejection.reason,
+                extra=about("crossing_refused", committee=target.name, reason=rejection.reason),
             )
-            pause = min(RETRY_SECONDS * 2**task.refusals, RETRY_SECONDS_MAX)
-            task.refusals = min(task.refusals + 1, 32)
-            task.not_before = trio.current_time() + pause
+            pause = min(RETRY_SECONDS * 2**backlog.refusals, RETRY_SECONDS_MAX)
+            backlog.refusals = min(backlog.refusals + 1, 32)
+            backlog.not_before = trio.current_time() + pause
         except EconodeError as error:
             logger.info(
                 "an import from %s into %s: %s",
@@ -252,7 +251,10 @@ async def _is_out_of_reach(source: Place, target: Place) -> bool:
         return False
     waiting = await list_exports(source, target, border.imported + 1)
     certified = source.seat.core.heads.certified
-    return bool(waiting) and waiting[-1][0] <= border.epochs[-1].start < certified
+    if not waiting:
+        return False
+    newest_position, _ = waiting[-1]
+    return newest_position <= border.epochs[-1].start < certified
 
 
 def list_pairs(places: dict[bytes, Place]) -> Iterator[tuple[Place, Place]]:
@@ -266,11 +268,11 @@ def list_pairs(places: dict[bytes, Place]) -> Iterator[tuple[Place, Place]]:
 
 def count_waiting(source: Place, target: Place) -> int:
     """Count the transfers that have left `source` and not yet arrived in `target`."""
-    sent = source.chain.state.get_border(target.id)
-    come = target.chain.state.get_border(source.id)
-    if sent is None or come is None:
+    outgoing = source.chain.state.get_border(target.id)
+    incoming = target.chain.state.get_border(source.id)
+    if outgoing is None or incoming is None:
         return 0
-    return max(0, sent.exported - come.imported)
+    return max(0, outgoing.exported - incoming.imported)
 
 
 async def read_exports(source: Place) -> AsyncGenerator[tuple[int, Exported]]:
@@ -298,14 +300,14 @@ async def list_exports(source: Place, target: Place, first: int) -> list[tuple[i
     Each comes with its log position. At most the newest `EXPORTS_MAX` are returned; transfers to
     other committees do not count towards that limit.
     """
-    found: list[tuple[int, Exported]] = []
+    newest_first: list[tuple[int, Exported]] = []
     async with aclosing(read_exports(source)) as exports:
         async for position, fact in exports:
             if fact.committee == target.id:
-                if fact.number < first or len(found) == EXPORTS_MAX:
+                if fact.number < first or len(newest_first) == EXPORTS_MAX:
                     break
-                found.append((position, fact))
-    return found[::-1]
+                newest_first.append((position, fact))
+    return newest_first[::-1]
 
 
 def compute_turn(
@@ -322,12 +324,12 @@ def compute_turn(
     if me in senders:
         return 0
     border = target.chain.state.get_border(source.id)
-    formed = target if border is not None and border.is_parent else source
-    carriers = [key for key in formed.committee.members if _can_pay(target, key)]
+    child = target if border is not None and border.is_parent else source
+    carriers = [key for key in child.committee.members if _can_pay(target, key)]
     if me not in carriers:
         return None
-    after = any(_can_pay(target, sender) for sender in senders)
-    return after + (carriers.index(me) - number) % len(carriers)
+    sender_turns = 1 if any(_can_pay(target, sender) for sender in senders) else 0
+    return sender_turns + (carriers.index(me) - number) % len(carriers)
 
 
 def _can_pay(target: Place, account: bytes) -> bool:

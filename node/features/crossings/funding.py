@@ -108,7 +108,8 @@ class Funder:
         amount = compute_amount(target, tasks)
         body = Export(target.id, self._node.key.public, amount)
         parts = [
-            Part("funding", p.most) if p.kind == "sum" else p for p in list_parts(source, body)
+            Part("funding", part.most) if part.kind == "sum" else part
+            for part in list_parts(source, body)
         ]
         async with reserving(source, parts) as hold:
             ordered = source.account.prepare(body)
@@ -145,15 +146,15 @@ class Funder:
         after a fatal ledger error is nothing sent, since the node exits and would not know of the
         operation after its restart.
         """
-        is_ending = False
+        is_exiting = False
         try:
             with trio.CancelScope(shield=True):
                 yield
         except Exception as error:  # raised again; it only decides whether to send
-            is_ending = is_fatal(error)
+            is_exiting = is_fatal(error)
             raise
         finally:
-            if not is_ending:
+            if not is_exiting:
                 self._open[funding.id] = funding
                 self._resumed[funding.id] = ordered
                 place.account.release(ordered)
@@ -163,11 +164,11 @@ class Funder:
 
     async def load(self) -> None:
         """Resume unfinished fundings, before any other operation is signed. Raises LedgerError."""
-        notes = await self._node.ledger.read_fundings(only_open=True, count_max=OPEN_MAX)
-        found = []
-        for data in notes:
+        records = await self._node.ledger.read_fundings(only_open=True, count_max=OPEN_MAX)
+        fundings = []
+        for data in records:
             try:
-                found.append(funding_notes.decode(data))
+                fundings.append(funding_notes.decode(data))
             except InvalidBytes as error:
                 logger.error(
                     "the stored progress of a payment for tasks from another committee is damaged:"
@@ -175,7 +176,7 @@ class Funder:
                     error,
                     extra=about("funding_note_damaged"),
                 )
-        for funding in sorted(found, key=self._get_nonce):
+        for funding in sorted(fundings, key=self._get_nonce):
             self._open[funding.id] = funding
             self._pin(funding)
             place = self._find_signer(funding)
@@ -192,11 +193,11 @@ class Funder:
         self._started.clear()
         async with trio.open_nursery() as nursery:
             while True:
-                news = self._news
+                changed = self._news
                 for id_ in [id_ for id_ in self._open if id_ not in self._started]:
                     self._started.add(id_)
                     nursery.start_soon(self._node.ledger.troubles.contain, self._run, id_)
-                await news.wait()
+                await changed.wait()
 
     async def _run(self, id_: bytes) -> None:
         if (funding := self._open.get(id_)) is None:  # restarted after an error, but already ended
@@ -236,10 +237,10 @@ class Funder:
         body = Export(target.id, self._node.key.public, funding.amount)
         try:
             fact, position = await self._order(funding, source, body)
-        except Rejection as refused:
+        except Rejection as rejection:
             raise _Failed(
                 f"committee {source.name} refused to send the credits for the tasks to the"
-                f" committee that runs them: {refused.reason}"
+                f" committee that runs them: {rejection.reason}"
             ) from None
         assert isinstance(fact, Exported)
         return replace(
@@ -262,9 +263,9 @@ class Funder:
             receipts = () if funding.statement else await self._gather(funding, target)
             body = OpenTasks(funding.tasks, receipts)
             fact, position = await self._order(funding, target, body)
-        except Rejection as refused:
+        except Rejection as rejection:
             cost = target.chain.state.parameters.operation_fee
-            return self._plan_return(funding, -cost, f"the tasks were refused: {refused.reason}")
+            return self._plan_return(funding, -cost, f"the tasks were refused: {rejection.reason}")
         except NotHeld as error:
             return self._plan_return(funding, 0, str(error))
         assert isinstance(fact, TaskOpened)
@@ -290,9 +291,10 @@ class Funder:
         `change` is the net effect of the tasks on the account's balance: negative if they cost
         credits.
         """
-        fee = self._get_places(funding)[1].chain.state.parameters.operation_fee
-        rest = max(0, funding.amount + change - fee)
-        return replace(funding, stage="returning", statement=b"", returned=rest, reason=reason)
+        _, target = self._get_places(funding)
+        fee = target.chain.state.parameters.operation_fee
+        unspent = max(0, funding.amount + change - fee)
+        return replace(funding, stage="returning", statement=b"", returned=unspent, reason=reason)
 
     async def _return(self, funding: Funding) -> Funding:
         source, target = self._get_places(funding)
@@ -308,10 +310,10 @@ class Funder:
         funding = replace(funding, returned=amount)
         try:
             fact, position = await self._order(funding, target, Export(source.id, me, amount))
-        except Rejection as refused:
+        except Rejection as rejection:
             raise _Failed(
                 f"committee {target.name} refused to send the tasks' unspent credits back to the"
-                f" committee that they came from: {refused.reason}"
+                f" committee that they came from: {rejection.reason}"
             ) from None
         assert isinstance(fact, Exported)
         return replace(
@@ -360,9 +362,9 @@ class Funder:
                 await self._wait_displaced(funding, place)
             await self._wait_for(lambda: not place.seat.catch_up.is_behind())
             await place.flush()
-            found = await self._find_outcome(funding, place)
-            if found is not None:
-                return found
+            outcome = await self._find_outcome(funding, place)
+            if outcome is not None:
+                return outcome
             funding = replace(funding, statement=b"")
 
     async def _wait_displaced(self, funding: Funding, place: Place) -> None:
@@ -374,7 +376,9 @@ class Funder:
         open until the nonce is used up.
         """
         nonce = self._get_nonce(funding)
-        await self._wait_for(lambda: all(x.nonce != nonce for x in place.account.get_pending()))
+        await self._wait_for(
+            lambda: all(pending.nonce != nonce for pending in place.account.get_pending())
+        )
 
     async def _find_outcome(self, funding: Funding, place: Place) -> tuple[Fact, int] | None:
         """Find the stored operation's event and position in the log; None if it never took effect.
@@ -392,7 +396,9 @@ class Funder:
                 fact = decode_fact(row.data)
                 if isinstance(fact, Rejected) and fact.operation == request.digest:
                     raise Rejection(fact)
-                if (isinstance(fact, Exported) and fact.operation == request.digest) or (
+                if isinstance(fact, Exported) and fact.operation == request.digest:
+                    return fact, row.position
+                if (
                     isinstance(request.operation.body, OpenTasks)
                     and isinstance(fact, TaskOpened)
                     and fact.task == ids[0]
@@ -411,8 +417,8 @@ class Funder:
 
     def _compute_ids(self, funding: Funding, place: Place) -> tuple[bytes, ...]:
         """The ids that the tasks get if the stored operation is the one that opens them."""
-        note = self._open[funding.id]
-        nonce = parse_request(note.statement, place.committee)[0].operation.nonce
+        stored = self._open[funding.id]
+        nonce = parse_request(stored.statement, place.committee)[0].operation.nonce
         network = self._node.network
         me = self._node.key.public
         return tuple(

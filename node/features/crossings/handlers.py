@@ -32,9 +32,9 @@ class CrossingHandlers(Handlers):
 
         The body is a `CrossingRequest`. Responds once the credits have left.
         """
-        wanted = parse(await request.body(), CrossingRequest)
-        check_peer("to", wanted.to)
-        return answer(await self._node.at(committee).crossings.export(wanted))
+        body = parse(await request.body(), CrossingRequest)
+        check_peer("to", body.to)
+        return answer(await self._node.at(committee).crossings.export(body))
 
     @handles(routes.REOPEN)
     async def _reopen(
@@ -46,8 +46,8 @@ class CrossingHandlers(Handlers):
 
         The body is a `ReopenRequest`. A quorum of members must attest alike to reopen the bridge.
         """
-        wanted = parse(await request.body(), ReopenRequest)
-        return answer(await self._node.at(committee).crossings.reopen(wanted))
+        body = parse(await request.body(), ReopenRequest)
+        return answer(await self._node.at(committee).crossings.reopen(body))
 
     @handles(routes.CROSSINGS)
     async def _crossings(
@@ -58,9 +58,11 @@ class CrossingHandlers(Handlers):
     ) -> Response:
         """List the committee's bridges (channels for transfers of credits to and from other
         committees), and a page of the transfers pending on them."""
-        found = await self._node.at(committee).crossings.list()
-        page, following = cut_page(found.crossings, lambda each: each.operation, limit, cursor)
-        return answer(msgspec.structs.replace(found, crossings=page, next=following))
+        listing = await self._node.at(committee).crossings.list()
+        page, next_cursor = cut_page(
+            listing.crossings, lambda transfer: transfer.operation, limit, cursor
+        )
+        return answer(msgspec.structs.replace(listing, crossings=page, next=next_cursor))
 
     @handles(routes.CROSSING)
     async def _crossing(
@@ -78,8 +80,8 @@ class CrossingHandlers(Handlers):
         The body is a `FundingRequest`. Responds once the request is stored; the node then carries
         it out.
         """
-        wanted = parse(await request.body(), FundingRequest)
-        return answer(await self._node.at(committee).crossings.fund_tasks(wanted))
+        body = parse(await request.body(), FundingRequest)
+        return answer(await self._node.at(committee).crossings.fund_tasks(body))
 
     @handles(routes.FUNDINGS)
     async def _fundings(
@@ -90,9 +92,9 @@ class CrossingHandlers(Handlers):
     ) -> Response:
         """List the latest requests to pay for tasks in `committee` with credits from another
         committee."""
-        found = (await self._node.at(committee).crossings.fundings()).fundings
-        page, following = cut_page(found, lambda each: each.id, limit, cursor)
-        return answer(Fundings(fundings=page, next=following))
+        fundings = (await self._node.at(committee).crossings.fundings()).fundings
+        page, next_cursor = cut_page(fundings, lambda funding: funding.id, limit, cursor)
+        return answer(Fundings(fundings=page, next=next_cursor))
 
     @handles(routes.FUNDING)
     async def _funding(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:

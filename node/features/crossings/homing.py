@@ -60,9 +60,9 @@ class Homing:
         """The credits to send from `place` to the home committee now; 0 for none."""
         state = place.chain.state
         me = self._node.key.public
-        there = state.get_border(home.id)
-        here = home.chain.state.get_border(place.id)
-        if there is None or here is None or find_obstacle(place, home) is not None:
+        outgoing = state.get_border(home.id)
+        incoming = home.chain.state.get_border(place.id)
+        if outgoing is None or incoming is None or find_obstacle(place, home) is not None:
             return 0
         is_needed = self._funder.is_busy(place.id) or self.is_held(place.id)
         if is_needed or place.seat.catch_up.is_behind():

@@ -80,17 +80,17 @@ class _Prover:
         self._reader = ProofReader(connection, path, source)
 
     def carry(self, target: bytes) -> Import | None:
-        found = self._find_exports(target)
-        if not found:
+        exports = self._find_exports(target)
+        if not exports:
             return None
-        position, item, _ = found[-1]
+        position, item, _ = exports[-1]
         entry = self._reader.prove_items(position, [item])
         # The receiver ignores certificates from before the epoch that it knows.
         certified, certificate = self._reader.find_certificate(max(position, self._known.start + 1))
         proof = self._prove(entry, certified, certificate)
         if proof is None:
             return self._renew_part(certified)
-        return _make_import(proof, [crossing for _, _, crossing in found])
+        return _make_import(proof, [crossing for _, _, crossing in exports])
 
     def renew(self) -> Import | None:
         row = self._connection.execute(
@@ -117,10 +117,10 @@ class _Prover:
         """Build a renewal that advances the receiver's record by as many epochs as one import may
         carry. Used when the certificate at position `certified` is too many epochs ahead.
         """
-        ends = self._list_ends(certified)
-        if len(ends) <= IMPORT_EPOCHS_MAX:
+        epoch_ends = self._list_ends(certified)
+        if len(epoch_ends) <= IMPORT_EPOCHS_MAX:
             return None  # too large for another reason: many headers, or many members
-        end = self._reader.prove_epoch(ends[IMPORT_EPOCHS_MAX])
+        end = self._reader.prove_epoch(epoch_ends[IMPORT_EPOCHS_MAX])
         entry = msgspec.structs.replace(end.entry, facts=())
         proof = self._prove(entry, entry.header.position, end.certificate)
         return None if proof is None else _make_import(proof, [])
@@ -131,24 +131,24 @@ class _Prover:
         None if it needs more epochs or headers than one import may carry, or an epoch end is
         missing.
         """
-        ends = self._list_ends(certified)
+        epoch_ends = self._list_ends(certified)
         position = entry.header.position
-        if len(ends) > IMPORT_EPOCHS_MAX or certified - position > HEADERS_MAX:
+        if len(epoch_ends) > IMPORT_EPOCHS_MAX or certified - position > HEADERS_MAX:
             return None
-        if self._known.epoch + len(ends) != self._read_epoch(certificate):
+        if self._known.epoch + len(epoch_ends) != self._read_epoch(certificate):
             return None  # an epoch's end is missing: this node skipped it by a state transfer
         return Bundle(
             network=self._network,
             committee=self._source,
-            epochs=tuple(map(self._reader.prove_epoch, ends)),
+            epochs=tuple(map(self._reader.prove_epoch, epoch_ends)),
             entry=entry,
             headers=tuple(self._reader.read_headers(position + 1, certified)),
             certificate=certificate,
         )
 
     def _read_epoch(self, certificate: bytes) -> int:
-        found = Certificate.decode(certificate, self._network, size_max=CERTIFICATE_BYTES_MAX)
-        return found.context.epoch
+        decoded = Certificate.decode(certificate, self._network, size_max=CERTIFICATE_BYTES_MAX)
+        return decoded.context.epoch
 
     def _list_ends(self, certified: int) -> list[int]:
         """List the log positions, before `certified`, at which epochs ended, beginning with the
@@ -168,16 +168,16 @@ class _Prover:
             "WHERE committee = ? AND kind = 'exported' ORDER BY position DESC, item DESC LIMIT ?",
             (self._source, EXPORTS_READ_MAX),
         )
-        found: list[tuple[int, int, Crossing]] = []
+        newest_first: list[tuple[int, int, Crossing]] = []
         for position, item, data in rows:
             fact = decode_fact(data)
             if not isinstance(fact, Exported) or fact.committee != target:
                 continue
             if fact.number < first:
                 break
-            found.append((position, item, make_crossing(fact)))
+            newest_first.append((position, item, make_crossing(fact)))
             if fact.number == first:
-                return found[::-1][:ITEMS_MAX]
+                return newest_first[::-1][:ITEMS_MAX]
         return []
 
 

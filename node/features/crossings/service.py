@@ -59,8 +59,12 @@ class CrossingService:
         ordered = await finish(place, await once.submit(place, body))
         await place.flush()  # the next request may read the transfer from the ledger
         digest = ordered.request.digest
-        found = (f for f in ordered.facts if isinstance(f, Exported) and f.operation == digest)
-        return await self._describe(next(found), ordered.position)
+        exports = (
+            fact
+            for fact in ordered.facts
+            if isinstance(fact, Exported) and fact.operation == digest
+        )
+        return await self._describe(next(exports), ordered.position)
 
     async def show(self, operation: str) -> Crossing:
         """Describe the outgoing transfer whose operation has the id `operation`. Problem:
@@ -78,19 +82,19 @@ class CrossingService:
 
     async def list(self) -> Crossings:
         place = self._place
-        found = []
+        pending = []
         for border in place.chain.state.borders():
             other = place.node.places.get(border.committee)
             if other is None:
                 continue
             for source, target in ((place, other), (other, place)):
                 if count_waiting(source, target):
-                    come = target.chain.state.get_border(source.id)
-                    first = 1 if come is None else come.imported + 1
-                    of_source = CrossingService(source, self._funder)
+                    incoming = target.chain.state.get_border(source.id)
+                    first = 1 if incoming is None else incoming.imported + 1
+                    source_service = CrossingService(source, self._funder)
                     for position, fact in await list_exports(source, target, first):
-                        found.append(await of_source._describe(fact, position))
-        return Crossings(borders=tuple(list_borders(place)), crossings=tuple(found))
+                        pending.append(await source_service._describe(fact, position))
+        return Crossings(borders=tuple(list_borders(place)), crossings=tuple(pending))
 
     async def reopen(self, wanted: ReopenRequest) -> Reopened:
         """Attest a neighbouring committee's members, to reopen the stale bridge to it.
@@ -108,10 +112,10 @@ class CrossingService:
         Returns once the request is stored; this node then carries it out, even after a restart.
         Problems: those of `submit_tasks` and `export`, and too-many-fundings.
         """
-        begun = once.take_begun()
-        if begun is not None:
+        earlier_id = once.take_begun()
+        if earlier_id is not None:
             for funding in (await self.fundings()).fundings:
-                if funding.id == begun.hex():
+                if funding.id == earlier_id.hex():
                     return funding
         target = self._place
         source = find_neighbour(self._place, wanted.funded_by)
@@ -145,22 +149,28 @@ class CrossingService:
 
         Problems: not-found, ambiguous.
         """
-        found = [
+        matches = [
             funding
             for funding in (await self.fundings()).fundings
             if any(id_.startswith(prefix) for id_ in (funding.id, *funding.tasks))
         ]
-        if not found:
+        if not matches:
             raise not_found("funding", prefix, "`econode task list` shows the tasks")
-        if len(found) > 1:
+        if len(matches) > 1:
             raise ambiguous("fundings", prefix)
-        return found[0]
+        return matches[0]
 
     async def fundings(self) -> Fundings:
         await self._place.node.ledger.flush()
-        notes = await self._place.node.ledger.read_fundings(only_open=False, count_max=FUNDINGS_MAX)
-        found = [note for note in map(decode, notes) if note.target == self._place.id]
-        return Fundings(fundings=tuple(_describe_funding(self._place, note) for note in found))
+        records = await self._place.node.ledger.read_fundings(
+            only_open=False, count_max=FUNDINGS_MAX
+        )
+        for_this_committee = [
+            record for record in map(decode, records) if record.target == self._place.id
+        ]
+        return Fundings(
+            fundings=tuple(_describe_funding(self._place, record) for record in for_this_committee)
+        )
 
     async def _describe(self, fact: Exported, position: int) -> Crossing:
         place = self._place
@@ -168,12 +178,12 @@ class CrossingService:
         state: CrossingState = "exported"
         if place.seat.core.heads.certified >= position:
             state = "certified"
-        arrived = None
+        imported_position = None
         if target is not None:
             border = target.chain.state.get_border(place.id)
             if border is not None and border.imported >= fact.number:
                 state = "imported"
-                arrived = await _find_arrival(target, fact)
+                imported_position = await _find_arrival(target, fact)
         return Crossing(
             operation=fact.operation.hex(),
             number=fact.number,
@@ -184,7 +194,7 @@ class CrossingService:
             amount=fact.amount,
             state=state,
             exported_position=position,
-            imported_position=arrived,
+            imported_position=imported_position,
         )
 
 
@@ -195,21 +205,21 @@ def _check_open(source: Place, target: Place) -> None:
         raise obstacle
 
 
-def _describe_funding(target: Place, note: Note) -> Funding:
+def _describe_funding(target: Place, record: Note) -> Funding:
     return Funding(
-        id=note.id.hex(),
-        source=name_neighbour(target, note.source),
+        id=record.id.hex(),
+        source=name_neighbour(target, record.source),
         target=target.name,
-        stage=note.stage,
-        amount=note.amount,
-        created_ms=note.created_ms,
-        tasks=tuple(task.hex() for task in note.opened),
-        exported_position=note.exported_position or None,
-        opened_position=note.opened_position or None,
-        returned=note.returned if note.stage in ("homeward", *ENDED) else None,
-        returned_position=note.returned_position or None,
-        reason=note.reason,
-        capability=note.tasks[0].capability.hex(),
+        stage=record.stage,
+        amount=record.amount,
+        created_ms=record.created_ms,
+        tasks=tuple(task.hex() for task in record.opened),
+        exported_position=record.exported_position or None,
+        opened_position=record.opened_position or None,
+        returned=record.returned if record.stage in ("homeward", *ENDED) else None,
+        returned_position=record.returned_position or None,
+        reason=record.reason,
+        capability=record.tasks[0].capability.hex(),
     )
 
 
@@ -260,8 +270,15 @@ def find_neighbour(place: Place, name: str) -> Place:
     """This node's state in the neighbouring committee with that name or id. Raises Problem."""
     ids = [border.committee for border in place.chain.state.borders()]
     names = [name_neighbour(place, id_) for id_ in ids]
-    found = next((i for n, i in zip(names, ids, strict=True) if name in (n, i.hex())), None)
-    if found is None:
+    neighbour_id = next(
+        (
+            id_
+            for known_name, id_ in zip(names, ids, strict=True)
+            if name in (known_name, id_.hex())
+        ),
+        None,
+    )
+    if neighbour_id is None:
         raise Problem(
             "no-border",
             f"credits cannot move from the ledger of committee {place.name!r} to that of {name!r}"
@@ -270,7 +287,7 @@ def find_neighbour(place: Place, name: str) -> Place:
             f" formed: {', '.join(names) or 'none here'}; transfer one step at a time",
             status=409,
         )
-    if found not in place.node.places:
+    if neighbour_id not in place.node.places:
         raise Problem(
             "not-followed",
             f"this node does not follow committee {name!r} (it keeps no copy of its ledger), so it"
@@ -279,4 +296,4 @@ def find_neighbour(place: Place, name: str) -> Place:
             remedy=f"add the name and restart the node: follow = [{name!r}]",
             status=409,
         )
-    return place.node.places[found]
+    return place.node.places[neighbour_id]

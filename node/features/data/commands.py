@@ -78,9 +78,9 @@ def set_value(
         raise typer.BadParameter("give a VALUE or --file FILE as the data to publish")
     data = os.fsencode(value) if value is not None else _read(file or Path())
     with open_client(home) as client:
-        done = client.set_data(_check(namespace), _check(key), data)
-    pairs = [("set", f"{len(data)} bytes"), ("log position", done.position)]
-    show(done, json, lambda: render_pairs(pairs))
+        written = client.set_data(_check(namespace), _check(key), data)
+    pairs = [("set", f"{len(data)} bytes"), ("log position", written.position)]
+    show(written, json, lambda: render_pairs(pairs))
 
 
 @app.command("remove")
@@ -99,8 +99,10 @@ def remove(
       econode data remove chess opening
     """
     with open_client(home) as client:
-        done = client.set_data(_check(namespace), _check(key), None)
-    show(done, json, lambda: render_pairs([("removed", key), ("log position", done.position)]))
+        written = client.set_data(_check(namespace), _check(key), None)
+    show(
+        written, json, lambda: render_pairs([("removed", key), ("log position", written.position)])
+    )
 
 
 @app.command("get")
@@ -141,7 +143,10 @@ def get(
         show(document, json, lambda: [f"{len(data)} bytes in {out}"])
         return
     head = ("peer", "position", "bytes", "value")
-    rows = [(_shorten_peer(v.peer_id), v.position, v.size_bytes, _render_value(v)) for v in values]
+    rows = [
+        (_shorten_peer(value.peer_id), value.position, value.size_bytes, _render_value(value))
+        for value in values
+    ]
     show({"values": values}, json, lambda: render_table(head, rows) if rows else ["no value"])
 
 
@@ -168,7 +173,10 @@ def list_keys(
     with open_client(home) as client:
         page = client.list_data(_check(namespace), peer, cursor, limit)
     head = ("peer", "key", "bytes", "position")
-    rows = [(_shorten_peer(k.peer_id), k.key, k.size_bytes, k.position) for k in page.keys]
+    rows = [
+        (_shorten_peer(entry.peer_id), entry.key, entry.size_bytes, entry.position)
+        for entry in page.keys
+    ]
     show(page, json, lambda: render_table(head, rows) if rows else ["no keys"])
     if page.next is not None:
         hint_next("--cursor", page.next, json)
@@ -274,7 +282,8 @@ def _render_value(value: DataValue) -> str:
     text = data.replace(b"\\", b"\\\\").decode("utf-8", "backslashreplace")
     escaped = escape(text)
     is_cut = len(escaped) > SHOWN_CHARS_MAX or value.size_bytes > 4 * SHOWN_CHARS_MAX
-    escaped = escaped[:SHOWN_CHARS_MAX] + "…" * is_cut
+    if is_cut:
+        escaped = escaped[:SHOWN_CHARS_MAX] + "…"
     if value.frozen:
         return f"{escaped}  (its author forked its log)"
     return escaped

@@ -61,8 +61,8 @@ class DataService:
         if value is not None:
             self._check_room(place, len(value))
         position = await self._write(Data(namespace, key, value))
-        found = self._logs.directory.get_data(self._me, namespace, key)
-        if value is not None and (found is None or found.position < position):
+        stored = self._logs.directory.get_data(self._me, namespace, key)
+        if value is not None and (stored is None or stored.position < position):
             self._check_room(place, len(value))  # a concurrent write may have used up the quota
         return schemas.DataWritten(
             peer_id=compute_peer_id(self._me), namespace=namespace, key=key, position=position
@@ -109,8 +109,8 @@ class DataService:
                 continue
             size += len(register.value)
             if values and (size > VALUES_PAGE_BYTES_MAX or len(values) >= VALUES_PER_PAGE_MAX):
-                last = parse_peer_id(values[-1].peer_id).hex()
-                return schemas.DataPage(values=tuple(values), next=last)
+                next_cursor = parse_peer_id(values[-1].peer_id).hex()
+                return schemas.DataPage(values=tuple(values), next=next_cursor)
             values.append(self._describe(author, Place(namespace, key), register))
         return schemas.DataPage(values=tuple(values), next=None)
 
@@ -118,16 +118,16 @@ class DataService:
         self, namespace: str, peer: str | None, cursor: str | None, limit: int
     ) -> schemas.DataKeys:
         await trio.lowlevel.checkpoint()
-        found: list[schemas.DataKey] = []
+        keys: list[schemas.DataKey] = []
         after = None if cursor is None else _parse_cursor(cursor)
         for author in self._choose(peer):
             for key, register in self._logs.directory.list_namespace(author, namespace).items():
                 if after is not None and (author, key) <= after:
                     continue
-                if len(found) == limit:
-                    last = _make_cursor(found[-1])
-                    return schemas.DataKeys(namespace=namespace, keys=tuple(found), next=last)
-                found.append(
+                if len(keys) == limit:
+                    next_cursor = _make_cursor(keys[-1])
+                    return schemas.DataKeys(namespace=namespace, keys=tuple(keys), next=next_cursor)
+                keys.append(
                     schemas.DataKey(
                         peer_id=compute_peer_id(author),
                         key=key,
@@ -136,7 +136,7 @@ class DataService:
                         time_ms=register.time_ms,
                     )
                 )
-        return schemas.DataKeys(namespace=namespace, keys=tuple(found), next=None)
+        return schemas.DataKeys(namespace=namespace, keys=tuple(keys), next=None)
 
     @contextmanager
     def watch(
@@ -152,6 +152,7 @@ class DataService:
             self._logs.remove_listener(watch.hear)
 
     def look(self, author: bytes, place: Place) -> schemas.DataValue | None:
+        """Return an author's value at `place`, a namespace and key; None if there is none."""
         register = self._logs.directory.get_data(author, *place)
         if register is None:
             return None
@@ -218,7 +219,10 @@ class DataWatch:
         return key == self._place.key
 
     def hear(self, touched: Touched) -> None:
-        for place in touched.data if self._watched in (None, touched.author) else ():
+        """Queue the watched keys that an author's new log entries have changed."""
+        if self._watched not in (None, touched.author):
+            return
+        for place in touched.data:
             if place.namespace == self._place.namespace and self._is_watched(place.key):
                 slot = (touched.author, place.key)
                 if slot in self._shown or self._data.look(touched.author, place):
@@ -252,9 +256,9 @@ class DataWatch:
                 continue
             else:
                 self._shown.discard(slot)
-            named = key if self._wildcard else None
+            reported_key = key if self._wildcard else None
             changes.append(
-                schemas.DataChange(peer_id=compute_peer_id(author), value=value, key=named)
+                schemas.DataChange(peer_id=compute_peer_id(author), value=value, key=reported_key)
             )
         return changes
 

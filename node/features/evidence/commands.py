@@ -51,7 +51,7 @@ def list_evidence(
       econode evidence list
     """
     with open_client(home) as client:
-        found = client.list_evidence(limit)
+        listing = client.list_evidence(limit)
     head = ("id", "kind", "offender", "committee", "signed twice", "state", "punished")
     rows = [
         (
@@ -63,11 +63,13 @@ def list_evidence(
             item.state,
             "; ".join(_describe_punished(item)),
         )
-        for item in found.evidence
+        for item in listing.evidence
     ]
-    show(found, json, lambda: render_table(head, rows) if rows else ["no evidence of any offence"])
-    if found.total > len(found.evidence):
-        hint_next("--limit", min(found.total, LIMIT_MAX), json)
+    show(
+        listing, json, lambda: render_table(head, rows) if rows else ["no evidence of any offence"]
+    )
+    if listing.total > len(listing.evidence):
+        hint_next("--limit", min(listing.total, LIMIT_MAX), json)
 
 
 IdArgument = Annotated[
@@ -193,24 +195,24 @@ def _render(item: "EvidenceItem") -> list[str]:
 
 
 def _render_slot(item: "EvidenceItem") -> str:
-    *before, position = item.slot
+    *views, position = item.slot
     unit = "view" if item.statement in ("view_change", "new_view") else "position"
-    return " ".join([f"{unit} {position}", *(f"in view {view}" for view in before)])
+    return " ".join([f"{unit} {position}", *(f"in view {view}" for view in views)])
 
 
 def _describe_punished(item: "EvidenceItem") -> list[str]:
-    found = []
-    for each in item.punished:
-        at = "" if each.position is None else f" at position {each.position}"
-        match each.what:
+    lines = []
+    for penalty in item.punished:
+        position_text = "" if penalty.position is None else f" at position {penalty.position}"
+        match penalty.what:
             case "slashed":
-                amount = "its bond" if each.amount is None else f"{each.amount} credits"
-                found.append(f"{amount} burned in {each.committee}{at}")
+                amount = "its bond" if penalty.amount is None else f"{penalty.amount} credits"
+                lines.append(f"{amount} burned in {penalty.committee}{position_text}")
             case "frozen-log":
-                found.append(f"its log is frozen{at}")
+                lines.append(f"its log is frozen{position_text}")
             case "frozen-border":
-                found.append(f"the bridge from {each.committee} to it is closed")
-    return found
+                lines.append(f"the bridge from {penalty.committee} to it is closed")
+    return lines
 
 
 def register(root: typer.Typer) -> None:

@@ -26,7 +26,7 @@ def verify_file(path: Path, anchor: Anchor) -> dict[str, Any]:
     Raises Problem if the file proves nothing.
     """
 
-    def find(committee: bytes, epoch: int) -> Committee | None:
+    def find_committee(committee: bytes, epoch: int) -> Committee | None:
         if (committee, epoch) != (anchor.committee, anchor.epoch):
             return None
         return Committee(anchor.network, committee, epoch, anchor.members, anchor.start)
@@ -34,10 +34,10 @@ def verify_file(path: Path, anchor: Anchor) -> dict[str, Any]:
     data = read_bytes(path)
     try:
         file = evidence.decode_file(data)
-        told = evidence.check_network(file, anchor.network)
-        claim = evidence.check(told, anchor.network, find)
-        signers = (
-            evidence.list_double_signers(told, anchor.network) if told.kind == "committee" else ()
+        proof = evidence.check_network(file, anchor.network)
+        claim = evidence.check(proof, anchor.network, find_committee)
+        signer_proofs = (
+            evidence.list_double_signers(proof, anchor.network) if proof.kind == "committee" else ()
         )
     except UnknownMembers as unknown:
         raise Problem(
@@ -67,6 +67,7 @@ def verify_file(path: Path, anchor: Anchor) -> dict[str, Any]:
         "statement": claim.statement,
         "slot": list(claim.slot),
         "double_signers": [
-            compute_peer_id(evidence.read_claim(each, anchor.network).offender) for each in signers
+            compute_peer_id(evidence.read_claim(signer_proof, anchor.network).offender)
+            for signer_proof in signer_proofs
         ],
     }

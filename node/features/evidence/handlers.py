@@ -42,11 +42,11 @@ class EvidenceHandlers(Handlers):
 
         With `proof`, get a proof that the founding committee punished it.
         """
-        found = await self._node.evidence.show(prefix.lower())
+        case = await self._node.evidence.show(prefix.lower())
         if proof:
             committee_id = self._node.at(MAIN_COMMITTEE).get_id()
-            return answer(await self._node.proofs.prove(committee_id, "evidence", found.id))
-        return answer(found)
+            return answer(await self._node.proofs.prove(committee_id, "evidence", case.id))
+        return answer(case)
 
     @handles(routes.FILE)
     async def _file(self, prefix: Prefix) -> Response:

@@ -36,9 +36,9 @@ class EvidenceService:
     async def recent(self, limit: int, cursor: str | None = None) -> EvidenceList:
         known = self._list_known()
         slashes = await self._read_slashes()
-        page, following = cut_page(known, lambda case: case.claim.id.hex(), limit, cursor)
-        found = tuple(self._describe(case, slashes) for case in page)
-        return EvidenceList(evidence=found, total=len(known), next=following)
+        page, next_cursor = cut_page(known, lambda case: case.claim.id.hex(), limit, cursor)
+        items = tuple(self._describe(case, slashes) for case in page)
+        return EvidenceList(evidence=items, total=len(known), next=next_cursor)
 
     async def show(self, prefix: str) -> EvidenceItem:
         """Describe the case whose id begins with `prefix`. Problems: not-found, ambiguous."""
@@ -58,27 +58,27 @@ class EvidenceService:
         already-ordered, expired, and the committee's refusals.
         """
         try:
-            told = evidence.check_network(evidence.decode_file(data), self._node.network)
+            proof = evidence.check_network(evidence.decode_file(data), self._node.network)
         except InvalidBytes as error:
             raise Problem(
                 "invalid-evidence",
                 f"not a file of evidence of this network: {error.reason}",
                 remedy="give one that `econode evidence show ID --out FILE` wrote",
             ) from None
-        claim = await self._check(told)
+        claim = await self._check(proof)
         if claim.kind == "log":
-            await self._freeze_author(told)
+            await self._freeze_author(proof)
         else:
             for place in self._choose_courts(claim, committee):
-                await self._accuse(place, claim, told)
+                await self._accuse(place, claim, proof)
         return await self.show(claim.id.hex())
 
     # --- submitting ---------------------------------------------------------------------------
 
-    async def _check(self, told: Evidence) -> Claim:
+    async def _check(self, proof: Evidence) -> Claim:
         docket = self._node.services[Docket]
         try:
-            claim = evidence.read_claim(told, self._node.network)
+            claim = evidence.read_claim(proof, self._node.network)
             if docket.is_punished(claim):
                 raise Problem(
                     "already-punished",
@@ -87,8 +87,8 @@ class EvidenceService:
                     status=409,
                 )
             if claim.kind == "log":
-                return evidence.check(told, self._node.network, docket.find_committee)
-            return await docket.take(told)
+                return evidence.check(proof, self._node.network, docket.find_committee)
+            return await docket.take(proof)
         except UnknownMembers as unknown:
             raise self._explain_unknown(unknown.claim) from None
         except InvalidBytes as error:
@@ -116,14 +116,14 @@ class EvidenceService:
 
     def _choose_courts(self, claim: Claim, committee: str | None) -> Sequence[Place]:
         if claim.kind == "votes":
-            courts = [self._node.places[claim.committee]]
+            places = [self._node.places[claim.committee]]
         else:
-            courts = self._node.services[Docket].list_bordering(claim.offender)
+            places = self._node.services[Docket].list_bordering(claim.offender)
         if committee is None:
-            return courts
-        chosen = [place for place in courts if committee in (place.name, place.id.hex())]
+            return places
+        chosen = [place for place in places if committee in (place.name, place.id.hex())]
         if not chosen:
-            names = ", ".join(place.name for place in courts) or "none of this node's"
+            names = ", ".join(place.name for place in places) or "none of this node's"
             raise Problem(
                 "another-committee",
                 f"committee {committee!r} cannot punish that offence",
@@ -132,7 +132,7 @@ class EvidenceService:
             )
         return chosen
 
-    async def _accuse(self, place: Place, claim: Claim, told: Evidence) -> None:
+    async def _accuse(self, place: Place, claim: Claim, proof: Evidence) -> None:
         if place.accuser.is_ordered(claim.offender):
             raise Problem(
                 "already-ordered",
@@ -143,28 +143,28 @@ class EvidenceService:
             )
         if not place.accuser.can_pay():
             return  # the peers have the evidence, and will submit the accusation
-        body: Accuse | AccuseCommittee = Accuse(told.first, told.second)
+        body: Accuse | AccuseCommittee = Accuse(proof.first, proof.second)
         if claim.kind != "votes":
-            body = AccuseCommittee(claim.offender, told.first, told.second)
+            body = AccuseCommittee(claim.offender, proof.first, proof.second)
             if not place.chain.state.convicts(body):
                 return
         try:
             await order(place, body)
-        except Problem as refused:
+        except Problem as problem:
             # The peers have the evidence already, and one of them may have accused first.
-            if refused.type not in ("already-punished", "frozen"):
+            if problem.type not in ("already-punished", "frozen"):
                 raise
 
-    async def _freeze_author(self, told: Evidence) -> None:
+    async def _freeze_author(self, proof: Evidence) -> None:
         await trio.lowlevel.checkpoint()
-        if not self._node.is_account(told.subject):
+        if not self._node.is_account(proof.subject):
             raise Problem(
                 "unknown-account",
-                f"{compute_peer_id(told.subject)} never held credits here, so no node stores that"
+                f"{compute_peer_id(proof.subject)} never held credits here, so no node stores that"
                 " peer's log, and a proof that it signed two versions of its log has no effect",
                 status=404,
             )
-        fork = ForkProof.make(told.subject, 0, told.first, told.second)
+        fork = ForkProof.make(proof.subject, 0, proof.first, proof.second)
         try:
             self._node.logs.take_fork(fork.encode())
         except ReplicaFull as full:
@@ -188,23 +188,23 @@ class EvidenceService:
         return replica.get_forks() + replica.list_former_forks()
 
     def _to_case(self, fork: ForkProof) -> Case:
-        told = evidence.from_fork(fork)
-        claim = evidence.read_claim(told, self._node.network)
-        return Case(claim, told, None, float("inf"))
+        proof = evidence.from_fork(fork)
+        claim = evidence.read_claim(proof, self._node.network)
+        return Case(claim, proof, None, float("inf"))
 
     def _find(self, prefix: str) -> Case:
-        found = [case for case in self._list_known() if case.claim.id.hex().startswith(prefix)]
-        if not found:
+        matches = [case for case in self._list_known() if case.claim.id.hex().startswith(prefix)]
+        if not matches:
             raise not_found("evidence", prefix, "`econode evidence list` shows the known offences")
-        if len(found) > 1:
-            detail = f"the ids of {len(found)} offences begin with {prefix}"
+        if len(matches) > 1:
+            detail = f"the ids of {len(matches)} offences begin with {prefix}"
             raise Problem("ambiguous", detail, remedy="give more digits")
-        return found[0]
+        return matches[0]
 
     async def _read_slashes(self) -> dict[tuple[bytes, bytes], Punishment]:
         """Read the burned bonds that this node's ledger records, by (committee, offender)."""
         await self._node.ledger.flush()
-        found: dict[tuple[bytes, bytes], Punishment] = {}
+        slashes: dict[tuple[bytes, bytes], Punishment] = {}
         for place in self._node.places.values():
             rows = await self._node.ledger.read_facts(
                 place.id, kind="slashed", count_max=SLASHES_READ_MAX, newest_first=True
@@ -212,13 +212,13 @@ class EvidenceService:
             for row in rows:
                 fact = decode_fact(row.data)
                 assert isinstance(fact, Slashed)
-                found[place.id, fact.offender] = Punishment(
+                slashes[place.id, fact.offender] = Punishment(
                     what="slashed",
                     committee=place.name,
                     position=row.position,
                     amount=fact.amount,
                 )
-        return found
+        return slashes
 
     def _describe(self, case: Case, slashes: dict[tuple[bytes, bytes], Punishment]) -> EvidenceItem:
         claim = case.claim
@@ -226,8 +226,10 @@ class EvidenceService:
         name = claim.committee.hex() if place is None else place.name
         punished = self._list_punishments(claim, slashes)
         is_fork = claim.kind == "committee"
-        signers = evidence.list_double_signers(case.evidence, self._node.network) if is_fork else ()
-        claims = [evidence.read_claim(each, self._node.network) for each in signers]
+        signer_proofs = (
+            evidence.list_double_signers(case.evidence, self._node.network) if is_fork else ()
+        )
+        claims = [evidence.read_claim(proof, self._node.network) for proof in signer_proofs]
         return EvidenceItem(
             id=claim.id.hex(),
             kind=claim.kind,
@@ -240,7 +242,7 @@ class EvidenceService:
             seen_ms=case.seen_ms,
             punished=tuple(punished),
             halted=is_fork and place is not None and place.seat.is_halted,
-            double_signers=tuple(compute_peer_id(each.offender) for each in claims),
+            double_signers=tuple(compute_peer_id(signer.offender) for signer in claims),
         )
 
     def _list_punishments(
@@ -255,8 +257,8 @@ class EvidenceService:
                 return []
             return [Punishment(what="frozen-log", committee="", position=fork.position)]
         if claim.kind == "committee":
-            courts = node.services[Docket].list_bordering(claim.offender)
-            borders = [(each, each.chain.state.get_border(claim.offender)) for each in courts]
+            places = node.services[Docket].list_bordering(claim.offender)
+            borders = [(place, place.chain.state.get_border(claim.offender)) for place in places]
             return [
                 Punishment(what="frozen-border", committee=place.name)
                 for place, border in borders

@@ -34,8 +34,8 @@ def _put(
     Example:
       econode file put README.md
     """
-    with open_client(home) as client, show_transfer() as tell:
-        file = client.put_file(path, sealed, tell)
+    with open_client(home) as client, show_transfer() as on_progress:
+        file = client.put_file(path, sealed, on_progress)
     name = f"{file.root.hex()}-{file.size}"
     show({"id": name, "root": file.root.hex(), "size_bytes": file.size}, json, lambda: [name])
 
@@ -59,8 +59,8 @@ def _get(
     from node.text.outputs import open_output
 
     root, size = _read_id(name)
-    with open_client(home) as client, open_output(path) as output, show_transfer() as tell:
-        client.get_file(NamedFile(bytes.fromhex(root), size, ""), None, output.write, tell)
+    with open_client(home) as client, open_output(path) as output, show_transfer() as on_progress:
+        client.get_file(NamedFile(bytes.fromhex(root), size, ""), None, output.write, on_progress)
     show({"id": name, "file": str(path)}, json, lambda: [f"saved: {path}"])
 
 
@@ -75,17 +75,17 @@ def _list(home: HomeOption = None, json: JsonOption = False) -> None:
     from node.features.files import routes
 
     with open_client(home) as client:
-        found = client.call_pages(routes.LIST, "files")
+        listing = client.call_pages(routes.LIST, "files")
     rows = [
         (
-            f"{x.root}-{x.size_bytes}",
-            x.held_bytes,
-            tell_day(x.expires_ms) if x.expires_ms else "no date",
+            f"{file.root}-{file.size_bytes}",
+            file.held_bytes,
+            tell_day(file.expires_ms) if file.expires_ms else "no date",
         )
-        for x in found.files
+        for file in listing.files
     ]
-    total = f"{found.used_bytes} of {found.bytes_max} bytes are used"
-    show(found, json, lambda: [*render_table(("file", "bytes here", "kept until"), rows), total])
+    total = f"{listing.used_bytes} of {listing.bytes_max} bytes are used"
+    show(listing, json, lambda: [*render_table(("file", "bytes here", "kept until"), rows), total])
 
 
 @app.command("remove")
@@ -117,17 +117,17 @@ def _remove(
     freed = 0
     with open_client(home) as client:
         if unused:
-            found = client.call_pages(routes.LIST, "files").files
-            files = [(each.root, each.size_bytes) for each in found]
+            stored = client.call_pages(routes.LIST, "files").files
+            files = [(file.root, file.size_bytes) for file in stored]
         for root, size in files:
             try:
-                done = client.call(routes.REMOVE, root=root, size_bytes=size)
+                removal = client.call(routes.REMOVE, root=root, size_bytes=size)
             except Problem as problem:
                 if unused and problem.type == "file-in-use":
                     continue
                 raise
-            freed += done.freed_bytes
-            if done.removed:
+            freed += removal.freed_bytes
+            if removal.removed:
                 removed.append(f"{root}-{size}")
             else:
                 hint(f"not on this node: {root}-{size}", json)
@@ -136,9 +136,9 @@ def _remove(
 
 
 def _read_id(name: str) -> tuple[str, int]:
-    if not (found := re.fullmatch(r"([0-9a-f]{64})-([0-9]{1,12})", name)):
+    if not (match := re.fullmatch(r"([0-9a-f]{64})-([0-9]{1,12})", name)):
         raise typer.BadParameter(f"expected ROOT-SIZE, as `file put` prints it, got {name!r}")
-    return found[1], int(found[2])
+    return match[1], int(match[2])
 
 
 def register(root: typer.Typer) -> None:

@@ -63,8 +63,8 @@ class FileHandlers(Handlers):
     @handles(routes.ANNOUNCE)
     async def _announce(self, request: Request, sealed: bool = False) -> Response:
         """Ask whether a file was uploaded before, and else make room for it."""
-        wanted = parse(await request.body(), schemas.UploadRequest)
-        return answer(self._node.services[FileService].announce(wanted, sealed))
+        body = parse(await request.body(), schemas.UploadRequest)
+        return answer(self._node.services[FileService].announce(body, sealed))
 
     @handles(routes.FETCH)
     async def _fetch(
@@ -75,8 +75,8 @@ class FileHandlers(Handlers):
         The response comes within 20 seconds; with `brief`, within one, to show progress. With
         `patient`, the fetch does not fail while its holders are unreachable.
         """
-        wanted = parse(await request.body(), schemas.FetchRequest)
-        return answer(await self._node.services[FileService].fetch(wanted, brief, patient))
+        body = parse(await request.body(), schemas.FetchRequest)
+        return answer(await self._node.services[FileService].fetch(body, brief, patient))
 
     @handles(routes.INPUTS)
     async def _inputs(

@@ -37,6 +37,7 @@ from protocols.named_rules import SINCE
 FETCH_SECONDS_MAX = 20.0
 """The longest that a fetch request waits before it responds; the fetch itself goes on."""
 _BRIEF_SECONDS = 0.9
+_KEY_BYTES = 32
 REQUEST_FILES_MAX = 1_024
 """The most files that the tasks of one request may name; those tasks share one operation."""
 
@@ -50,15 +51,21 @@ class FileService:
 
     def list_files(self, limit: int, cursor: str | None) -> schemas.StoredFiles:
         store = self._files.store
-        found = sorted((x for x, entry in store.entries.items() if not entry.is_private), key=_name)
-        page, following = cut_page(found, _name, limit, cursor)
+        public_files = sorted(
+            (file for file, entry in store.entries.items() if not entry.is_private), key=_name
+        )
+        page, next_cursor = cut_page(public_files, _name, limit, cursor)
         totals = store.count_bytes(), store.compute_capacity(), self._files.transfers.received_bytes
         busy = store.list_busy()
-        keep_s = 3_600 * self._node.config.storage.file_retention_hours
-        idle = set(page) - busy if keep_s else ()
-        ends = {x: int(1_000 * (store.entries[x].date_s + keep_s)) for x in idle}
-        files = tuple(replace(self._describe(x), expires_ms=ends.get(x)) for x in page)
-        return schemas.StoredFiles(files, *totals, following, self._files.transfers.sent_bytes)
+        retention_s = 3_600 * self._node.config.storage.file_retention_hours
+        idle = set(page) - busy if retention_s else ()
+        expiries_ms = {
+            file: int(1_000 * (store.entries[file].date_s + retention_s)) for file in idle
+        }
+        files = tuple(
+            replace(self._describe(file), expires_ms=expiries_ms.get(file)) for file in page
+        )
+        return schemas.StoredFiles(files, *totals, next_cursor, self._files.transfers.sent_bytes)
 
     def remove(self, file: FileRef) -> schemas.RemovedFile:
         store = self._files.store
@@ -68,17 +75,19 @@ class FileService:
             detail = "an open task or a transfer needs the file"
             remedy = "let it end, or cancel the task; `econode task list` shows the open ones"
             raise Problem("file-in-use", detail, where=_name(file), remedy=remedy, status=409)
-        held = self._describe(file).held_bytes
+        freed_bytes = self._describe(file).held_bytes
         store.remove(file)
-        return schemas.RemovedFile(True, held)
+        return schemas.RemovedFile(True, freed_bytes)
 
-    def announce(self, wanted: schemas.UploadRequest, sealed: bool) -> schemas.UploadPlan:
+    def announce(self, request: schemas.UploadRequest, sealed: bool) -> schemas.UploadPlan:
         store = self._files.store
-        known = self._files.marks.get(wanted.mark)
+        known = self._files.marks.get(request.mark)
         if known is not None and store.find(known):
             return schemas.UploadPlan(self._describe(known))
         with _explain("cannot store the file"):
-            size = wanted.size_bytes + sealed * compute_sealed_size(wanted.size_bytes)
+            size = request.size_bytes
+            if sealed:
+                size += compute_sealed_size(request.size_bytes)
             store.make_room(size, self._node.key.public)
         return schemas.UploadPlan(None)
 
@@ -92,22 +101,25 @@ class FileService:
         return self._describe(file)
 
     async def fetch(
-        self, wanted: schemas.FetchRequest, brief: bool = False, patient: bool = False
+        self, request: schemas.FetchRequest, brief: bool = False, patient: bool = False
     ) -> schemas.StoredFile:
         node = self._node
-        file = FileRef(bytes.fromhex(wanted.root), wanted.size_bytes)
+        file = FileRef(bytes.fromhex(request.root), request.size_bytes)
         places = list(node.places.values())
         parties = list[bytes]()
-        if wanted.task is not None and self._files.store.find(file) is None:
+        if request.task is not None and self._files.store.find(file) is None:
             await node.ledger.flush()
             for place in tuple(places):
-                for row in await node.ledger.find_tasks(place.id, wanted.task.partition(".")[0]):
-                    holders = (row.holders[at : at + 32] for at in range(0, len(row.holders), 32))
+                for row in await node.ledger.find_tasks(place.id, request.task.partition(".")[0]):
+                    holders = (
+                        row.holders[offset : offset + _KEY_BYTES]
+                        for offset in range(0, len(row.holders), _KEY_BYTES)
+                    )
                     places = [place]
                     parties = [*filter(None, [row.winner]), *holders]
-        if wanted.seller is not None:
+        if request.seller is not None:
             places = []
-            parties = [read_peer_id(wanted.seller, "seller")]
+            parties = [read_peer_id(request.seller, "seller")]
         seconds = _BRIEF_SECONDS if brief else FETCH_SECONDS_MAX
         with trio.move_on_after(seconds), _explain("cannot get the file"):
             await self._files.fetch(file, places, parties, node.key.public, inf if patient else 0.0)
@@ -128,9 +140,9 @@ class FileService:
 
     def _describe(self, file: FileRef) -> schemas.StoredFile:
         entry = self._files.store.entries.get(file)
-        held = self._files.transfers.count_fetched_bytes
+        count_fetched = self._files.transfers.count_fetched_bytes
         is_whole = entry is not None and entry.is_whole
-        return schemas.StoredFile(file.root.hex(), file.size, held(file), is_whole)
+        return schemas.StoredFile(file.root.hex(), file.size, count_fetched(file), is_whole)
 
 
 def add_file_keys(node: NodeContext, data: bytes) -> bytes:
@@ -162,7 +174,7 @@ async def name_files(place: Place, digest: bytes, items: int | None, terms: Task
         inputs = [await blobs.get(digest)]
     else:
         return terms
-    named = {file[:2]: file for data in inputs for file in find_files(data)}
+    named = {(file.root, file.size): file for data in inputs for file in find_files(data)}
     if not named:
         return terms
     require_rules(place, SINCE.files, "a task may name files")
@@ -171,7 +183,7 @@ async def name_files(place: Place, digest: bytes, items: int | None, terms: Task
         raise Problem("too-many-files", detail, where=digest.hex(), remedy="make smaller packs")
     for file in named.values():
         _check_sealed(file, _read_head(place.services[Files], file), bool(terms.sealed))
-    return replace(terms, files=tuple(FileRef(*each) for each in sorted(named)))
+    return replace(terms, files=tuple(FileRef(root, size) for root, size in sorted(named)))
 
 
 def cut_by_files(specs: Sequence[TaskSpec], may_cut: bool) -> list[TaskSpec]:
@@ -182,7 +194,8 @@ def cut_by_files(specs: Sequence[TaskSpec], may_cut: bool) -> list[TaskSpec]:
     """
     count = 0
     for number, spec in enumerate(specs):
-        if (count := count + len(spec.terms.files or ())) > REQUEST_FILES_MAX:
+        count += len(spec.terms.files or ())
+        if count > REQUEST_FILES_MAX:
             if may_cut:
                 return list(specs[:number])
             detail = f"expected at most {REQUEST_FILES_MAX} files in one request's tasks, got more"
@@ -197,8 +210,8 @@ async def spread_files(place: Place, specs: Iterable[TaskSpec]) -> None:
     """
     named = [file for spec in specs for file in spec.terms.files or ()]
     if named and (faults := await place.services[Files].spread(place, named)):
-        linked = (link.peer for link in place.node.transport.links() if link.connected)
-        if not any(map(place.committee.is_member, linked)):
+        connected = (link.peer for link in place.node.transport.links() if link.connected)
+        if not any(map(place.committee.is_member, connected)):
             detail = "no member of the committee is connected"
             remedy = (
                 "nothing was submitted; its owner starts it by `econode up`; see `econode peers`"
@@ -230,27 +243,31 @@ def _read_head(files: Files, file: NamedFile) -> bytes:
 
 def _check_sealed(file: NamedFile, head: bytes, is_task_sealed: bool) -> None:
     if is_sealed_file(head) != is_task_sealed:
-        sealed, plain = ("task", f"file {file.name}")[:: 1 if is_task_sealed else -1]
-        detail = f"the {sealed} is sealed, but the {plain} is not"
+        if is_task_sealed:
+            detail = f"the task is sealed, but the file {file.name} is not"
+        else:
+            detail = f"the file {file.name} is sealed, but the task is not"
         raise Problem(
             "seal-mismatch", detail, remedy="seal both the task and its files, or neither"
         )
 
 
 @contextmanager
-def _explain(what: str) -> Iterator[None]:
+def _explain(failure: str) -> Iterator[None]:
     try:
         yield
     except NoRoom as error:
         remedy = "raise [storage] file_store_bytes_max, free disk space, or let open tasks end"
-        raise Problem("no-room", f"{what}: {error}", remedy=remedy, status=413) from None
+        raise Problem("no-room", f"{failure}: {error}", remedy=remedy, status=413) from None
     except FileUnavailable as error:
         remedy = "see `econode peers`, and name the task that returned the file"
-        raise Problem("file-unavailable", f"{what}: {error}", remedy=remedy, status=409) from None
+        raise Problem(
+            "file-unavailable", f"{failure}: {error}", remedy=remedy, status=409
+        ) from None
     except InvalidSeal:
-        detail = f"{what}: it is sealed for another account"
+        detail = f"{failure}: it is sealed for another account"
         raise Problem("sealed", detail, remedy="get it on the buyer's node", status=409) from None
     except OSError as error:
-        detail = f"{what}: {error.strerror}"
+        detail = f"{failure}: {error.strerror}"
         remedy = "check the disk: `econode doctor`"
         raise Problem("file-unavailable", detail, remedy=remedy, status=409) from None

@@ -41,4 +41,4 @@ class SellerRecordHandlers(Handlers):
             )
             for seller, (record, blamed) in records.items()
         )
-        return CheckedSellers(tuple(sorted(sellers, key=lambda each: each.peer_id)))
+        return CheckedSellers(tuple(sorted(sellers, key=lambda entry: entry.peer_id)))

@@ -21,55 +21,57 @@ def forecast_job(
 ) -> JobForecast:
     books = place.chain.state.books
     me = place.node.key.public
-    checks = (plan.verifiers_min or 0) / (ONE_IN if plan.checks.startswith("spot") else 1)
-    found = JobForecast(credits=_count_credits(supply, demand, plan, size, checks))
-    if found.credits:
-        shortfall = _tell_shortfall(found.credits, demand.count, books.count_task_credits(me))
-        found = replace(found, shortfall=shortfall)
-    if (known := place.services[Forecasts].find(demand.capability)) is None:
-        return found
-    track = known.choose_track()
-    found = replace(found, failed=sum(track.failed), ended=len(track.failed))
-    half_ms = track.half.forecast(size)
-    most_ms = track.most.forecast(size)
-    if half_ms is None or most_ms is None:
-        return found
-    run_ms = max(1, (track.find_run_us(size) or track.find_run_us()) / 1_000 or half_ms)
-    agents = (books.agents[x.key] for x in supply.sellers if x.key in books.agents)
+    checks_per_task = (plan.verifiers_min or 0) / (ONE_IN if plan.checks.startswith("spot") else 1)
+    forecast = JobForecast(credits=_count_credits(supply, demand, plan, size, checks_per_task))
+    if forecast.credits:
+        shortfall = _tell_shortfall(forecast.credits, demand.count, books.count_task_credits(me))
+        forecast = replace(forecast, shortfall=shortfall)
+    if (history := place.services[Forecasts].find(demand.capability)) is None:
+        return forecast
+    track = history.choose_track()
+    forecast = replace(forecast, failed=sum(track.failed), ended=len(track.failed))
+    median_ms = track.half.forecast(size)
+    upper_ms = track.most.forecast(size)
+    if median_ms is None or upper_ms is None:
+        return forecast
+    run_us = track.find_run_us(size) or track.find_run_us()
+    run_ms = max(1, run_us / 1_000 if run_us else median_ms)
+    agents = (books.agents[seller.key] for seller in supply.sellers if seller.key in books.agents)
     slots = (agent.slots.get(demand.capability, 1) for agent in agents)
-    workers = sum(max(1, each // (1 + PREFETCH_MS // run_ms)) for each in slots) or 1
-    whose = "your own" if track is known.own else "all buyers'"
+    slots_per_worker = 1 + PREFETCH_MS // run_ms
+    workers = sum(max(1, count // slots_per_worker) for count in slots) or 1
+    whose = "your own" if track is history.own else "all buyers'"
     return replace(
-        found,
-        half_ms=round(half_ms),
-        most_ms=round(max(half_ms, most_ms)),
+        forecast,
+        half_ms=round(median_ms),
+        most_ms=round(max(median_ms, upper_ms)),
         held=sum(track.most.held),
         judged=len(track.most.held),
-        job_ms=round(half_ms + (demand.count - 1) * run_ms * (1 + checks) / workers),
+        job_ms=round(median_ms + (demand.count - 1) * run_ms * (1 + checks_per_task) / workers),
         why=f"by {whose} tasks; what erred least lately: {track.most.contest.best}",
     )
 
 
-def _tell_shortfall(credits: int, count: int, owned: int) -> str:
+def _tell_shortfall(credits: int, count: int, available: int) -> str:
     """Return a warning if the account or the request's API token cannot pay for the job, or ""."""
-    has = f"the account has {owned}"
-    unless = "credits come in"
+    funds_text = f"the account has {available}"
+    remedy = "credits come in"
     if (asker := ASKER.get()) and (grant := asker.grant).limit is not None:
         grant.begin_period(read_clock_ms())
-        if (left := max(0, grant.limit - grant.spent)) < owned:
-            owned = left
-            has = f"the API token {grant.name!r} has {left} left"
-            unless = f"a new {grant.period} begins" if grant.period else "it gets another token"
-    if credits <= owned:
+        if (left := max(0, grant.limit - grant.spent)) < available:
+            available = left
+            funds_text = f"the API token {grant.name!r} has {left} left"
+            remedy = f"a new {grant.period} begins" if grant.period else "it gets another token"
+    if credits <= available:
         return ""
     return (
-        f"this job costs at least {credits} credits, and {has}: it stops after about"
-        f" {count * owned // credits} of {count} inputs, unless {unless}"
+        f"this job costs at least {credits} credits, and {funds_text}: it stops after about"
+        f" {count * available // credits} of {count} inputs, unless {remedy}"
     )
 
 
 def _count_credits(
-    supply: Supply, demand: Demand, plan: TaskPlan, size: int, checks: float
+    supply: Supply, demand: Demand, plan: TaskPlan, size: int, checks_per_task: float
 ) -> int | None:
     """Return the least that the job will cost, in credits. Returns None if the price is unknown, or
     depends on a run time that is unknown.
@@ -79,6 +81,8 @@ def _count_credits(
     if plan.price is None or (is_packed and not terms.run_us):
         return None
     if not is_packed:
-        return int(demand.count * (plan.price + checks * (plan.check_fee or 0))) + plan.fees
+        return (
+            int(demand.count * (plan.price + checks_per_task * (plan.check_fee or 0))) + plan.fees
+        )
     asks = supply.fix(size, replace(terms, items=demand.count)).list_asks(0)
-    return int(expect_award(asks, terms, demand.count * demand.budget) * (1 + checks))
+    return int(expect_award(asks, terms, demand.count * demand.budget) * (1 + checks_per_task))

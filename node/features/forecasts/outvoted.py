@@ -37,8 +37,8 @@ class Outvoted:
         self._sellers = dict[bytes, int]()
         self._trouble = ""
         try:
-            found = msgspec.json.decode(self._path.read_bytes(), type=dict[str, int])
-            self._sellers = {parse_peer_id(peer): at_ms for peer, at_ms in found.items()}
+            stored = msgspec.json.decode(self._path.read_bytes(), type=dict[str, int])
+            self._sellers = {parse_peer_id(peer): at_ms for peer, at_ms in stored.items()}
         except FileNotFoundError:
             pass
         except (OSError, ValueError, InvalidKey) as error:
@@ -56,7 +56,9 @@ class Outvoted:
 
     def note(self, fact: SpotChecked, now_ms: int) -> None:
         """Remember the sellers that `fact` outvotes, if this node paid for the task."""
-        for seller in (fact.outvoted or ()) if _is_paid_by(self._me, fact) else ():
+        if not _is_paid_by(self._me, fact):
+            return
+        for seller in fact.outvoted or ():
             self.add(seller, now_ms, fact.task)
 
     def add(self, seller: bytes, now_ms: int, task: bytes | None = None) -> None:
@@ -76,9 +78,9 @@ class Outvoted:
             self._save()
 
     def _save(self) -> None:
-        named = {compute_peer_id(key): at_ms for key, at_ms in self._sellers.items()}
+        by_peer_id = {compute_peer_id(key): at_ms for key, at_ms in self._sellers.items()}
         try:
-            write_atomic(self._path, msgspec.json.encode(named))
+            write_atomic(self._path, msgspec.json.encode(by_peer_id))
             self._trouble = ""
         except OSError as error:
             self._trouble = f"{self._path} cannot be written: {error.strerror}"
@@ -87,9 +89,9 @@ class Outvoted:
         """Return a task's `terms`, changed to exclude the outvoted sellers. If the committee would
         refuse the task with that exclusion, return `terms` unchanged.
         """
-        asked = (place.chain.state.books, capability, self._me)
-        narrower = add_avoided(*asked, terms, self._sellers)
-        if narrower is terms or find_misfit(*asked, narrower):
+        books = place.chain.state.books
+        narrower = add_avoided(books, capability, self._me, terms, self._sellers)
+        if narrower is terms or find_misfit(books, capability, self._me, narrower):
             return terms
         return narrower
 
@@ -116,10 +118,10 @@ class OutvotedListener(Woken):
     def _is_own(self, task: bytes, executed: Executed) -> bool:
         """Whether this node opened the task, which may have ended in this batch."""
         me = self._place.node.key.public
-        if (found := self._place.chain.state.books.tasks.get(task)) is not None:
-            return found.requester == me
+        if (open_task := self._place.chain.state.books.tasks.get(task)) is not None:
+            return open_task.requester == me
         return any(fact.subject == task and _is_paid_by(me, fact) for fact in executed.facts)
 
 
 def _is_paid_by(buyer: bytes, fact: facts.Fact) -> bool:
-    return any((x.source, x.source_bucket) == (buyer, "escrow") for x in fact.moves)
+    return any((move.source, move.source_bucket) == (buyer, "escrow") for move in fact.moves)

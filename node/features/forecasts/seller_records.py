@@ -134,8 +134,8 @@ class SellerRecords:
 
     async def load(self) -> None:
         try:
-            found = read_json(self._path, _File, FILE_BYTES_MAX, _LOSS)
-            stored = found.sellers if found else {}
+            file = read_json(self._path, _File, FILE_BYTES_MAX, _LOSS)
+            stored = file.sellers if file else {}
             self._entries = {parse_peer_id(peer): entry for peer, entry in stored.items()}
         except (Problem, InvalidKey) as error:
             self._trouble = f"{NAME} is damaged, so {_LOSS}; it will be written again: {error}"
@@ -162,14 +162,16 @@ class SellerRecords:
         # If the chain of inviters is too long to follow, its unseen part may contain an outvoted
         # account. So treat the last known inviter as outvoted at time 1 ms: that makes the seller a
         # suspect, and any real lost vote takes precedence.
-        lost = [(1, inviters.accounts[-1])] if inviters.is_cut else []
+        lost_votes = [(1, inviters.accounts[-1])] if inviters.is_cut else []
         for account in filter(None, (*inviters.accounts, entry.blamed)):
             if (at_ms := self._outvoted.get_time_ms(account)) is not None:
-                lost.append((at_ms, account))
-        lost = [each for each in lost if each[0] > entry.forgiven_ms]
+                lost_votes.append((at_ms, account))
+        lost_votes = [
+            (lost_ms, loser) for lost_ms, loser in lost_votes if lost_ms > entry.forgiven_ms
+        ]
         if (at_ms := self._outvoted.get_time_ms(seller)) is not None:
-            lost.append((at_ms, seller))
-        at_ms, blamed = max(lost, default=(0, None))
+            lost_votes.append((at_ms, seller))
+        at_ms, blamed = max(lost_votes, default=(0, None))
         if at_ms > entry.counted_after_ms:
             return _Entry(0, at_ms, entry.forgiven_ms, blamed)
         return replace(entry, blamed=blamed)
@@ -185,10 +187,10 @@ class SellerRecords:
         if seller in self._inviters:
             return
         node = self._node
-        found = Inviters()
+        inviters = Inviters()
         if not node.config.network.light:
-            found = await trace_inviters(node.ledger, node.main_id, seller, node.key.public)
-        put_newest(self._inviters, seller, found, 2 * RECORDS_MAX)
+            inviters = await trace_inviters(node.ledger, node.main_id, seller, node.key.public)
+        put_newest(self._inviters, seller, inviters, 2 * RECORDS_MAX)
 
     async def _save(self) -> None:
         async with self._saving:
@@ -204,4 +206,6 @@ class SellerRecords:
                 self._trouble = ""
 
     def _write(self, entries: dict[bytes, _Entry]) -> None:
-        write_json(self._path, _File({compute_peer_id(key): x for key, x in entries.items()}))
+        write_json(
+            self._path, _File({compute_peer_id(key): entry for key, entry in entries.items()})
+        )

@@ -49,11 +49,11 @@ class Forecasts(Woken):
                 self._place.id, count_max=RECALLED_MAX, kind=tag, newest_first=True
             )
 
-        def recall() -> None:
-            for row in sorted(rows, key=lambda each: (each.position, each.item)):
+        def replay() -> None:
+            for row in sorted(rows, key=lambda fact_row: (fact_row.position, fact_row.item)):
                 history.apply([load_own_fact(row.data)], row.time_ms)
 
-        await trio.to_thread.run_sync(recall)
+        await trio.to_thread.run_sync(replay)
         self._history = history
 
     async def run(self) -> None:
@@ -66,11 +66,11 @@ class Forecasts(Woken):
             self._history.pass_time(place.estimate_agreed_ms())
             books = place.chain.state.books
             busy = 0.0
-            for each in place.chain.state.get_offer(self._me) or ():
-                if known := self._history.known.get(each.id):
-                    busy += _count_busy(known) / max(
-                        1, len(books.list_eligible(each.id, b"", None))
-                    )
+            for offer in place.chain.state.get_offer(self._me) or ():
+                if stats := self._history.known.get(offer.id):
+                    needed_workers = _count_busy(stats)
+                    sellers = books.list_eligible(offer.id, b"", None)
+                    busy += needed_workers / max(1, len(sellers))
             place.node.executor.keep_workers(ceil(busy))
 
     def on_executed(self, executed: Executed) -> None:
@@ -103,10 +103,14 @@ class Forecasts(Woken):
             return terms
         run_us = named_us
         agents = self._place.chain.state.books.agents
-        if not run_us and (known := self.find(capability)):
+        if not run_us and (stats := self.find(capability)):
             agent = agents.get(supply.sellers[0].key)
-            names = {x.name for x in agent.capabilities if x.id == capability} if agent else set()
-            run_us = known.own.find_run_us(size) if names.isdisjoint(_RUN_ANY_CODE) else 0
+            names = (
+                {offer.name for offer in agent.capabilities if offer.id == capability}
+                if agent
+                else set()
+            )
+            run_us = stats.own.find_run_us(size) if names.isdisjoint(_RUN_ANY_CODE) else 0
         return replace(terms, run_us=run_us) if run_us else terms
 
     def list_samples(self) -> Iterator[Sample]:
@@ -115,15 +119,20 @@ class Forecasts(Woken):
         They cover the capabilities that this node offers, or that had tasks lately.
         """
         place = self._place
-        known = self._history.known
+        stats = self._history.known
         if place.light:
             return
         state = place.chain.state
         inputs = Counter[tuple[bytes, int, int]]()
         self._history.pass_time(place.estimate_agreed_ms())
-        names = {x.id: x.name for agent in state.books.agents.values() for x in agent.capabilities}
-        shown = {*known, *(x.id for x in state.get_offer(self._me) or ())} & names.keys()
-        waiting, busy = ({names[each]: 0.0 for each in shown} for _ in range(2))
+        names = {
+            offer.id: offer.name
+            for agent in state.books.agents.values()
+            for offer in agent.capabilities
+        }
+        shown = {*stats, *(offer.id for offer in state.get_offer(self._me) or ())} & names.keys()
+        waiting = {names[capability]: 0.0 for capability in shown}
+        busy = dict(waiting)
         for task in state.books.tasks.values():
             if task.executor is None and not task.verifiers and task.capability in shown:
                 size = compute_item_bytes(task.input_bytes, task.items)
@@ -131,20 +140,20 @@ class Forecasts(Woken):
                 # buyer knows none, so its stated time is ignored.
                 stated_us = 0 if task.is_metered and task.items == 1 else task.terms.run_us or 0
                 inputs[task.capability, size.bit_length(), stated_us] += task.items
-        for (capability, bits, run_us), count in inputs.items():
-            each_us = run_us or _guess_run_us(known.get(capability), (1 << bits) - 1)
-            waiting[names[capability]] += count * each_us / 1e6
-        for capability in shown & known.keys():
-            busy[names[capability]] += _count_busy(known[capability])
+        for (capability, size_bits, run_us), count in inputs.items():
+            item_us = run_us or _guess_run_us(stats.get(capability), (1 << size_bits) - 1)
+            waiting[names[capability]] += count * item_us / 1e6
+        for capability in shown & stats.keys():
+            busy[names[capability]] += _count_busy(stats[capability])
         for name, seconds in waiting.items():
             yield "econode_work_waiting_seconds", (place.name, name), seconds
             yield "econode_demand_forecast", (place.name, name), busy[name]
 
 
-def _guess_run_us(known: Known | None, size: int | None = None) -> int:
-    found = known and (known.public.find_run_us(size) or known.public.find_run_us())
-    return found or UNKNOWN_RUN_US
+def _guess_run_us(stats: Known | None, size: int | None = None) -> int:
+    run_us = stats and (stats.public.find_run_us(size) or stats.public.find_run_us())
+    return run_us or UNKNOWN_RUN_US
 
 
-def _count_busy(known: Known) -> float:
-    return known.demand.forecast * _guess_run_us(known) / (1_000 * INTERVAL_MS)
+def _count_busy(stats: Known) -> float:
+    return stats.demand.forecast * _guess_run_us(stats) / (1_000 * INTERVAL_MS)

@@ -19,5 +19,5 @@ class FunctionHandlers(Handlers):
         The Executor sends its packs through a WebSocket to this path, with the subprotocol
         `econode-packs` and the parameters `capability` and `run`.
         """
-        wanted = parse(await request.body(), SellersRequest)
-        return answer(await self._node.services[Sellers].describe(wanted))
+        body = parse(await request.body(), SellersRequest)
+        return answer(await self._node.services[Sellers].describe(body))

@@ -97,12 +97,19 @@ class _Line:
             return
 
     def _admit(self, kind: bytes, number: int, body: memoryview) -> Purchase:
-        start = TARGET.size + RUN_TERMS.size * (kind == DURABLE_RUN)
+        header_bytes = TARGET.size
+        if kind == DURABLE_RUN:
+            header_bytes += RUN_TERMS.size
         is_full = len(self._packs) >= PACKS_MAX or self._held_bytes + len(body) > HELD_BYTES_MAX
-        if kind not in (RUN, DURABLE_RUN) or number in self._packs or len(body) < start or is_full:
+        if (
+            kind not in (RUN, DURABLE_RUN)
+            or number in self._packs
+            or len(body) < header_bytes
+            or is_full
+        ):
             raise InvalidPack("the frame starts no pack")
         least_ms = TARGET.unpack_from(body)[1]
-        purchase = Purchase(self._run, self._native, b"", bytes(body[start:]), least_ms)
+        purchase = Purchase(self._run, self._native, b"", bytes(body[header_bytes:]), least_ms)
         if kind == DURABLE_RUN:
             terms = RUN_TERMS.unpack_from(body, TARGET.size)
             purchase.id, purchase.limit_ms, purchase.is_kept = terms
@@ -123,7 +130,7 @@ class _Line:
             nursery.start_soon(self._write, [FRAME.pack(NOTICE, number, len(body)), body])
 
     async def _answer(self, number: int, peer: bytes) -> None:
-        purchase = self._packs[number][0]
+        purchase, _ = self._packs[number]
         size = None
         try:
             size = await self._buy(number, peer)
@@ -140,10 +147,11 @@ class _Line:
         try:
             with scope:
                 purchase.seller = _read_seller(peer)
-                kind, pieces = DONE, await self._purchases.buy(purchase)
+                pieces = await self._purchases.buy(purchase)
+                kind = DONE
         except Problem as problem:
-            told = {"type": problem.type, "detail": problem.detail, "remedy": problem.remedy}
-            pieces = [json.dumps(told).encode()]
+            error_body = {"type": problem.type, "detail": problem.detail, "remedy": problem.remedy}
+            pieces = [json.dumps(error_body).encode()]
         price, billed_ms = purchase.read_bill()
         size = BILL.size + sum(map(len, pieces))
         head = FRAME.pack(kind, number, size) + BILL.pack(price, billed_ms, purchase.allowance_ms)
@@ -160,7 +168,8 @@ class _Line:
         try:
             start = size = 0
             for end, piece in enumerate(pieces, 1):
-                if (size := size + len(piece)) >= _MESSAGE_BYTES or end == len(pieces):
+                size += len(piece)
+                if size >= _MESSAGE_BYTES or end == len(pieces):
                     await self._send(
                         {"type": "websocket.send", "bytes": b"".join(pieces[start:end])}
                     )

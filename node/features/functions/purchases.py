@@ -72,7 +72,8 @@ class Purchase:
     is_kept: bool = False
     on_notice: Callable[[str], None] = lambda _: None
     market: Market | None = None
-    """The market of another ware than functions. Its caller judges the price, and never moves."""
+    """Set for a ware other than functions. The caller then checks the price, and the run never
+    moves to another seller."""
     allowance_ms: int = 0
     paid: Paid | None = None
     bought: BoughtRun | None = None
@@ -131,7 +132,9 @@ class Purchases:
         if purchase.market is not None:
             return await self._resume(purchase) or await self._begin(purchase, job)
         with ExitStack() as pins:
-            for root, size in {file[:2] for item in items for file in find_files(item)}:
+            for root, size in {
+                (file.root, file.size) for item in items for file in find_files(item)
+            }:
                 pins.enter_context(self._files.store.pin(FileRef(root, size)))
                 self._files.transfers.recipients.add(FileRef(root, size), purchase.seller)
             pieces = await self._resume(purchase) or await self._begin(purchase, job)
@@ -167,8 +170,8 @@ class Purchases:
         market = purchase.market or self._sellers.get_market(purchase.native)
         record = market.records.get(purchase.seller)
         if record is None or (rates := record.rates) is None or not purchase.data:
-            why = UNREACHED if purchase.data else "it no longer has this run"
-            detail = f"seller {compute_peer_id(purchase.seller)}: {why}"
+            reason = UNREACHED if purchase.data else "it no longer has this run"
+            detail = f"seller {compute_peer_id(purchase.seller)}: {reason}"
             raise Problem("seller-failed", detail, status=502)
         head = read_head(purchase.data)
         needs = Needs(head.memory_bytes, head.cores)
@@ -188,7 +191,8 @@ class Purchases:
             is_run=bool(purchase.id and record.quote and record.quote.keeps_runs),
         )
         allowance_ms, held_ms = await self._wait_for_allowance(claim)
-        purchase.allowance_ms, data = allowance_ms, purchase.data
+        purchase.allowance_ms = allowance_ms
+        data = purchase.data
         if allowance_ms != head.allowance_ms:
             data = replace_head(data, head._replace(allowance_ms=allowance_ms))
         if claim.is_run:
@@ -222,24 +226,24 @@ class Purchases:
     def _count_slots(self, market: Market, record: Record, needs: Needs) -> tuple[int, int]:
         """The packs with these needs that run at once at one seller, and at all quoting sellers."""
         slots = max(1, self._sellers.count_slots(record, needs))
-        others = (each for each in market.records.values() if each.rates and each is not record)
-        return slots, slots + sum(self._sellers.count_slots(each, needs) for each in others)
+        others = (other for other in market.records.values() if other.rates and other is not record)
+        return slots, slots + sum(self._sellers.count_slots(other, needs) for other in others)
 
     @contextmanager
     def _hold(self, claim: _Claim, covered_ms: int, held_ms: int) -> Iterator[None]:
         """Hold the price of `covered_ms` in the tab, and of `held_ms` in the budget and limit."""
 
-        def add(amount: int) -> None:
+        def add_demand(amount: int) -> None:
             before = self._prepayments.demands.pop(claim.seller, None)
             if held := amount + (before.held if before else 0):
                 self._prepayments.demands[claim.seller] = Demand(claim.slots, claim.all_slots, held)
 
-        add(claim.price(covered_ms))
+        add_demand(claim.price(covered_ms))
         claim.payer.hold(claim.price(held_ms))
         try:
             yield
         finally:
-            add(-claim.price(covered_ms))
+            add_demand(-claim.price(covered_ms))
             claim.payer.release()
             self._released.unpark_all()
 
@@ -266,21 +270,21 @@ class Purchases:
         asker = ASKER.get()
         if problem := claim.payer.find_objection():
             raise problem
-        least = claim.price(claim.least_ms)
-        sharing = min(claim.all_slots, _count_unfinished(job) or claim.all_slots)
+        price_min = claim.price(claim.least_ms)
+        sharing_slots = min(claim.all_slots, _count_unfinished(job) or claim.all_slots)
         if (free := job.find_free()) is not None:
             # Wait while the job is opening tasks, because the credits for those tasks are not yet
             # included in `job.held`.
-            if job.turn.locked() or (free < least and job.held):
+            if job.turn.locked() or (free < price_min and job.held):
                 return None
-            if free < least:
-                raise _explain_budget(job, least)
+            if free < price_min:
+                raise _explain_budget(job, price_min)
         if asker and (left := self._spending.find_left(asker)) is not None:
-            if left < least and job.open:  # its tasks may cost less than they hold
+            if left < price_min and job.open:  # its tasks may cost less than they hold
                 return None
-            if left < least:
-                self._spending.refuse(asker, least)
-        funds = claim.payer.list_funds(sharing)
+            if left < price_min:
+                self._spending.refuse(asker, price_min)
+        funds = claim.payer.list_funds(sharing_slots)
         if not claim.is_run:
             allowance_ms = self._fit_cover(claim, funds)
             return (allowance_ms, allowance_ms) if allowance_ms else None
@@ -288,33 +292,37 @@ class Purchases:
         if not held_ms:
             return None
         least_ms = min(claim.least_ms, ALLOWANCE_MS_MIN)
-        start = replace(claim, asked_ms=min(held_ms, _COVERED_MS_MAX), least_ms=least_ms)
-        allowance_ms = self._fit_cover(start, [])
+        initial_claim = replace(claim, asked_ms=min(held_ms, _COVERED_MS_MAX), least_ms=least_ms)
+        allowance_ms = self._fit_cover(initial_claim, [])
         return (allowance_ms, held_ms) if allowance_ms else None
 
     def _fit_cover(self, claim: _Claim, funds: list[Fund]) -> int | None:
-        least = claim.price(claim.least_ms)
+        price_min = claim.price(claim.least_ms)
         # `Buyer.call` refuses a pack whose least price is above `credits_max`.
-        cap = Fund(max(least, self._node.config.calls.credits_max * MICRO), 0, 1)
-        funds = [*funds, cap, self._find_cover(claim, least)]
+        cap = Fund(max(price_min, self._node.config.calls.credits_max * MICRO), 0, 1)
+        funds = [*funds, cap, self._find_cover(claim, price_min)]
         return fit_allowance(claim.rates, claim.size, claim.asked_ms, claim.least_ms, funds)
 
-    def _find_cover(self, claim: _Claim, least: int) -> Fund:
+    def _find_cover(self, claim: _Claim, price_min: int) -> Fund:
         """The cover that the seller's tab has or can get. Raises Problem."""
         tab = self._buyer.deals.get(claim.seller).tab
         demand = self._prepayments.demands.get(claim.seller)
-        present = Fund(tab.left + tab.credit, demand.held if demand else 0, claim.slots)
-        asked = claim.price(claim.asked_ms)
-        if present.left >= max(claim.slots * asked, present.held + asked):
-            return present
+        current_cover = Fund(tab.left + tab.credit, demand.held if demand else 0, claim.slots)
+        asked_price = claim.price(claim.asked_ms)
+        if current_cover.left >= max(claim.slots * asked_price, current_cover.held + asked_price):
+            return current_cover
         if not describe_trading(self._node.main).works:
-            if present.left < least:
+            if current_cover.left < price_min:
                 detail = "the tab has too little cover left, and the committee cannot add any now"
                 raise Problem("not-ordered", detail, remedy="see `econode status`", status=503)
-            return present
-        reach = self._prepayments.find_reach(tab, Demand(claim.slots, claim.all_slots)) * MICRO
+            return current_cover
+        cover_limit = (
+            self._prepayments.find_reach(tab, Demand(claim.slots, claim.all_slots)) * MICRO
+        )
         # One pack is always admitted: `Buyer.call` funds it, or says why it cannot.
-        return present._replace(left=max(present.left, reach - reach // _SLACK_PARTS, least))
+        return current_cover._replace(
+            left=max(current_cover.left, cover_limit - cover_limit // _SLACK_PARTS, price_min)
+        )
 
 
 def _make_run(purchase: Purchase, claim: _Claim, capability: bytes, held_ms: int) -> BoughtRun:

@@ -55,13 +55,13 @@ def rank_sellers(
     """Sort and number the sellers, the best first. Those without slots or avoided come last."""
     now_ms = read_trio_ms()
 
-    def order(key: bytes) -> tuple[bool, bool, int, bytes]:
+    def sort_key(key: bytes) -> tuple[bool, bool, int, bytes]:
         seller = sellers[key]
         record = market.records.get(key) or Record(key)
         rank = record.rank(round(seller.rate * MICRO), now_ms)
         return not seller.slots, seller.avoided, rank, key
 
-    ordered = sorted(sellers, key=order)
+    ordered = sorted(sellers, key=sort_key)
     return tuple(replace(sellers[key], rank=rank) for rank, key in enumerate(ordered))
 
 
@@ -98,10 +98,12 @@ class Sellers:
         timed = {key: price for key, price in prices.items() if price}
         state = self._node.main.chain.state
         # Sellers that have stopped keep their listings, but must not set the usual price.
-        present = [timed[x] for x in timed if state.get_offer(x) or self._wire.can_reach(x)]
+        active_prices = [
+            timed[key] for key in timed if state.get_offer(key) or self._wire.can_reach(key)
+        ]
         if timed:
-            usual = median_low(present or timed.values())
-            self._rates_max[native] = -(-RATE_FACTOR * usual // 1_000)
+            median_price = median_low(active_prices or timed.values())
+            self._rates_max[native] = -(-RATE_FACTOR * median_price // 1_000)
         return sorted(timed, key=lambda key: (not self._wire.can_reach(key), timed[key]))
 
     def judge(self, native: bytes, seller: bytes, rates: Rates) -> str:
@@ -121,7 +123,7 @@ class Sellers:
         if resources is None:
             return record.slots
         pairs = zip(resources.amounts, needs.amounts, strict=True)
-        return min(record.slots, *(whole // needed for whole, needed in pairs if needed))
+        return min(record.slots, *(available // needed for available, needed in pairs if needed))
 
     def count_paid_cores(self, market: Market, needs: Needs | None) -> int:
         """The number of cores for whose time a pack with these needs pays.
@@ -131,10 +133,14 @@ class Sellers:
         """
         if needs is None or needs.cores <= 1:
             return 1
-        able = [x for x in market.records.values() if x.rates and self.count_slots(x, needs)]
-        return needs.cores if all(each.bills_cores for each in able) else 1
+        capable = [
+            record
+            for record in market.records.values()
+            if record.rates and self.count_slots(record, needs)
+        ]
+        return needs.cores if all(record.bills_cores for record in capable) else 1
 
-    def _note_verdicts(self, told: SellersRequest) -> None:
+    def _note_verdicts(self, request: SellersRequest) -> None:
         """Record the check results that a program reports.
 
         A program with an API token may be untrusted, so it can only have a seller checked more
@@ -142,47 +148,51 @@ class Sellers:
         """
         is_owner = ASKER.get() is None
         passed = {
-            read_peer_id(peer, "passed"): count for peer, count in (told.passed or {}).items()
+            read_peer_id(peer, "passed"): count for peer, count in (request.passed or {}).items()
         }
-        doubted = [read_peer_id(peer, "doubted") for peer in told.doubted]
-        outvoted = [read_peer_id(peer, "outvoted") for peer in told.outvoted]
+        doubted = [read_peer_id(peer, "doubted") for peer in request.doubted]
+        outvoted = [read_peer_id(peer, "outvoted") for peer in request.outvoted]
         is_seller = self._listings.is_seller
         records = self._records
-        for seller in (each for each in passed if is_owner and is_seller(each)):
+        for seller in (key for key in passed if is_owner and is_seller(key)):
             records.note_passed(seller, passed[seller])
-        for seller in (each for each in (*doubted, *outvoted) if is_seller(each)):
-            is_proven = seller in outvoted and is_owner
-            (records.note_outvoted if is_proven else records.note_doubted)(seller)
-        for seller in {each for each in outvoted if is_owner and is_seller(each)}:
+        for seller in (key for key in (*doubted, *outvoted) if is_seller(key)):
+            if seller in outvoted and is_owner:
+                records.note_outvoted(seller)
+            else:
+                records.note_doubted(seller)
+        for seller in {key for key in outvoted if is_owner and is_seller(key)}:
             self._ratings.note_wrong(seller)
 
-    async def describe(self, wanted: SellersRequest) -> FunctionSellers:
-        needs = read_needs(wanted.needs)
+    async def describe(self, request: SellersRequest) -> FunctionSellers:
+        needs = read_needs(request.needs)
         main = self._node.main
         require_tabs(main, "calls can be paid")
         await self._buyer.look_at_market(is_known=bool(self._rates_max))
         amounts = (needs.cores, needs.memory_bytes) if needs else (0, 0)
         is_trading = describe_trading(main).works
         try:
-            native = self.choose(wanted.capability)
+            native = self.choose(request.capability)
         except Problem as problem:
             if problem.type != "unknown-capability":
                 raise
-            self._note_verdicts(wanted)
+            self._note_verdicts(request)
             return FunctionSellers((), *amounts, is_trading)
         market = self.get_market(native)
         await self._ask(market)
-        self._note_verdicts(wanted)  # not earlier: a request that fails is sent again
+        self._note_verdicts(request)  # not earlier: a request that fails is sent again
         prices = self._listings.list_second_prices(native)
-        fit = [seller for seller in prices if self._meets(seller, needs or None)]
-        fit.sort(key=lambda key: key not in market.invited)
+        suitable = [seller for seller in prices if self._meets(seller, needs or None)]
+        suitable.sort(key=lambda key: key not in market.invited)
         sellers = {
-            x: self._describe(native, market, x, prices[x], needs or None, is_trading)
-            for x in fit[:LISTED_MAX]
+            key: self._describe(native, market, key, prices[key], needs or None, is_trading)
+            for key in suitable[:LISTED_MAX]
         }
         if is_trading:  # a seller without slots is listed only if it can take tasks
             bidders = main.chain.state.books.list_eligible(native, self._node.key.public, None)
-            sellers = {key: each for key, each in sellers.items() if each.slots or key in bidders}
+            sellers = {
+                key: seller for key, seller in sellers.items() if seller.slots or key in bidders
+            }
         return FunctionSellers(rank_sellers(market, sellers), *amounts, is_trading)
 
     def _meets(self, seller: bytes, needs: Needs | None) -> bool:
@@ -194,9 +204,10 @@ class Sellers:
     async def _ask(self, market: Market) -> None:
         """Renew stale quotes in the background. If there are none yet, wait briefly for the
         first."""
-        quoted = [each for each in market.invited if market.records[each].rates]
-        is_whole = len(quoted) >= min(DIRECT_MAX, len(market.list_sellers()))
-        if trio.current_time() - market.asked_at > (FRESH_SECONDS if is_whole else _AGAIN_SECONDS):
+        quoted = [seller for seller in market.invited if market.records[seller].rates]
+        have_all_quoted = len(quoted) >= min(DIRECT_MAX, len(market.list_sellers()))
+        age_max_s = FRESH_SECONDS if have_all_quoted else _AGAIN_SECONDS
+        if trio.current_time() - market.asked_at > age_max_s:
             self._buyer.start_asking(market)
         with trio.move_on_at(market.asked_at + _QUOTES_SECONDS):
             while market.is_deciding and not quoted:

@@ -12,7 +12,9 @@ from node.machine.turn import Turn
 
 
 class Turns:
-    """Ordinary tasks use the same worker processes, so a task waits for at most one turn. The next
+    """Grants turns at the worker processes to buyers' packs.
+
+    Ordinary tasks use the same worker processes, so a task waits for at most one turn. The next
     turn goes to the waiting buyer with the fewest running packs. While such a buyer waits, the
     buyers with the most running packs are asked to end their turns, if they have more than it.
     """
@@ -39,7 +41,8 @@ class Turns:
     def leave(self, buyer: bytes, turn: Turn) -> None:
         """End a turn, or the wait for it."""
         self._running.pop(turn, None)
-        if queue := deque(each for each in self._waiting.pop(buyer, ()) if each[0] is not turn):
+        waiting = self._waiting.pop(buyer, ())
+        if queue := deque((other, granted) for other, granted in waiting if other is not turn):
             self._waiting[buyer] = queue
         self._grant()
 
@@ -47,7 +50,8 @@ class Turns:
         counts = Counter(self._running.values())
         while self._waiting and len(self._running) < self.slots:
             buyer = min(self._waiting, key=counts.__getitem__)
-            turn, granted = (queue := self._waiting.pop(buyer)).popleft()
+            queue = self._waiting.pop(buyer)
+            turn, granted = queue.popleft()
             if queue:
                 self._waiting[buyer] = queue
             self._running[turn] = buyer

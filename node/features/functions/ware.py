@@ -141,28 +141,32 @@ class _Functions:
     ) -> None:
         turn = context.turn
         buyer = context.buyer
-        patience_s = head.patience_ms / 1_000
+        timeout_s = head.patience_ms / 1_000
         assert turn is not None
         while not (results.is_full or turn.is_over or turn.used_s > PACK_SECONDS_MAX):
             done = len(results.found)
             used_s = turn.used_s
-            with trio.move_on_after(patience_s) as waiting:
+            with trio.move_on_after(timeout_s) as waiting:
                 turn.on_worker = lambda: setattr(waiting, "deadline", math.inf)
                 if done and turn.must_end.is_set():
                     self._turns.leave(buyer, turn)
                 if not done or turn.must_end.is_set():
                     await self._turns.enter(buyer, turn, has_begun=done > 0)
-                ran = await self._node.executor.execute_turn(self._native, items[done:], context)
+                outcome = await self._node.executor.execute_turn(
+                    self._native, items[done:], context
+                )
             if waiting.cancelled_caught:
                 return
-            if isinstance(ran, Failed) and ran.is_handed_back:
+            if isinstance(outcome, Failed) and outcome.is_handed_back:
                 turn.rewind(used_s)
                 return
             results.add(
-                [RunFailed("unreachable", ran.detail)] if isinstance(ran, Failed) else ran.ran
+                [RunFailed("unreachable", outcome.detail)]
+                if isinstance(outcome, Failed)
+                else outcome.ran
             )
             results.is_full |= turn.awaits_files
-            patience_s = _LATER_PATIENCE_SECONDS
+            timeout_s = _LATER_PATIENCE_SECONDS
 
 
 class _Results:
@@ -179,21 +183,28 @@ class _Results:
         self._failures = 0
 
     def add(self, outcomes: Sequence[Ran]) -> None:
-        for ran in outcomes:
-            room = DIRECT_BYTES_MAX - _REASON_BYTES_MAX - self._size
-            if isinstance(ran, bytes) and len(ran) > room:
+        for outcome in outcomes:
+            bytes_left = DIRECT_BYTES_MAX - _REASON_BYTES_MAX - self._size
+            if isinstance(outcome, bytes) and len(outcome) > bytes_left:
                 if self.found:  # leave it out; it may fit into a pack of its own
                     self.is_full = True
                     return
-                ran = fail_in_output(len(ran), room)
-            self.found.append((OUTPUT, ran) if isinstance(ran, bytes) else self._describe(ran))
-            self._size += len(self.found[-1][1])
-        is_spent = self._size > OUTPUT_BYTES_MAX or self._failures >= FAILURES_MAX
-        self.is_full |= is_spent or len(self.found) == self._count
+                outcome = fail_in_output(len(outcome), bytes_left)
+            status, body = (
+                (OUTPUT, outcome) if isinstance(outcome, bytes) else self._describe(outcome)
+            )
+            self.found.append((status, body))
+            self._size += len(body)
+        is_over_limit = self._size > OUTPUT_BYTES_MAX or self._failures >= FAILURES_MAX
+        self.is_full |= is_over_limit or len(self.found) == self._count
 
     def _describe(self, failed: RunFailed) -> ItemResult:
-        failure = Failure.SELLER if failed.reason in _SELLER_FAULTS else Failure.CALL
-        failure = Failure.ALLOWANCE if failed.reason == OVERRUN else failure
+        if failed.reason == OVERRUN:
+            failure = Failure.ALLOWANCE
+        elif failed.reason in _SELLER_FAULTS:
+            failure = Failure.SELLER
+        else:
+            failure = Failure.CALL
         self._failures += 1
         self.is_full |= failure is not Failure.CALL
         return REJECTED, (failure + failed.detail.encode(errors="replace"))[:_REASON_BYTES_MAX]
@@ -213,26 +224,26 @@ def _make_context(files: Files, work: Work, head: Head, pins: ExitStack) -> RunC
     """Make the context of a pack's run. Its files are fetched from its buyer and the sellers that
     it names, and are kept until `pins` closes."""
     buyer = work.buyer
-    away_s = UNFOLLOWED_SECONDS_MAX if work.run else 0.0  # a worker is idle meanwhile
+    outage_max_s = UNFOLLOWED_SECONDS_MAX if work.run else 0.0  # a worker is idle meanwhile
 
     async def fetch(named: NamedFile) -> Path:
         pins.enter_context(files.store.pin(file := FileRef(named.root, named.size)))
         try:
             return await files.transfers.fetch(
-                file, [buyer], buyer, away_s=away_s, is_from_buyer=True
+                file, [buyer], buyer, away_s=outage_max_s, is_from_buyer=True
             )
         except EconodeError as error:
             raise RunFailed(NO_FILE, f"cannot get the file {named.name}: {error}") from None
 
-    async def keep(path: Path) -> NamedFile:
+    async def store(path: Path) -> NamedFile:
         try:
             file = await files.keep(path, buyer, None)
         except (EconodeError, OSError) as error:
-            why = error.strerror if isinstance(error, OSError) else error
-            raise RunFailed(NO_FILE, f"cannot store the file {path.name}: {why}") from None
+            reason = error.strerror if isinstance(error, OSError) else error
+            raise RunFailed(NO_FILE, f"cannot store the file {path.name}: {reason}") from None
         pins.enter_context(files.store.pin(file))
         work.files.append(file)
         return NamedFile(file.root, file.size, path.name)
 
     needs = Needs(head.memory_bytes, head.cores) if head.memory_bytes or head.cores else UNSET
-    return RunContext(buyer, TaskTerms(needs=needs), fetch, keep)
+    return RunContext(buyer, TaskTerms(needs=needs), fetch, store)

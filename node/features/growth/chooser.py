@@ -1,7 +1,7 @@
 """Chooses the committee in which a job's next tasks wait least, and sends credits there.
 
 The candidates are the founding committee (`main`) and the "grown" ones, which were formed under
-load. This node has a separate account in each. A "sum" is a transfer of credits from `main` to a
+load. This node has a separate account in each. It transfers credits from `main` to a
 grown committee, to pay for tasks there. A `Place` is this node's state in one committee.
 """
 
@@ -59,34 +59,47 @@ class Chooser:
     def _grown(self) -> GrownCommittees:
         return self._node.services[GrownCommittees]
 
-    def may_spread(self, wanted: TaskBatch) -> bool:
+    def may_spread(self, batch: TaskBatch) -> bool:
         # Tasks for which the buyer has set a check fee stay in `main`, because another committee's
         # checkers may refuse that fee.
-        is_free = wanted.paced and not wanted.options.pool and wanted.options.check_fee is None
-        is_alike = len({task.capability for task in wanted.tasks}) == 1
-        return self._node.config.growth.buy and is_free and is_alike and self._grown.has_any()
+        is_movable = batch.paced and not batch.options.pool and batch.options.check_fee is None
+        has_one_capability = len({task.capability for task in batch.tasks}) == 1
+        return (
+            self._node.config.growth.buy
+            and is_movable
+            and has_one_capability
+            and self._grown.has_any()
+        )
 
-    async def quote(self, wanted: TaskBatch) -> tuple[Chosen, int]:
+    async def quote(self, batch: TaskBatch) -> tuple[Chosen, int]:
         """Return the batch's capability, and the most that its first task can cost."""
-        (spec,) = await make_specs(self._node.main, replace(wanted, tasks=wanted.tasks[:1]))
-        return self.choose_capability(wanted), compute_task_most(self._node.main, spec)
+        (spec,) = await make_specs(self._node.main, replace(batch, tasks=batch.tasks[:1]))
+        return self.choose_capability(batch), compute_task_most(self._node.main, spec)
 
-    def choose_pack_size(self, like: Sequence[bytes], left: int | None) -> PackSize:
+    def choose_pack_size(self, similar_tasks: Sequence[bytes], inputs_left: int | None) -> PackSize:
         """Choose how many inputs go into one task (a pack), for a job in several committees.
 
-        `like` names earlier tasks whose run times guide the choice, and `left` counts the job's
-        remaining inputs. `RunTimes.choose_size` makes this choice for one committee.
+        `similar_tasks` names earlier tasks whose run times guide the choice, and `inputs_left`
+        counts the job's remaining inputs. `RunTimes.choose_size` makes this choice for one
+        committee.
         """
         main = self._node.main
         me = self._node.key.public
         places = self._list_places() if self._node.config.growth.buy else []
-        earlier = [x for each in (*places, main) for x in each.services[RunTimes].recall(like)]
+        earlier = [
+            task
+            for place in (*places, main)
+            for task in place.services[RunTimes].recall(similar_tasks)
+        ]
         slots = []
         if places and earlier:
             offered = earlier[-1].opened.capability, earlier[-1].opened.terms.verification
-            slots = [buying.read_queue(each.chain.state, me, *offered).slots for each in places]
-        part = None if left is None else -(-left // (1 + sum(map(bool, slots))))
-        size = main.services[RunTimes].fit(earlier, part)
+            slots = [buying.read_queue(place.chain.state, me, *offered).slots for place in places]
+        committees = 1 + sum(1 for count in slots if count)
+        inputs_per_committee = (
+            None if inputs_left is None else (inputs_left + committees - 1) // committees
+        )
+        size = main.services[RunTimes].fit(earlier, inputs_per_committee)
         if size.slots:
             return replace(size, slots=size.slots + sum(slots))
         return size
@@ -96,73 +109,82 @@ class Chooser:
         usable = self._grown.list_usable()
         return [place for place in usable if self._avoided_until.get(place.id, now) <= now]
 
-    def choose_capability(self, wanted: TaskBatch) -> Chosen:
-        verification = wanted.options.get_verification()
-        return choose_for(self._node.main, wanted.tasks[0].capability, verification)
+    def choose_capability(self, batch: TaskBatch) -> Chosen:
+        verification = batch.options.get_verification()
+        return choose_for(self._node.main, batch.tasks[0].capability, verification)
 
-    async def choose_place(self, wanted: TaskBatch, chosen: Chosen, most: int) -> tuple[Place, int]:
+    async def choose_place(
+        self, batch: TaskBatch, capability: Chosen, cost_max: int
+    ) -> tuple[Place, int]:
         """Choose the committee that gets the next tasks of the batch. Return it, and how many tasks
         from the front of the batch go there.
 
-        `most` is the highest possible cost of one task.
+        `cost_max` is the highest possible cost of one task.
         """
         self._note_refused_sums()
         places = self._node.places
         consent = self._grown.consent
-        count = len(wanted.tasks)
-        home = self._read_queue(self._node.main, chosen)
-        queues = self._list_queues(wanted, chosen)
-        best, _ = buying.choose_queue(consent, home, queues, count)
-        if best is not home:
-            await self._fill(places[best.committee], best, most, len(queues))
-        states = {each.committee: places[each.committee].chain.state for each in queues}
-        paid = {id_: buying.count_spendable(consent, x) // most for id_, x in states.items()}
+        count = len(batch.tasks)
+        main_queue = self._read_queue(self._node.main, capability)
+        queues = self._list_queues(batch, capability)
+        best, _ = buying.choose_queue(consent, main_queue, queues, count)
+        if best is not main_queue:
+            await self._fill(places[best.committee], best, cost_max, len(queues))
+        states = {queue.committee: places[queue.committee].chain.state for queue in queues}
+        affordable = {
+            id_: buying.count_spendable(consent, state) // cost_max for id_, state in states.items()
+        }
         best, count = buying.choose_queue(
-            consent, home, [x for x in queues if paid[x.committee]], count
+            consent, main_queue, [queue for queue in queues if affordable[queue.committee]], count
         )
-        return places[best.committee], min(count, paid.get(best.committee, count))
+        return places[best.committee], min(count, affordable.get(best.committee, count))
 
-    def _read_queue(self, place: Place, chosen: Chosen) -> Queue:
+    def _read_queue(self, place: Place, capability: Chosen) -> Queue:
         me = self._node.key.public
-        return buying.read_queue(place.chain.state, me, chosen.id, chosen.verification)
+        return buying.read_queue(place.chain.state, me, capability.id, capability.verification)
 
-    def _list_queues(self, wanted: TaskBatch, chosen: Chosen) -> list[Queue]:
+    def _list_queues(self, batch: TaskBatch, capability: Chosen) -> list[Queue]:
         """List the queues of the grown committees that can run the tasks within their budget.
 
         A committee that would check results less strictly than the founding one is left out.
         """
-        if chosen.form is not None:  # a committee with fewer sellers would have fewer voters
+        if capability.form is not None:  # a committee with fewer sellers would have fewer voters
             return []
-        work = self._node.key.public, chosen.id, max(task.items or 0 for task in wanted.tasks)
+        me = self._node.key.public
+        work = me, capability.id, max(task.items or 0 for task in batch.tasks)
         needs_members = buying.has_verifiers(self._node.main.chain.state, *work)
-        asked = (chosen.id, work[0], wanted.options.make_terms(chosen.verification))
+        terms = batch.options.make_terms(capability.verification)
         queues = (
-            self._read_queue(place, chosen)
+            self._read_queue(place, capability)
             for place in self._list_places()
             if not needs_members or buying.has_verifiers(place.chain.state, *work)
-            if find_misfit(place.chain.state.books, *asked) is None
-            if self._fits_budget(place, wanted, chosen)
+            if find_misfit(place.chain.state.books, capability.id, me, terms) is None
+            if self._fits_budget(place, batch, capability)
         )
         return [queue for queue in queues if queue.slots]
 
-    def _fits_budget(self, place: Place, wanted: TaskBatch, chosen: Chosen) -> bool:
+    def _fits_budget(self, place: Place, batch: TaskBatch, capability: Chosen) -> bool:
         """Whether a seller in `place` is known to take each task for the budget, if one is set.
 
         Without this check, the committee would open a task that no seller takes, and let it fail.
         """
-        if not wanted.budget:
+        if not batch.budget:
             return True
         node = self._node
         store = self._node.blobs.store.store
-        inputs = ((bytes.fromhex(task.input), task.items or 1) for task in wanted.tasks)
-        sizes = (compute_item_bytes(store.size(x), items) for x, items in inputs if store.has(x))
-        offered = node.key.public, chosen.id, chosen.verification
-        terms = wanted.options.make_terms(chosen.verification)
+        inputs = ((bytes.fromhex(task.input), task.items or 1) for task in batch.tasks)
+        sizes = (
+            compute_item_bytes(store.size(digest), items)
+            for digest, items in inputs
+            if store.has(digest)
+        )
+        offered = node.key.public, capability.id, capability.verification
+        terms = batch.options.make_terms(capability.verification)
         supply = read_supply(place.chain.state, node.logs.directory, *offered, terms)
-        asks = supply.list_asks(max(sizes, default=0), wanted.options.lease_ms)
-        return bool(asks) and asks[0] <= wanted.budget
+        asks = supply.list_asks(max(sizes, default=0), batch.options.lease_ms)
+        return bool(asks) and asks[0] <= batch.budget
 
-    async def _fill(self, place: Place, queue: Queue, most: int, committees: int) -> None:
+    async def _fill(self, place: Place, queue: Queue, cost_max: int, committees: int) -> None:
         """Send credits to a committee in which this node's balance is low.
 
         Waits for them to arrive if the balance there cannot pay for even one task.
@@ -170,7 +192,7 @@ class Chooser:
         grown = self._grown
         main = self._node.main
         state = place.chain.state
-        if grown.moving.locked() or not buying.is_low(grown.consent, state, queue, most):
+        if grown.moving.locked() or not buying.is_low(grown.consent, state, queue, cost_max):
             return
         async with grown.moving:
             funds = await grown.read_funds()
@@ -178,7 +200,7 @@ class Chooser:
                 return
             allowance = min(funds.allowance, _read_token_room(main, funds.allowance))
             amount = buying.compute_sum(
-                grown.consent, main.chain.state, state, queue, most, committees, allowance
+                grown.consent, main.chain.state, state, queue, cost_max, committees, allowance
             )
             if not amount or (ordered := await self._send(place, amount)) is None:
                 return
@@ -187,7 +209,7 @@ class Chooser:
             while (
                 ordered.rejected is None
                 and main.chain.state.books.tasks
-                and buying.count_spendable(grown.consent, state) < most
+                and buying.count_spendable(grown.consent, state) < cost_max
             ):
                 await trio.sleep(_LOOK_SECONDS)
 

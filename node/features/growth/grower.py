@@ -70,8 +70,8 @@ class Grower:
             await trio.sleep(_LOOK_MS / 1_000)
             if not grown.is_ready(self._node.main):
                 continue
-            found = (read_report(self._node, formed) for formed in grown.list_formed())
-            reports = {report.committee: report for report in found if report is not None}
+            latest = (read_report(self._node, formed) for formed in grown.list_formed())
+            reports = {report.committee: report for report in latest if report is not None}
             if settings.serve:
                 self._report()
             async with grown.moving:
@@ -108,13 +108,13 @@ class Grower:
         logs = self._node.logs
         me = self._consent.me
         places = self._grown.list_followed()
-        place = next((each for each in places if each.committee.is_member(me)), None)
+        place = next((place for place in places if place.committee.is_member(me)), None)
         if place is None or not self._grown.is_ready(place):
             return
         data = encode_load_report(self._gauge.read(place.chain.state, _LOOK_MS))
-        known = logs.directory.get_data(me, *REPORT)
+        published = logs.directory.get_data(me, *REPORT)
         is_due = trio.current_time() >= self._reported_at + _REPORT_SECONDS
-        is_new = known is None or known.value != data
+        is_new = published is None or published.value != data
         if is_due and is_new and logs.directory.has_room(me, REPORT, len(data)):
             self._reported_at = trio.current_time()
             logs.append([Data(*REPORT, data)])
@@ -129,44 +129,56 @@ class Grower:
         settled = {place.id for place in followed if has_settled(me, place.chain.state)}
         self._chosen |= settled
         if not self._settings.buy:  # a buyer's credits there may be meant for tasks instead
-            self._chosen.update(x.id for x in followed if count_held(me, x.chain.state))
-            self._chosen.update(+funds.on_the_way)
-        shunned = {x.id for x in followed if not is_trusted(self._consent, x.committee)}
-        self._chosen -= shunned
+            self._chosen.update(place.id for place in followed if count_held(me, place.chain.state))
+            self._chosen.update(id_ for id_, amount in funds.on_the_way.items() if amount > 0)
+        untrusted = {
+            place.id for place in followed if not is_trusted(self._consent, place.committee)
+        }
+        self._chosen -= untrusted
         for place in self._grown.list_usable():
             if place.id in self._chosen and await self._move_to(place, funds):
                 return True
         if self._chosen <= settled:
             state = main.chain.state
-            open_ = {k: x for k, x in reports.items() if k not in shunned}
-            self._choose(self._mover.look(state, open_, settled, funds.allowance, _LOOK_MS))
+            trusted_reports = {
+                id_: report for id_, report in reports.items() if id_ not in untrusted
+            }
+            self._choose(
+                self._mover.look(state, trusted_reports, settled, funds.allowance, _LOOK_MS)
+            )
         elif node.sought_peers and all(id_ in node.places for id_ in self._chosen):
             self._seek([])
         return False
 
     async def _move_to(self, place: Place, funds: Funds) -> bool:
         main = self._node.main
-        coming = funds.on_the_way[place.id]
-        if any(isinstance(each.body, Bond) for each in place.account.get_pending()):
+        in_transit = funds.on_the_way[place.id]
+        if any(isinstance(operation.body, Bond) for operation in place.account.get_pending()):
             return False
         states = main.chain.state, place.chain.state
-        body = plan_move(self._consent, *states, funds.allowance, coming)
+        body = plan_move(self._consent, *states, funds.allowance, in_transit)
         if isinstance(body, Export):
-            what = f"sends {body.amount} credits to {place.name} to work there"
-            return await self._order(main, body, "sent", what)
-        return body is not None and await self._order(
+            description = f"sends {body.amount} credits to {place.name} to work there"
+            return await self._order(main, body, "sent", description)
+        if body is None:
+            return False
+        return await self._order(
             place, body, "bonded", f"bonds {body.amount} credits in {place.name}"
         )
 
-    def _choose(self, due: list[Formed]) -> None:
-        """Measure the network latency to the members of the candidate committees `due`. If one of
-        them is then chosen for selling work, start following its log.
+    def _choose(self, candidates: list[Formed]) -> None:
+        """Measure the network latency to the members of the `candidates`. If one of them is then
+        chosen for selling work, start following its log.
         """
-        self._seek(due)
+        self._seek(candidates)
         links = self._node.transport.links()
-        measured = {x.peer: round(x.rtt_ms) for x in links if x.connected and x.rtt_ms is not None}
+        measured = {
+            link.peer: round(link.rtt_ms)
+            for link in links
+            if link.connected and link.rtt_ms is not None
+        }
         round_trips_ms = {}
-        for formed in due:
+        for formed in candidates:
             times_ms = sorted(measured[key] for key in formed.members if key in measured)
             if 3 * len(times_ms) > 2 * len(formed.members):
                 round_trips_ms[formed.committee] = times_ms[len(times_ms) // 2]
@@ -197,14 +209,16 @@ class Grower:
                 self._consent, *states, funds.allowance, 0
             )
             is_held = state.stake.get(me, "escrow") or funds.on_the_way[place.id]
-            is_leaving = any(isinstance(x.body, Export) for x in place.account.get_pending())
+            is_leaving = any(
+                isinstance(operation.body, Export) for operation in place.account.get_pending()
+            )
             if is_joining or is_held or is_leaving or node.services[Funder].is_busy(place.id):
                 used_at[place.id] = now
             is_idle = now >= used_at.setdefault(place.id, now) + IDLE_MS / 1_000
             amount = compute_return(self._consent, state)
             if is_idle and amount and place.name != node.config.committees.home:
-                what = f"returns {amount} credits from {place.name}"
-                await self._order(place, Export(node.main_id, me, amount), "returned", what)
+                description = f"returns {amount} credits from {place.name}"
+                await self._order(place, Export(node.main_id, me, amount), "returned", description)
                 return
 
     def _is_held(self, committee: bytes) -> bool:
@@ -213,7 +227,9 @@ class Grower:
         """
         settings = self._settings
         consent = self._consent
-        place = next((x for x in self._grown.list_followed() if x.id == committee), None)
+        place = next(
+            (place for place in self._grown.list_followed() if place.id == committee), None
+        )
         if place is None:
             return False
         may_bond = settings.work and is_trusted(consent, place.committee)
@@ -221,14 +237,14 @@ class Grower:
 
     # --- in each role -------------------------------------------------------------------------
 
-    async def _order(self, place: Place, body: AnyBody, step: str, what: str) -> bool:
+    async def _order(self, place: Place, body: AnyBody, step: str, description: str) -> bool:
         """Submit an operation and wait for it; False if it was not submitted."""
         if trio.current_time() < self._paused_until.get(step, float("-inf")):
             return False
         if (ordered := place.account.try_submit(body)) is None:
             return False
         self._grown.steps[step] += 1
-        logger.info("this node %s", what, extra=about("growth_step", step=step))
+        logger.info("this node %s", description, extra=about("growth_step", step=step))
         try:
             with trio.move_on_after(_ORDER_SECONDS):
                 await ordered.wait()
@@ -236,7 +252,7 @@ class Grower:
             self._paused_until[step] = trio.current_time() + _REFUSED_PAUSE_SECONDS
             logger.warning(
                 "this node %s, but that failed: %s",
-                what,
+                description,
                 error,
                 extra=about("growth_step_failed", step=step),
             )
@@ -255,6 +271,10 @@ class Grower:
         me = self._consent.me
         places = self._grown.list_followed()
         yield "econode_growth_pressure_seconds", (), self._founder.pressure_ms / 1_000
-        yield "econode_growth_held_credits", (), sum(count_held(me, x.chain.state) for x in places)
+        yield (
+            "econode_growth_held_credits",
+            (),
+            sum(count_held(me, place.chain.state) for place in places),
+        )
         for step, count in self._grown.steps.items():
             yield "econode_growth_steps_total", (step,), count

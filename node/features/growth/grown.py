@@ -69,7 +69,9 @@ class GrownCommittees:
     def list_followed(self) -> list[Place]:
         """This node's state in each grown committee that it follows."""
         places = self._node.places
-        return [places[x.committee] for x in self.list_formed() if x.committee in places]
+        return [
+            places[formed.committee] for formed in self.list_formed() if formed.committee in places
+        ]
 
     def has_any(self) -> bool:
         """Whether this node follows any grown committee."""
@@ -105,8 +107,10 @@ class GrownCommittees:
         node = self._node
         if catch_up.has_heard() and not catch_up.is_behind():
             self._caught_up.add(place.id)
-        near = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
-        has_quorum = len(near.intersection(place.committee.members)) >= place.committee.q
+        connected = {link.peer for link in node.transport.links() if link.connected} | {
+            node.key.public
+        }
+        has_quorum = len(connected.intersection(place.committee.members)) >= place.committee.q
         return place.id in self._caught_up and has_quorum and not place.seat.is_halted
 
     async def read_funds(self) -> Funds | None:
@@ -120,26 +124,33 @@ class GrownCommittees:
         if any(isinstance(body, Export | ConsentCommittee) for body in bodies):
             return None
         places = self.list_followed()
-        unopened = (x for x in self.list_formed() if x.committee not in self._node.places)
-        shares = sum(x.bond + x.free for x in unopened if me in x.members)
+        unopened = (
+            formed for formed in self.list_formed() if formed.committee not in self._node.places
+        )
+        shares = sum(formed.bond + formed.free for formed in unopened if me in formed.members)
         # Read all states before any await, so that a transfer counts once: as arrived or in
         # transit.
         states = [place.chain.state for place in places]
         allowance = compute_allowance(self.consent, main.chain.state, states, shares)
-        borders = [(x, x.chain.state.get_border(main.id)) for x in places if count_waiting(main, x)]
+        borders = [
+            (place, place.chain.state.get_border(main.id))
+            for place in places
+            if count_waiting(main, place)
+        ]
         on_the_way = Counter[bytes]()
         for place, border in borders:
             assert border is not None
-            sent = main.chain.state.get_border(place.id)
+            outgoing = main.chain.state.get_border(place.id)
             await main.flush()
-            found = await list_exports(main, place, border.imported + 1)
-            if sent is None or [x.number for _, x in found] != list(
-                range(border.imported + 1, sent.exported + 1)
+            exports = await list_exports(main, place, border.imported + 1)
+            numbers = [fact.number for _, fact in exports]
+            if outgoing is None or numbers != list(
+                range(border.imported + 1, outgoing.exported + 1)
             ):
                 # The ledger did not yield every pending transfer. A missing one may be this node's,
                 # so send no more credits until all have arrived.
                 allowance = 0
-            on_the_way[place.id] = sum(fact.amount for _, fact in found if fact.to == me)
+            on_the_way[place.id] = sum(fact.amount for _, fact in exports if fact.to == me)
         return Funds(max(0, allowance - on_the_way.total()), on_the_way)
 
 
@@ -147,7 +158,8 @@ def read_report(node: NodeContext, formed: Formed) -> Report | None:
     """A committee's load, merged from its founders' reports; None before the first report."""
     reports = []
     for key in formed.members:
-        found = node.logs.directory.get_data(key, *REPORT)
+        published = node.logs.directory.get_data(key, *REPORT)
         with suppress(InvalidBytes):  # a newer format, or garbage: other reports still count
-            reports += [] if found is None else [decode_load_report(found.value)]
+            if published is not None:
+                reports.append(decode_load_report(published.value))
     return merge_reports(formed.committee, reports)

@@ -42,7 +42,7 @@ class GrowthHandlers(Handlers):
         It serves a client that has submitted tasks with `anywhere`, and can read only one response
         at a time. The response may have no events.
         """
-        cursors = {name: id_ for name, _, id_ in (each.rpartition("@") for each in after)}
+        cursors = {name: id_ for name, _, id_ in (cursor.rpartition("@") for cursor in after)}
         starts = {name: _parse_start(id_) for name, id_ in cursors.items()}
         nodes = {name: self._node.at(name) for name in cursors}
 
@@ -58,11 +58,15 @@ class GrowthHandlers(Handlers):
         for name, start in starts.items():
             if nodes[name].news.has_entry(start.position):
                 page = await nodes[name].wait_facts(start.position, ENTRIES_PER_READ)
-                found = (x.document for e in page.entries for x in list_events(e, ["tasks"], start))
-                events += [each for each in found if isinstance(each, FactEvent)]
+                documents = (
+                    event.document
+                    for entry in page.entries
+                    for event in list_events(entry, ["tasks"], start)
+                )
+                events += [document for document in documents if isinstance(document, FactEvent)]
                 cursors[name] = str(page.next - 1)
-        following = tuple(f"{name}@{id_}" for name, id_ in cursors.items())
-        return answer(TaskEvents(events=tuple(events), after=following))
+        next_cursors = tuple(f"{name}@{id_}" for name, id_ in cursors.items())
+        return answer(TaskEvents(events=tuple(events), after=next_cursors))
 
 
 def _parse_start(id_: str) -> Start:

@@ -43,24 +43,26 @@ class SpreadService:
         self._chooser = node.services[Chooser]
         self.choose_pack_size = self._chooser.choose_pack_size
 
-    async def submit(self, wanted: TaskBatch) -> TasksSubmitted:
+    async def submit(self, batch: TaskBatch) -> TasksSubmitted:
         """Submit tasks from the front of the batch to the committee where they wait least.
 
         The response may cover only part of the batch. Raises the Problems of `submit_tasks`.
         """
         main = self._node.main
-        begun = once.get_begun_committee()
-        if begun is not None and begun != main.id:  # a retry: elsewhere they would open twice
-            chosen = self._chooser.choose_capability(wanted)
-            return await self._open(self._node.places[begun], wanted, chosen)
-        if begun or not self._chooser.may_spread(wanted):
-            return await self._at(MAIN_COMMITTEE).submit_tasks(wanted)
-        chosen, most = await self._chooser.quote(wanted)
-        place, count = await self._chooser.choose_place(wanted, chosen, most)
-        wanted = replace(wanted, tasks=wanted.tasks[:count])
+        earlier_committee = once.get_begun_committee()
+        if (
+            earlier_committee is not None and earlier_committee != main.id
+        ):  # a retry: elsewhere they would open twice
+            capability = self._chooser.choose_capability(batch)
+            return await self._open(self._node.places[earlier_committee], batch, capability)
+        if earlier_committee or not self._chooser.may_spread(batch):
+            return await self._at(MAIN_COMMITTEE).submit_tasks(batch)
+        capability, cost_max = await self._chooser.quote(batch)
+        place, count = await self._chooser.choose_place(batch, capability, cost_max)
+        batch = replace(batch, tasks=batch.tasks[:count])
         if place is not main:
             try:
-                return await self._open(place, wanted, chosen)
+                return await self._open(place, batch, capability)
             except Problem as problem:  # any Problem means that no task was opened
                 self._chooser.note_refusal(place, problem)
                 if once.is_repeated():  # the idempotency key is bound to the refused operation
@@ -68,9 +70,9 @@ class SpreadService:
                         f"committee {place.name} refused the tasks, and opened none"
                     ) from None
         try:
-            return await self._open(main, wanted, None)
+            return await self._open(main, batch, None)
         except Problem as problem:
-            if problem.type == "insufficient-credits" and self._is_coming_back(most):
+            if problem.type == "insufficient-credits" and self._is_coming_back(cost_max):
                 raise _wait(
                     "the credits for the next task have not returned to `main` yet"
                 ) from None
@@ -88,26 +90,28 @@ class SpreadService:
             return committee
         await node.ledger.flush()
         prefix = split_id(name)[0].lower()
-        found = []
+        matches = []
         for place in (node.main, *grown):
             if await node.ledger.find_tasks(place.id, prefix):
-                found.append(place.name)
+                matches.append(place.name)
                 if len(prefix) == _ID_DIGITS:
                     break
-        if len(found) > 1:
-            detail = f"the ids of tasks in {' and '.join(found)} begin with {prefix}"
+        if len(matches) > 1:
+            detail = f"the ids of tasks in {' and '.join(matches)} begin with {prefix}"
             raise Problem("ambiguous", detail, remedy="give more digits")
-        return found[0] if found else committee
+        return matches[0] if matches else committee
 
-    async def _open(self, place: Place, wanted: TaskBatch, chosen: Chosen | None) -> TasksSubmitted:
-        """Submit the tasks in `place`, with the capability `chosen` in `main`, if one is given."""
+    async def _open(
+        self, place: Place, batch: TaskBatch, capability: Chosen | None
+    ) -> TasksSubmitted:
+        """Submit the tasks in `place`, with the `capability` chosen in `main`, if one is given."""
         self._grown.used_at[place.id] = trio.current_time()
-        names = list_named(self._node.main.id, wanted)
-        wanted = wanted if chosen is None else _pin(wanted, chosen)
-        return replace(await self._at(place.name).submit_tasks(wanted, names), committee=place.name)
+        names = list_named(self._node.main.id, batch)
+        batch = batch if capability is None else _pin(batch, capability)
+        return replace(await self._at(place.name).submit_tasks(batch, names), committee=place.name)
 
-    def _is_coming_back(self, most: int) -> bool:
-        """Whether this node will be able to pay `most` credits for a task in `main` once its
+    def _is_coming_back(self, cost_max: int) -> bool:
+        """Whether this node will be able to pay `cost_max` credits for a task in `main` once its
         credits have returned from grown committees. Also True while any transfer is in transit.
         """
         node = self._node
@@ -120,20 +124,20 @@ class SpreadService:
                 state = place.chain.state
                 total += buying.compute_return(consent, state)
                 total += state.stake.get(consent.me, "escrow")
-        return total > most + node.main.chain.state.parameters.operation_fee
+        return total > cost_max + node.main.chain.state.parameters.operation_fee
 
 
 def _wait(detail: str) -> Problem:
     return Problem("must-wait", detail, remedy="try again in a moment", status=403)
 
 
-def _pin(wanted: TaskBatch, chosen: Chosen) -> TaskBatch:
+def _pin(batch: TaskBatch, capability: Chosen) -> TaskBatch:
     """Return the batch with its capability's name replaced by the id and the verification that were
     chosen in `main`, so that another committee runs the same capability.
     """
-    tasks = tuple(replace(task, capability=chosen.id.hex()) for task in wanted.tasks)
+    tasks = tuple(replace(task, capability=capability.id.hex()) for task in batch.tasks)
     return replace(
-        wanted, tasks=tasks, options=replace(wanted.options, verification=chosen.verification)
+        batch, tasks=tasks, options=replace(batch.options, verification=capability.verification)
     )
 
 

@@ -44,13 +44,13 @@ class HistoryService:
         self, states: Collection[TaskState], limit: int, cursor: str | None, mine: bool = False
     ) -> schemas.TaskHistory:
         """Return a page of tasks, newest first; with `mine`, only this account's."""
-        found = await self._read(TaskRow, states, limit, cursor, mine)
-        await self._waits.recall_names(self._place, found.rows)
+        page = await self._read(TaskRow, states, limit, cursor, mine)
+        await self._waits.recall_names(self._place, page.rows)
         tasks = tuple(
-            replace(describe_task(row, self._waits), paid=found.paid.get(row.task))
-            for row in found.rows
+            replace(describe_task(row, self._waits), paid=page.paid.get(row.task))
+            for row in page.rows
         )
-        return schemas.TaskHistory(counts=found.counts, tasks=tasks, next=found.next)
+        return schemas.TaskHistory(counts=page.counts, tasks=tasks, next=page.next)
 
     async def find_task(self, id_: bytes) -> Task | None:
         """Describe one task from the ledger alone; None if it is unknown. Unlike `task show`, this
@@ -66,11 +66,11 @@ class HistoryService:
     ) -> schemas.AuctionHistory:
         """Return a page of auctions, newest first; with `mine`, only this account's."""
         states = () if state is None else (state,)
-        found = await self._read(AuctionRow, states, limit, cursor, mine)
+        page = await self._read(AuctionRow, states, limit, cursor, mine)
         auctions = tuple(
-            replace(describe_summary(row), paid=found.paid.get(row.auction)) for row in found.rows
+            replace(describe_summary(row), paid=page.paid.get(row.auction)) for row in page.rows
         )
-        return schemas.AuctionHistory(counts=found.counts, auctions=auctions, next=found.next)
+        return schemas.AuctionHistory(counts=page.counts, auctions=auctions, next=page.next)
 
     async def _read(
         self,
@@ -90,7 +90,7 @@ class HistoryService:
     async def story(self, subject: bytes, limit: int, cursor: str | None) -> schemas.Story:
         """Return a page of the log's events about `subject`; empty for an unknown subject."""
         await self._node.ledger.flush()
-        rows, following = await read_fact_page(self._place, limit, cursor, about=subject)
+        rows, next_cursor = await read_fact_page(self._place, limit, cursor, about=subject)
         certified = self._place.seat.core.heads.certified
         facts = tuple(
             schemas.StoryFact(
@@ -102,25 +102,25 @@ class HistoryService:
             )
             for row in rows
         )
-        return schemas.Story(id=subject.hex(), facts=facts, next=following)
+        return schemas.Story(id=subject.hex(), facts=facts, next=next_cursor)
 
     async def find(self, text: str) -> schemas.Found:
         """Tasks and auctions whose id begins with `text`, variables of that name, and accounts
         whose PeerId ends with it."""
         await self._node.ledger.flush()
-        found: list[schemas.FoundThing] = []
+        matches: list[schemas.FoundThing] = []
         if is_hex(text.lower()):
             tasks, auctions = await trio.to_thread.run_sync(self._find_ids, text.lower())
-            found += [schemas.FoundThing(kind="task", id=id_.hex()) for id_ in tasks]
-            found += [schemas.FoundThing(kind="auction", id=id_.hex()) for id_ in auctions]
+            matches += [schemas.FoundThing(kind="task", id=id_.hex()) for id_ in tasks]
+            matches += [schemas.FoundThing(kind="auction", id=id_.hex()) for id_ in auctions]
         state = self._place.chain.state
         if any(variable.terms.name == text for variable in state.variables()):
-            found.append(schemas.FoundThing(kind="variable", id=text))
+            matches.append(schemas.FoundThing(kind="variable", id=text))
         peers = map(compute_peer_id, state.stake.accounts())
         accounts = (peer for peer in peers if peer.endswith(text))
         for peer in islice(accounts, schemas.FOUND_MAX):
-            found.append(schemas.FoundThing(kind="account", id=peer))
-        return schemas.Found(found=tuple(found))
+            matches.append(schemas.FoundThing(kind="account", id=peer))
+        return schemas.Found(found=tuple(matches))
 
     def _find_ids(self, prefix: str) -> tuple[list[bytes], list[bytes]]:
         where = (self._node.home.ledger_path, self._place.id)

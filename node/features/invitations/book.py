@@ -62,7 +62,7 @@ class InvitationBook:
 
     def list(self) -> builtins.list[Invitation]:
         """All invitations, the oldest first. Raises Problem."""
-        return [self._describe(kept) for kept in self._load().values()]
+        return [self._describe(record) for record in self._load().values()]
 
     def get(self, id_: str) -> Invitation:
         """The invitation with this id. Raises Problem."""
@@ -82,8 +82,10 @@ class InvitationBook:
         if id_ in invitations:
             return invitations[id_]
         if len(invitations) >= INVITATIONS_MAX:
-            over = [each.id for each in self.list() if self._is_over(each)]
-            if not over:
+            finished_ids = [
+                invitation.id for invitation in self.list() if self._is_over(invitation)
+            ]
+            if not finished_ids:
                 raise Problem(
                     "too-many-invitations",
                     f"{INVITATIONS_MAX} invitations are open already (neither used nor expired),"
@@ -91,15 +93,15 @@ class InvitationBook:
                     remedy="revoke one: econode invite remove ID",
                     status=409,
                 )
-            del invitations[over[0]]
+            del invitations[finished_ids[0]]
         now_ms = self._node.main.estimate_agreed_ms()
-        kept = Kept(id_, credits, now_ms, now_ms + duration_ms)
+        record = Kept(id_, credits, now_ms, now_ms + duration_ms)
         try:
-            await self._keep(kept)
+            await self._keep(record)
         except Problem:
             del invitations[id_]
             raise
-        return kept
+        return record
 
     async def forget(self, id_: str) -> None:
         """Remove an invitation that was never funded. Raises Problem."""
@@ -109,11 +111,11 @@ class InvitationBook:
     async def take_back(self, id_: str) -> Invitation:
         """End an invitation now, and return it once its remaining credits are back. Raises
         Problem."""
-        kept = self._find(id_)
+        record = self._find(id_)
         now_ms = self._node.main.estimate_agreed_ms()
         self._admission.close(id_)
-        if now_ms < kept.expires_ms:
-            await self._keep(replace(kept, expires_ms=now_ms))
+        if now_ms < record.expires_ms:
+            await self._keep(replace(record, expires_ms=now_ms))
         await self._return(id_)
         return self.get(id_)
 
@@ -121,9 +123,9 @@ class InvitationBook:
         """Forget the returns of credits that the ledger no longer shows."""
         if not (cut.is_main and cut.is_exact):
             return
-        for kept in tuple(self._load().values()):
-            unreturned = replace(kept, returned=0)
-            if kept.returned and self._describe(unreturned).state != "used":
+        for record in tuple(self._load().values()):
+            unreturned = replace(record, returned=0)
+            if record.returned and self._describe(unreturned).state != "used":
                 await self._keep(unreturned)
 
     async def run(self) -> None:
@@ -157,14 +159,14 @@ class InvitationBook:
         async with self._returning:
             while amount := self._compute_returnable(key.public):
                 if await self._pay_back(key, amount):
-                    kept = self._find(id_)
+                    record = self._find(id_)
                     logger.info(
                         "invitation %s: %d credits are back",
                         id_,
                         amount,
                         extra=about("invitation_returned", invitation=id_, amount=amount),
                     )
-                    await self._keep(replace(kept, returned=kept.returned + amount))
+                    await self._keep(replace(record, returned=record.returned + amount))
 
     async def _pay_back(self, key: PrivateKey, amount: int) -> bool:
         """Try once to transfer `amount` from the invitation's account to this node. Raises Problem.
@@ -183,8 +185,8 @@ class InvitationBook:
                 ordered = await account.submit(Transfer(to=node.key.public, amount=amount))
                 await ordered.wait()
                 return True
-        except Rejection as refused:
-            raise explain_refusal(refused) from None
+        except Rejection as rejection:
+            raise explain_refusal(rejection) from None
         except EconodeError:
             await trio.lowlevel.checkpoint()
         finally:
@@ -198,23 +200,23 @@ class InvitationBook:
         state = self._node.main.chain.state
         return max(0, state.stake.get(account, "free") - state.parameters.operation_fee)
 
-    def _describe(self, kept: Kept) -> Invitation:
-        account = derive_key(self._node.key, kept.id).public
+    def _describe(self, record: Kept) -> Invitation:
+        account = derive_key(self._node.key, record.id).public
         return Invitation(
-            id=kept.id,
-            state=self._tell_state(kept, account),
-            credits=kept.credits,
+            id=record.id,
+            state=self._tell_state(record, account),
+            credits=record.credits,
             left=self._node.main.chain.state.stake.get(account, "free"),
-            returned=kept.returned,
-            created_ms=kept.created_ms,
-            expires_ms=kept.expires_ms,
-            machines=self._admission.count_allowed(kept.id),
+            returned=record.returned,
+            created_ms=record.created_ms,
+            expires_ms=record.expires_ms,
+            machines=self._admission.count_allowed(record.id),
         )
 
-    def _tell_state(self, kept: Kept, account: bytes) -> State:
+    def _tell_state(self, record: Kept, account: bytes) -> State:
         if self._compute_returnable(account):
-            return "expired" if self._has_expired(kept.expires_ms) else "open"
-        if kept.returned:
+            return "expired" if self._has_expired(record.expires_ms) else "open"
+        if record.returned:
             return "returned"
         if self._node.main.chain.state.stake.has(account):
             return "used"
@@ -241,13 +243,13 @@ class InvitationBook:
         return self._read
 
     def _find(self, id_: str) -> Kept:
-        kept = self._load().get(id_)
-        if kept is None:
+        record = self._load().get(id_)
+        if record is None:
             raise not_found("invitation", id_, "`econode invite list` shows all invitations")
-        return kept
+        return record
 
-    async def _keep(self, kept: Kept) -> None:
-        self._load()[kept.id] = kept
+    async def _keep(self, record: Kept) -> None:
+        self._load()[record.id] = record
         await self._write()
 
     async def _write(self) -> None:

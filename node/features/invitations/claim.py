@@ -66,21 +66,21 @@ async def _claim(
     async with Ledger.open(home.ledger_path, network) as ledger:
         vote_log = VoteLog(home.votes_path, network, key.public)
         try:
-            means = NodeContext(home, config, key, genesis, ledger, vote_log, executor)
-            place = await open_place(means, MAIN_COMMITTEE, genesis, genesis.make_committee())
-            means.places[place.id] = place
-            means.driver.add_listener(place.id, place.account)
+            node = NodeContext(home, config, key, genesis, ledger, vote_log, executor)
+            place = await open_place(node, MAIN_COMMITTEE, genesis, genesis.make_committee())
+            node.places[place.id] = place
+            node.driver.add_listener(place.id, place.account)
             if place.light is not None:
-                means.driver.set_other(place.light)
-            means.set_contacts(list_contacts(invitation))
-            finder = Finder(means)
+                node.driver.set_other(place.light)
+            node.set_contacts(list_contacts(invitation))
+            finder = Finder(node)
             await place.join()
             async with trio.open_nursery() as nursery:
-                await nursery.start(means.transport.run)
-                means.update_peers()
+                await nursery.start(node.transport.run)
+                node.update_peers()
                 nursery.start_soon(finder.run)
-                nursery.start_soon(_find_members, means)
-                nursery.start_soon(means.driver.run)
+                nursery.start_soon(_find_members, node)
+                nursery.start_soon(node.driver.run)
                 nursery.start_soon(place.account.run)
                 if place.light is not None:
                     nursery.start_soon(place.light.run)
@@ -125,27 +125,27 @@ async def _move(place: Place, source: bytes, to: bytes, share: int | None) -> in
         await trio.sleep(LOOK_SECONDS)
 
 
-async def _find_members(means: NodeContext) -> None:
+async def _find_members(node: NodeContext) -> None:
     """Keep updating the peers to dial, so that members who joined after the network was founded are
     dialled as soon as the log shows them.
     """
     while True:
         await trio.sleep(TICK_SECONDS)
-        means.update_peers()
+        node.update_peers()
 
 
 async def _read_free(place: Place, account: bytes) -> int:
     if place.light is None:
         return place.chain.state.stake.get(account, "free")
-    found = await place.light.read_account(account)
-    return found.balances[0] if found else 0
+    record = await place.light.read_account(account)
+    return record.balances[0] if record else 0
 
 
 async def _transfer(place: Place, to: bytes, amount: int) -> None:
     ordered = await place.account.submit(Transfer(to, amount))
     try:
         await ordered.wait()
-    except Rejection as refused:
-        raise explain_refusal(refused) from None
+    except Rejection as rejection:
+        raise explain_refusal(rejection) from None
     except EconodeError:
         return  # somebody else used the invitation first; the caller rereads the balance

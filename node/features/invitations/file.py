@@ -46,17 +46,17 @@ def read_file(path: Path) -> dict[str, Kept]:
     """Read the invitations by id, the oldest first; empty without a file. Raises Problem."""
     try:
         data = read_bounded(path, FILE_BYTES_MAX)
-        found = msgspec.json.decode(data, type=_Head).format
-        if found > FORMAT:
+        file_format = msgspec.json.decode(data, type=_Head).format
+        if file_format > FORMAT:
             raise Problem(
                 "newer-invitations",
                 "this file of invitations cannot be read: a newer release wrote it (format"
-                f" {found}, this one knows {FORMAT})",
+                f" {file_format}, this one knows {FORMAT})",
                 where=str(path),
                 remedy="install that release again",
                 status=409,
             )
-        return {kept.id: kept for kept in msgspec.json.decode(data, type=_File).invitations}
+        return {record.id: record for record in msgspec.json.decode(data, type=_File).invitations}
     except FileNotFoundError:
         return {}
     except (OSError, ValueError, RecursionError) as error:  # ValueError includes invalid UTF-8

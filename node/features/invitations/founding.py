@@ -54,16 +54,16 @@ def read_founders(text: str) -> Founders:
     """Parse `NAME=HOST:PORT,HOST:PORT`. Raises Problem."""
     name, equals, rest = text.strip().partition("=")
     where = "ECONODE_FOUNDERS"
-    found = [check_dialable(each, where) for each in re.split(r"[,\s]+", rest.strip()) if each]
-    if not equals or not found:
+    addresses = [check_dialable(part, where) for part in re.split(r"[,\s]+", rest.strip()) if part]
+    if not equals or not addresses:
         remedy = "such as village=a.example:4710,b.example:4710"
         detail = f"expected NAME=ADDRESS,ADDRESS, got {text!r}"
         raise Problem("invalid-founders", detail, where=where, remedy=remedy)
-    for address in filter(is_websocket, found):
+    for address in filter(is_websocket, addresses):
         remedy = "name their TCP ports, or make the genesis with `econode genesis`"
         detail = f"founders meet over plain TCP, and {address} is a WebSocket"
         raise Problem("invalid-founders", detail, where=where, remedy=remedy)
-    return Founders(name.strip(), tuple(found))
+    return Founders(name.strip(), tuple(addresses))
 
 
 def read_founder(answer: bytes) -> Founder | None:
@@ -93,7 +93,7 @@ class Meeting:
 
     async def run(self, listen: str) -> None:
         """Answer and ask the other founders until all agree. Raises Problem and OSError."""
-        host, port = listen.split("/")[2:5:2]
+        _, _, host, _, port, *_ = listen.split("/")
         async with trio.open_nursery() as nursery:
             serve = partial(trio.serve_tcp, self._answer, int(port), host=host)
             await nursery.start(serve)
@@ -111,23 +111,25 @@ class Meeting:
 
     async def _is_over(self) -> bool:
         """Ask all other founders once, and return whether the founding is complete."""
-        runs = set[str]()
+        running = set[str]()
         async with trio.open_nursery() as nursery:
             for address in self._founders.addresses:
                 if address != self._own:
-                    nursery.start_soon(self._ask, address, runs)
-        if runs:
+                    nursery.start_soon(self._ask, address, running)
+        if running:
             if self._home.genesis_path.exists():
                 return True
             raise Problem(
                 "founded-already",
-                f"the founder at {min(runs)} is already running, so the network exists, but this"
+                f"the founder at {min(running)} is already running, so the network exists, but this"
                 " node's folder lacks the network's genesis file",
                 where=str(self._home.path),
                 remedy="restore the home of this founder, or join by an invitation",
                 status=409,
             )
-        missing = ", ".join(a for a in self._founders.addresses if a not in self._known)
+        missing = ", ".join(
+            address for address in self._founders.addresses if address not in self._known
+        )
         if missing:
             if missing != self._missing:
                 self._tell(f"waiting for the founders at {missing}")
@@ -137,7 +139,7 @@ class Meeting:
         self._known[self._own] = msgspec.structs.replace(self._known[self._own], network=network)
         return all(founder.network == network for founder in self._known.values())
 
-    async def _ask(self, address: str, runs: set[str]) -> None:
+    async def _ask(self, address: str, running: set[str]) -> None:
         _, _, host, _, port = address.split("/")
         answer = b""
         with trio.move_on_after(ASK_SECONDS_MAX):
@@ -152,7 +154,7 @@ class Meeting:
             except (OSError, trio.BrokenResourceError):
                 return  # that founder has not started yet
         if answer.startswith(HELLO):
-            runs.add(address)
+            running.add(address)
         else:
             founder = read_founder(answer)
             if founder is not None:
@@ -166,7 +168,9 @@ class Meeting:
         genesis = Genesis(
             name=self._founders.name,
             created_ms=max(founder.made_ms for founder, _ in members),
-            members=tuple(Member(each.peer, address, BOND, FREE) for each, address in members),
+            members=tuple(
+                Member(founder.peer, address, BOND, FREE) for founder, address in members
+            ),
             semantics=SUPPORTED,
         )
         try:

@@ -39,7 +39,7 @@ LOOK_SECONDS = 0.05
 def list_contacts(invitation: Invitation) -> list[KeptContact]:
     """The invitation's contacts, in the form in which a node stores them."""
     now_ms = read_clock_ms()
-    return [KeptContact(each.peer, each.address, now_ms) for each in invitation.contacts]
+    return [KeptContact(contact.peer, contact.address, now_ms) for contact in invitation.contacts]
 
 
 async def fetch_genesis(
@@ -69,12 +69,12 @@ async def _fetch(
     """Ask the invitation's nodes for the genesis, until it arrives or time is up. Returns its
     bytes, or the Problem that explains the failure.
     """
-    contacts = [each.peer for each in invitation.contacts]
+    contacts = [contact.peer for contact in invitation.contacts]
     transport = Transport(
         invitation.seed, list(listen), network_id=invitation.network, allow=contacts.__contains__
     )
-    nearest_first = sorted(invitation.contacts, key=lambda each: find_distance(each.address))
-    transport.set_peers(PeerAddress(each.peer, each.address) for each in nearest_first)
+    nearest_first = sorted(invitation.contacts, key=lambda contact: find_distance(contact.address))
+    transport.set_peers(PeerAddress(contact.peer, contact.address) for contact in nearest_first)
 
     def send(peer: bytes, message: Message) -> None:
         transport.send(peer, encode_frame(message))
@@ -136,7 +136,7 @@ def explain_silence(links: list[LinkInfo]) -> Problem:
             status=403,
         )
     tried = "; ".join(
-        f"{compute_peer_id(x.peer)[-8:]}: {x.last_error or 'no answer'}" for x in links
+        f"{compute_peer_id(link.peer)[-8:]}: {link.last_error or 'no answer'}" for link in links
     )
     return Problem(
         "unreachable",

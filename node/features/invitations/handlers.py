@@ -45,9 +45,9 @@ class InvitationHandlers(Handlers):
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """List the invitations that this node has issued, and whether each newcomer has claimed the
         credits that were set aside as a gift."""
-        found = self._node.invitations.list()
-        page, following = cut_page(found, lambda each: each.id, limit, cursor)
-        return answer(Invitations(invitations=page, next=following))
+        invitations = self._node.invitations.list()
+        page, next_cursor = cut_page(invitations, lambda invitation: invitation.id, limit, cursor)
+        return answer(Invitations(invitations=page, next=next_cursor))
 
     @handles(routes.TAKE_BACK)
     async def _take_back(self, id: InvitationId) -> Response:

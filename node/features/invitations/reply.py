@@ -23,16 +23,16 @@ async def list_reply_hosts(invitation: Invitation, network: Network) -> list[str
 
     Raises Problem if the obstacle is on this side. The list is empty if it is on the inviter's.
     """
-    own = _find_own()
+    own_hosts = _find_own()
     if not network.ipv6 or Distance.IPV6 not in _find_inviters(invitation):
-        own.pop(Distance.IPV6, None)
+        own_hosts.pop(Distance.IPV6, None)
     if needs_stun(invitation):
         try:
-            own[Distance.IPV4] = await _find_outside_host(network)
+            own_hosts[Distance.IPV4] = await _find_outside_host(network)
         except Problem:
-            if not own:
+            if not own_hosts:
                 raise
-    return list(own.values())
+    return list(own_hosts.values())
 
 
 def make_reply(invitation: Invitation, key: bytes, hosts: list[str], network: Network) -> str:
@@ -44,12 +44,16 @@ def make_reply(invitation: Invitation, key: bytes, hosts: list[str], network: Ne
 
 
 def _find_inviters(invitation: Invitation) -> dict[Distance, str]:
-    return find_internet_hosts(each.address for each in invitation.contacts)
+    return find_internet_hosts(contact.address for contact in invitation.contacts)
 
 
 def _find_own() -> dict[Distance, str]:
-    found = {find_host_distance(host): host for host in reversed(list_hosts())}
-    return {each: found[each] for each in (Distance.IPV4, Distance.IPV6) if each in found}
+    hosts = {find_host_distance(host): host for host in reversed(list_hosts())}
+    return {
+        distance: hosts[distance]
+        for distance in (Distance.IPV4, Distance.IPV6)
+        if distance in hosts
+    }
 
 
 async def _find_outside_host(network: Network) -> str:

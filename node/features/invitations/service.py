@@ -64,18 +64,18 @@ class InvitationService:
         _list_contacts(node)  # fail before paying if the line would have no contact
         if wanted.member:
             node.services[Gate].check_may_admit()
-        asked = secrets.token_bytes() if key is None else key.encode()
-        id_ = hashlib.sha256(asked).hexdigest()[:ID_DIGITS]
-        kept = await self._book.add(id_, wanted.credits, wanted.duration_ms)
+        id_seed = secrets.token_bytes() if key is None else key.encode()
+        id_ = hashlib.sha256(id_seed).hexdigest()[:ID_DIGITS]
+        record = await self._book.add(id_, wanted.credits, wanted.duration_ms)
         account = derive_key(node.key, id_).public
         try:
             if wanted.machines:
-                terms = Terms(wanted.machines, kept.expires_ms)
-                node.services[Admission].open(id_, terms, [each.id for each in self.list()])
+                terms = Terms(wanted.machines, record.expires_ms)
+                node.services[Admission].open(id_, terms, [issued.id for issued in self.list()])
             elif wanted.member or (wanted.seat and node.services[SeatBook].may_consent()):
                 node.services[Gate].admit_user_of(account)
             if not node.main.chain.state.stake.has(account):
-                await order(node.main, Transfer(to=account, amount=kept.credits))
+                await order(node.main, Transfer(to=account, amount=record.credits))
         except Problem:
             if not node.main.chain.state.stake.has(account):  # else it was paid despite the error
                 await self._book.forget(id_)
@@ -85,19 +85,19 @@ class InvitationService:
     def show(self, id_: str) -> InvitationLine:
         """An invitation with its secret line. Problems: not-found, no-contact."""
         node = self._node
-        found = self._book.get(id_)
+        issued = self._book.get(id_)
         line = invitation.write_line(
             invitation.Invitation(
                 network=node.network,
                 name=node.genesis.name,
                 contacts=_list_contacts(node),
                 seed=derive_key(node.key, id_).seed,
-                credits=found.credits // (found.machines or 1),
-                expires_ms=found.expires_ms,
+                credits=issued.credits // (issued.machines or 1),
+                expires_ms=issued.expires_ms,
                 mine=node.services[Admission].make_ticket(id_),
             )
         )
-        return InvitationLine(line=line, invitation=found)
+        return InvitationLine(line=line, invitation=issued)
 
     async def take_back(self, id_: str) -> Invitation:
         """Revoke an invitation, and take back its credits. Problem: not-found."""
@@ -109,12 +109,12 @@ def _list_contacts(node: NodeContext) -> tuple[Contact, ...]:
     Problem."""
     me = node.key.public
     first, *others = _rank_nodes(node)[:CONTACTS_MAX]
-    relayed = [Contact(me, each) for each in node.transport.reach.standalone.addresses[:1]]
+    relayed = [Contact(me, address) for address in node.transport.reach.standalone.addresses[:1]]
     best = _choose_addresses(_list_addresses(node, first), _FIRST_NODES_ADDRESSES)
-    contacts = [*(Contact(first, each) for each in best), *relayed]
+    contacts = [*(Contact(first, address) for address in best), *relayed]
     for peer in others:
         chosen = _choose_addresses(_list_addresses(node, peer), _OTHER_NODES_ADDRESSES)
-        contacts += [Contact(peer, each) for each in chosen]
+        contacts += [Contact(peer, address) for address in chosen]
     if not contacts:
         raise Problem(
             "no-contact",
@@ -129,7 +129,8 @@ def _list_contacts(node: NodeContext) -> tuple[Contact, ...]:
 def _choose_addresses(addresses: list[str], count: int) -> list[str]:
     """Choose one node's addresses, of as many kinds as fit, and put the public ones first."""
     plain_first = sorted(
-        dict.fromkeys(addresses), key=lambda x: is_websocket(x) or not is_public(x)
+        dict.fromkeys(addresses),
+        key=lambda address: is_websocket(address) or not is_public(address),
     )
     return choose_varied(plain_first, count)
 
@@ -149,17 +150,24 @@ def _rank_nodes(node: NodeContext) -> list[bytes]:
     me = node.key.public
     connected = node.transport.list_connected()
     is_member = node.main.committee.is_member
-    found = {peer: x.record.reachable for _, peer, x in node.addresses.list_confirmed()}
+    confirmed = {peer: entry.record.reachable for _, peer, entry in node.addresses.list_confirmed()}
     dialable: dict[bytes, bool | None] = {me: node.transport.reach.is_dialable}
-    for peer in (*connected, *found):
-        if peer != me and (found.get(peer) or (is_member(peer) and peer in connected)):
-            dialable[peer] = found.get(peer, True if node.transport.find_dialled(peer) else None)
+    for peer in (*connected, *confirmed):
+        if peer != me and (confirmed.get(peer) or (is_member(peer) and peer in connected)):
+            dialable[peer] = confirmed.get(
+                peer, True if node.transport.find_dialled(peer) else None
+            )
 
     def rank(peer: bytes) -> tuple[int, bool, bool, bool]:
         is_running = peer == me or peer in connected
-        step = {True: 0 if is_running else 2, None: 1, False: 3}[dialable[peer]]
+        if dialable[peer]:
+            tier = 0 if is_running else 2
+        elif dialable[peer] is None:  # untested
+            tier = 1
+        else:
+            tier = 3
         # Any account can claim to be reachable, so those that this node has dialled come first.
-        return step, peer != me, not is_member(peer), not node.transport.find_dialled(peer)
+        return tier, peer != me, not is_member(peer), not node.transport.find_dialled(peer)
 
     def is_local(peer: bytes) -> bool:
         return dialable[peer] is False or not any(map(is_public, _list_addresses(node, peer)))
@@ -173,10 +181,17 @@ def _list_addresses(node: NodeContext, peer: bytes) -> list[str]:
     out, because `econode join` rejects a whole invitation for a single bad address.
     """
     if peer == node.key.public:
-        found = list(node.list_own_addresses())
+        addresses = list(node.list_own_addresses())
     else:
         entry = node.addresses.get(peer)
         card = node.logs.directory.get_card(peer)
-        found = list(entry.addresses if entry else card.addresses if card else ())
-        found += [each.multiaddr for each in node.list_peers() if each.public_key == peer][:1]
-    return [x for x in found if len(x) <= ADDRESS_CHARS_MAX and is_usable(x) and not is_circuit(x)]
+        source = entry or card
+        addresses = list(source.addresses) if source else []
+        addresses += [known.multiaddr for known in node.list_peers() if known.public_key == peer][
+            :1
+        ]
+    return [
+        address
+        for address in addresses
+        if len(address) <= ADDRESS_CHARS_MAX and is_usable(address) and not is_circuit(address)
+    ]

@@ -43,7 +43,7 @@ def _list(
 
     with open_client(home) as client:
         page = client.call(LIST, limit=limit, cursor=cursor)
-    rows = [[told[name] for name in _LISTED] for told in map(_describe, page.jobs)]
+    rows = [[fields[name] for name in _LISTED] for fields in map(_describe, page.jobs)]
     show(page, json, lambda: common.render_table(_LISTED, rows) if rows else ["no jobs"])
     if page.next is not None:
         common.hint_next("--cursor", page.next, json)
@@ -80,11 +80,13 @@ def _cancel(job: JobArgument, home: HomeOption = None, json: JsonOption = False)
 
 
 def _tell(job: "JobShown", json: bool) -> None:
-    pairs = [pair for pair in _describe(job).items() if pair[1] is not None]
-    for each in job.machines:
-        work = f"{each.calls} calls in {each.run_ms / 1_000:.1f} s"
-        direct = f"{work} for {each.paid:.2f} credits at {each.seller}"
-        pairs.append(("direct", direct) if each.seller else ("own machine", work))
+    pairs: list[tuple[str, object]] = [
+        (name, value) for name, value in _describe(job).items() if value is not None
+    ]
+    for machine in job.machines:
+        work = f"{machine.calls} calls in {machine.run_ms / 1_000:.1f} s"
+        direct = f"{work} for {machine.paid:.2f} credits at {machine.seller}"
+        pairs.append(("direct", direct) if machine.seller else ("own machine", work))
     pairs += [("note", note) for note in job.notes]
     show(job, json, lambda: common.render_pairs(pairs))
 

@@ -32,10 +32,10 @@ class JobHandlers(Handlers):
     @handles(routes.REPORT)
     async def _report(self, request: Request) -> Response:
         """Report a job's progress, as its program counts it."""
-        told = parse(await request.body(), JobReport)
+        report = parse(await request.body(), JobReport)
         jobs = self._node.services[Jobs]
-        shown = jobs.report(told)
-        return answer(await jobs.show(shown.id) if told.closed else shown)
+        job = jobs.report(report)
+        return answer(await jobs.show(job.id) if report.closed else job)
 
     @handles(routes.LIST)
     async def _list(self, limit: Limit = 100, cursor: Before = None) -> Response:

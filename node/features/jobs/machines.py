@@ -34,12 +34,17 @@ class Use(msgspec.Struct):
         the two with the smallest gap between them are merged.
         """
         spans = self.spans
-        while spans and began_ms <= spans[-1][1] + _GAP_MS:
-            began_ms = min(began_ms, spans.pop()[0])
+        while spans:
+            last_began_ms, last_ended_ms = spans[-1]
+            if began_ms > last_ended_ms + _GAP_MS:
+                break
+            spans.pop()
+            began_ms = min(began_ms, last_began_ms)
         spans.append((began_ms, ended_ms))
         if len(spans) > SPANS_MAX:
-            at = min(range(SPANS_MAX), key=lambda at: spans[at + 1][0] - spans[at][1])
-            spans[at : at + 2] = [(spans[at][0], spans[at + 1][1])]
+            starts, ends = zip(*spans, strict=True)
+            closest = min(range(SPANS_MAX), key=lambda index: starts[index + 1] - ends[index])
+            spans[closest : closest + 2] = [(starts[closest], ends[closest + 1])]
 
     def describe(self, machine: str) -> JobMachine:
         seller = None if machine == OWN else machine

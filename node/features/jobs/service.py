@@ -124,35 +124,41 @@ class Jobs:
         more, it keeps its earlier id, so that a finished job can still return its results.
         """
         for key, known in list(record.meanings.items()):
-            present = await self._node.services[CapabilityLookup].find(known.named)
-            record.meanings[key] = Meaning(known.named, present or known.id)
+            current_id = await self._node.services[CapabilityLookup].find(known.named)
+            record.meanings[key] = Meaning(known.named, current_id or known.id)
         after = 0
         has_more = bool(record.tasks and not record.meanings)
         while has_more:
             page, has_more = await self._store.read_tasks(record.id, after, _PAGE_TASKS)
             for entry in reversed(page):
-                if await self._is_of_use(entry) and (found := await self._read_capability(entry)):
-                    record.unnamed = found
+                if await self._is_of_use(entry) and (
+                    capability := await self._read_capability(entry)
+                ):
+                    record.unnamed = capability
                     break
             after = page[-1].number if page else after
         self._store.put(record.id, record)
 
-    def check_meanings(self, job: Job, asked: Iterable[tuple[Named, bytes]]) -> None:
+    def check_meanings(self, job: Job, requested: Iterable[tuple[Named, bytes]]) -> None:
         """Raise Problem if a name resolves to another capability than in the job's earlier tasks.
 
-        `asked` pairs each requested name with the id that it resolves to now. A name that has
+        `requested` pairs each requested name with the id that it resolves to now. A name that has
         changed is recorded with this request's committee, so that the job's next attempt resolves
         it in that committee.
         """
         record = job.record
-        for named, present in asked:
+        for named, current_id in requested:
             known = record.meanings.get(named.key)
-            is_unnamed = record.unnamed and not record.meanings
-            earlier = known.id if known else record.unnamed if is_unnamed else present
-            if earlier != present:
-                record.meanings[named.key] = Meaning(named, earlier)
+            if known:
+                earlier_id = known.id
+            elif record.unnamed and not record.meanings:
+                earlier_id = record.unnamed
+            else:
+                continue
+            if earlier_id != current_id:
+                record.meanings[named.key] = Meaning(named, earlier_id)
                 self._store.put(record.id, record)
-                raise explain_change(named.name, earlier, present)
+                raise explain_change(named.name, earlier_id, current_id)
 
     def begin(self, id_: bytes, grant: int | None, order: JobOrder) -> Job:
         """Create the job if it is new, and make `order` its current attempt. Raises Problem."""
@@ -160,11 +166,12 @@ class Jobs:
             raise self._damage
         now_ms = read_clock_ms()
         report = JobReport(order.run)
-        if self._runs.get(order.run) not in (None, job := self._jobs.get(id_)):
+        job = self._jobs.get(id_)
+        if self._runs.get(order.run) not in (None, job):
             raise Problem("key-reused", "another job has this `run`", where="run", status=422)
         if job is None:
             self._forget_old(grant, now_ms)
-            number = next((x.record.number + 1 for x in reversed(self._jobs.values())), 1)
+            number = next((newest.record.number + 1 for newest in reversed(self._jobs.values())), 1)
             record = Record(id_, number, grant, order, report, now_ms, now_ms, (now_ms, 0))
             job = self._jobs[id_] = Job(record, {}, trio.Lock())
         elif (record := job.record).order.run != order.run:
@@ -187,28 +194,35 @@ class Jobs:
         If the API token `grant` has JOBS_MAX such jobs, also forget the one that changed least
         recently. Jobs that their program has closed go first, since nobody will resume them.
         """
-        idle = [x.record for x in self._jobs.values() if not (x.open or x.runs or x.turn.locked())]
-        idle = [each for each in idle if each.id not in self.cancellers]
-        old = {each.id for each in idle if each.changed_ms < now_ms - KEPT_MS}
-        if len(own := [each for each in idle if each.grant == grant]) >= JOBS_MAX:
-            old.add(min(own, key=lambda each: (not each.report.closed, each.changed_ms)).id)
+        idle = [
+            job.record
+            for job in self._jobs.values()
+            if not (job.open or job.runs or job.turn.locked())
+        ]
+        idle = [record for record in idle if record.id not in self.cancellers]
+        old = {record.id for record in idle if record.changed_ms < now_ms - KEPT_MS}
+        if len(own := [record for record in idle if record.grant == grant]) >= JOBS_MAX:
+            old.add(min(own, key=lambda record: (not record.report.closed, record.changed_ms)).id)
         for id_ in old:
             del self._runs[self._jobs.pop(id_).record.order.run]
             self._store.put(id_, None)
 
-    def report(self, told: JobReport) -> JobShown:
-        job = self.get_run(told.run)
+    def report(self, report: JobReport) -> JobShown:
+        job = self.get_run(report.run)
         if job.record.is_cancelled:  # cancelled inputs must not count as failed
-            told = replace(told, failed=job.record.report.failed, reason=job.record.report.reason)
+            report = replace(
+                report, failed=job.record.report.failed, reason=job.record.report.reason
+            )
         before = job.record.report
         now_ms = read_clock_ms()
-        if told.own_calls > before.own_calls:
-            use = job.record.machines.setdefault(OWN, Use())
-            use.calls += told.own_calls - before.own_calls
-            use.run_ms += (run_ms := max(0, told.own_ms - before.own_ms))
-            use.note_busy(max(job.record.created_ms, now_ms - run_ms), now_ms)
-        job.record.notes = told.notes
-        job.record.report = replace(told, notes=())
+        if report.own_calls > before.own_calls:
+            usage = job.record.machines.setdefault(OWN, Use())
+            usage.calls += report.own_calls - before.own_calls
+            run_ms = max(0, report.own_ms - before.own_ms)
+            usage.run_ms += run_ms
+            usage.note_busy(max(job.record.created_ms, now_ms - run_ms), now_ms)
+        job.record.notes = report.notes
+        job.record.report = replace(report, notes=())
         job.record.changed_ms = job.heard_ms = now_ms
         self._store.put(job.record.id, job.record)
         return job.describe(read_clock_ms())
@@ -221,12 +235,14 @@ class Jobs:
         """
         record = job.record
         now_ms = read_clock_ms()
-        before = round_up(job.direct_price)
-        use = record.machines.get(seller) or record.machines.setdefault(seller, Use())
-        use.calls, use.run_ms, use.price = use.calls + calls, use.run_ms + run_ms, use.price + price
+        credits_before = round_up(job.direct_price)
+        usage = record.machines.get(seller) or record.machines.setdefault(seller, Use())
+        usage.calls += calls
+        usage.run_ms += run_ms
+        usage.price += price
         if run_ms:
-            use.note_busy(now_ms - run_ms, now_ms)
-        record.paid = record.paid + round_up(job.direct_price) - before
+            usage.note_busy(now_ms - run_ms, now_ms)
+        record.paid = record.paid + round_up(job.direct_price) - credits_before
         record.changed_ms = now_ms
         if record.id in self._jobs:
             self._store.put(record.id, record)
@@ -271,9 +287,11 @@ class Jobs:
 
     async def list_jobs(self, limit: int, cursor: str | None) -> JobPage:
         jobs = reversed(self._jobs.values())
-        page = [*islice((x for x in jobs if not cursor or x.record.number < int(cursor)), limit)]
-        following = str(page[-1].record.number) if len(page) == limit else None
-        return JobPage(tuple([await self._describe(each) for each in page]), following)
+        page = [
+            *islice((job for job in jobs if not cursor or job.record.number < int(cursor)), limit)
+        ]
+        next_cursor = str(page[-1].record.number) if len(page) == limit else None
+        return JobPage(tuple([await self._describe(job) for job in page]), next_cursor)
 
     async def show(self, prefix: str) -> JobShown:
         return await self._describe(self._find(prefix))
@@ -283,15 +301,19 @@ class Jobs:
     ) -> JobTasks:
         await self.settling.settle(job := self._find(prefix))
         page, has_more = await self._store.read_tasks(job.record.id, int(cursor or 0), limit)
-        following = str(page[-1].number) if has_more else None
+        next_cursor = str(page[-1].number) if has_more else None
         if not is_resumed:
-            return JobTasks(tuple(map(self._describe_task, page)), following)
+            return JobTasks(tuple(map(self._describe_task, page)), next_cursor)
         tasks = list[JobTask]()
         outdated = list[JobTask]()
-        for each in page:
-            if await self._is_of_use(each):
-                (tasks if await self._is_current(job.record, each) else outdated).append(each.shown)
-        return JobTasks(tuple(tasks), following, tuple(outdated))
+        for entry in page:
+            if not await self._is_of_use(entry):
+                continue
+            if await self._is_current(job.record, entry):
+                tasks.append(entry.shown)
+            else:
+                outdated.append(entry.shown)
+        return JobTasks(tuple(tasks), next_cursor, tuple(outdated))
 
     async def _is_current(self, record: Record, entry: Entry) -> bool:
         """Whether a task ran the same version of its capability as the job's current attempt.
@@ -302,8 +324,8 @@ class Jobs:
         """
         if entry.named:
             return entry.capability == record.meanings[entry.named].id
-        meant = {each.id for each in record.meanings.values()} or {record.unnamed}
-        return await self._read_capability(entry) in meant & {record.unnamed}
+        current_ids = {meaning.id for meaning in record.meanings.values()} or {record.unnamed}
+        return await self._read_capability(entry) in current_ids & {record.unnamed}
 
     async def _read_capability(self, entry: Entry) -> bytes | None:
         if entry.capability:
@@ -349,9 +371,12 @@ class Jobs:
         if not job.record.is_cancelled or job.record.id in self.cancellers:
             return
         grants = self._node.services[GrantBook]
-        for each in [x for x in job.open.values() if x.request not in job.record.undecided]:
-            place = self._node.places.get(each.committee)
-            id_ = each.shown.id
+        decided = [
+            entry for entry in job.open.values() if entry.request not in job.record.undecided
+        ]
+        for entry in decided:
+            place = self._node.places.get(entry.committee)
+            id_ = entry.shown.id
             task = place and place.chain.state.books.tasks.get(bytes.fromhex(id_))
             if not (place and task and job.record.is_cancelled):
                 continue
@@ -363,8 +388,9 @@ class Jobs:
 
     def note_fee(self, place: Place, task: bytes) -> None:
         """Charge the fee of an operation on this open task to the task's job, if it has one."""
-        if found := self.settling.tasks.get(task.hex()):
-            found[0].record.paid += place.chain.state.parameters.operation_fee
+        if tracked := self.settling.tasks.get(task.hex()):
+            job, _ = tracked
+            job.record.paid += place.chain.state.parameters.operation_fee
 
     async def _describe(self, job: Job) -> JobShown:
         if job.open:
@@ -372,13 +398,13 @@ class Jobs:
         return job.describe(read_clock_ms())
 
     def _find(self, prefix: str) -> Job:
-        found = [job for id_, job in self._jobs.items() if id_.hex().startswith(prefix)]
-        if len(found) > 1:
+        matches = [job for id_, job in self._jobs.items() if id_.hex().startswith(prefix)]
+        if len(matches) > 1:
             detail = f"the ids of several jobs begin with {prefix}"
             raise Problem("ambiguous", detail, remedy="give more digits")
-        if not found:
+        if not matches:
             raise self._damage or not_found("job", prefix, "`econode job list` shows all jobs")
-        return found[0]
+        return matches[0]
 
 
 def _check_own(job: Job) -> None:

@@ -47,7 +47,8 @@ class Settling:
         self._signed: dict[bytes, Ordered] = {}
 
     def follow(self, job: Job, entry: Entry) -> None:
-        job.open[entry.number], self.tasks[entry.shown.id] = entry, (job, entry)
+        job.open[entry.number] = entry
+        self.tasks[entry.shown.id] = (job, entry)
         self.busy.add(job)
 
     async def record(
@@ -76,17 +77,19 @@ class Settling:
         )
         self._signed[request.digest] = ordered
         record.paid += place.chain.state.parameters.operation_fee + body.pool
-        for at, spec in enumerate(body.tasks):
-            id_ = compute_task_id(node.network, place.id, node.key.public, nonce, at).hex()
+        for index, spec in enumerate(body.tasks):
+            id_ = compute_task_id(node.network, place.id, node.key.public, nonce, index).hex()
             times = place.estimate_agreed_ms(), None, None
             shown = JobTask(
-                id_, spec.terms.items or 1, "open", 0, None, *times, *marks[at : at + 1]
+                id_, spec.terms.items or 1, "open", 0, None, *times, *marks[index : index + 1]
             )
-            record.numbered, record.tasks = record.numbered + 1, record.tasks + 1
-            most = compute_task_most(place, spec)
-            entry = Entry(record.numbered, shown, place.id, request.digest, most, is_copy)
+            record.numbered += 1
+            record.tasks += 1
+            cost_max = compute_task_most(place, spec)
+            entry = Entry(record.numbered, shown, place.id, request.digest, cost_max, is_copy)
             entry.capability = spec.capability
-            for named in names[at : at + 1]:
+            if index < len(names):
+                named = names[index]
                 entry.named = named.key
                 record.meanings.setdefault(named.key, Meaning(named, spec.capability))
             self.follow(job, entry)
@@ -113,22 +116,23 @@ class Settling:
     async def settle(self, job: Job) -> None:
         """Update the job from the ledger, without waiting for any committee."""
         async with self._turn:
-            for digest, begun in list(job.record.undecided.items()):
-                await self._decide(job, digest, begun)
+            for digest, pending in list(job.record.undecided.items()):
+                await self._decide(job, digest, pending)
             for place in list(self._node.places.values()):
                 running = place.chain.state.books.tasks
                 ended = {
-                    id_: each
-                    for each in job.open.values()
-                    if each.committee == place.id and each.request not in job.record.undecided
-                    if (id_ := bytes.fromhex(each.shown.id)) not in running
+                    id_: entry
+                    for entry in job.open.values()
+                    if entry.committee == place.id and entry.request not in job.record.undecided
+                    if (id_ := bytes.fromhex(entry.shown.id)) not in running
                 }
                 if ended and not (place.seat.catch_up.is_behind() or lacks_own_operations(place)):
                     await place.flush()
                     path = self._node.home.ledger_path
-                    found = await trio.to_thread.run_sync(read_ended, path, place.id, [*ended])
-                    for id_, each in ended.items():
-                        self._end(job, each, *found.get(id_, (None, each.most, None)))
+                    outcomes = await trio.to_thread.run_sync(read_ended, path, place.id, [*ended])
+                    for id_, entry in ended.items():
+                        row, paid, awarded_ms = outcomes.get(id_, (None, entry.most, None))
+                        self._end(job, entry, row, paid, awarded_ms)
             if not job.open:
                 self.busy.discard(job)
 
@@ -139,9 +143,9 @@ class Settling:
         """
         record = job.record
         async with self._turn:
-            for digest, begun in record.undecided.items():
-                if begun.committee == cut.place.id and begun.position >= cut.position:
-                    record.undecided[digest] = replace(begun, position=cut.position - 1)
+            for digest, pending in record.undecided.items():
+                if pending.committee == cut.place.id and pending.position >= cut.position:
+                    record.undecided[digest] = replace(pending, position=cut.position - 1)
                     self._store.put(record.id, record)
             if not cut.is_exact:
                 return
@@ -180,19 +184,21 @@ class Settling:
             record.tasks -= 1
             self._drop(job, entry, None)
 
-    async def _decide(self, job: Job, digest: bytes, begun: once.Begun) -> None:
-        if (place := self._node.places.get(begun.committee)) is None:
+    async def _decide(self, job: Job, digest: bytes, pending: once.Begun) -> None:
+        if (place := self._node.places.get(pending.committee)) is None:
             return
         ordered = self._signed.get(digest)
-        request = ordered.request if ordered else parse_request(begun.statement, place.committee)[0]
+        request = (
+            ordered.request if ordered else parse_request(pending.statement, place.committee)[0]
+        )
         if not (ordered and ordered.position):
-            is_past = place.chain.get_next_nonce(request.signer) > request.operation.nonce
-            if not is_past or place.seat.catch_up.is_behind():
+            is_nonce_used = place.chain.get_next_nonce(request.signer) > request.operation.nonce
+            if not is_nonce_used or place.seat.catch_up.is_behind():
                 if ordered is None:
-                    place.account.resume(begun.statement)
+                    place.account.resume(pending.statement)
                 return
             try:
-                ordered = await once.recall(place, begun)
+                ordered = await once.recall(place, pending)
             except Problem:  # this node lacks the log: the state will show the tasks
                 ordered = Ordered(request)
         record = job.record
@@ -201,12 +207,12 @@ class Settling:
         self._signed.pop(digest, None)
         self._store.put(record.id, record)
         if (ordered is None or ordered.rejected) and isinstance(body, OpenTasks):
-            record.paid -= (
-                body.pool + (ordered is None) * place.chain.state.parameters.operation_fee
-            )
-            for each in [each for each in job.open.values() if each.request == digest]:
+            record.paid -= body.pool
+            if ordered is None:  # never executed, so it cost no fee
+                record.paid -= place.chain.state.parameters.operation_fee
+            for entry in [entry for entry in job.open.values() if entry.request == digest]:
                 record.tasks -= 1
-                self._drop(job, each, None)
+                self._drop(job, entry, None)
 
     def _end(
         self, job: Job, entry: Entry, row: TaskRow | None, paid: int, awarded_ms: int | None
@@ -215,12 +221,15 @@ class Settling:
         counts as failed at its highest possible cost."""
         record = job.record
         state = row.state if row else "failed"
-        record.paid, record.changed_ms = record.paid + paid, read_clock_ms()
-        record.done += entry.shown.items * (state == "settled")
+        record.paid += paid
+        record.changed_ms = read_clock_ms()
+        if state == "settled":
+            record.done += entry.shown.items
         if state == "failed" and not entry.is_copy:
             # Only a task with one input counts as a failed input. The inputs of a failed task with
             # several are submitted again.
-            record.failed += entry.shown.items == 1
+            if entry.shown.items == 1:
+                record.failed += 1
             record.reason = row.reason if row else "this node's ledger lacks the end of a task"
         entry.shown = replace(
             entry.shown,
@@ -232,10 +241,10 @@ class Settling:
         )
         self._drop(job, entry, entry)
 
-    def _drop(self, job: Job, entry: Entry, kept: Entry | None) -> None:
+    def _drop(self, job: Job, entry: Entry, to_store: Entry | None) -> None:
         del job.open[entry.number]
         # If an operation was never executed, a later one may have reused its nonce, and so its task
         # ids. The id may therefore belong to another entry by now.
         if self.tasks.get(entry.shown.id) == (job, entry):
             del self.tasks[entry.shown.id]
-        self._store.put_task(job.record, entry.number, kept)
+        self._store.put_task(job.record, entry.number, to_store)

@@ -54,6 +54,7 @@ class Entry(msgspec.Struct, eq=False):
 
     number: int
     shown: JobTask
+    """The task as the API describes it."""
     committee: bytes
     request: bytes
     most: int
@@ -77,6 +78,7 @@ class Record(msgspec.Struct):
     """The time at which the present attempt began, and the inputs that were done by then."""
     is_cancelled: bool = False
     numbered: int = 0
+    """The highest number that any of its tasks has had."""
     tasks: int = 0
     done: int = 0
     failed: int = 0
@@ -115,7 +117,7 @@ class Job:
 
     @property
     def held(self) -> int:
-        return sum(each.most for each in self.open.values()) + round_up(self.reserved)
+        return sum(entry.most for entry in self.open.values()) + round_up(self.reserved)
 
     @property
     def left(self) -> int | None:
@@ -128,7 +130,7 @@ class Job:
         """The total cost of the job's direct calls, in millionths of a credit. `record.paid`
         includes this sum, rounded up to whole credits.
         """
-        return sum(each.price for each in self.record.machines.values())
+        return sum(usage.price for usage in self.record.machines.values())
 
     def find_free(self) -> int | None:
         """The part of the job's budget that is neither spent nor reserved for open tasks and calls,
@@ -136,39 +138,38 @@ class Job:
         """
         if (budget := self.record.order.budget) is None:
             return None
-        of_tasks = (
+        task_credits = (
             self.record.paid - round_up(self.direct_price) + self.held - round_up(self.reserved)
         )
-        return (budget - of_tasks) * MICRO - self.direct_price - self.reserved
+        return (budget - task_credits) * MICRO - self.direct_price - self.reserved
 
     def is_attended(self, now_ms: int) -> bool:
         """Whether a program is still running that will accept the job's unchecked results. If not,
         the owner has to accept them by hand.
         """
         record = self.record
-        is_heard = not record.report.closed and now_ms < record.changed_ms + SILENT_MS
-        return record.order.kind == "graph" or (is_heard and record.order.kind != "submit")
+        is_reporting = not record.report.closed and now_ms < record.changed_ms + SILENT_MS
+        return record.order.kind == "graph" or (is_reporting and record.order.kind != "submit")
 
     def describe(self, now_ms: int) -> JobShown:
         record = self.record
         report = self.record.report
         order = self.record.order
         total = order.total if report.total is None else report.total
-        done = max(report.done or 0, record.done if total is None else min(record.done, total))
-        done = report.done if report.closed and report.done is not None else done
+        if report.closed and report.done is not None:
+            done = report.done
+        else:
+            done_in_ledger = record.done if total is None else min(record.done, total)
+            done = max(report.done or 0, done_in_ledger)
         failed = record.failed if report.failed is None else report.failed
-        is_short = total is not None and done + failed < total
-        state: State = "failed" if failed else "stopped" if is_short else "done"
-        if record.is_cancelled:
-            state = "cancelled"
-        elif self.open or (self.runs and state != "done") or not report.closed:
-            is_alive = self.open or self.runs or now_ms < record.changed_ms + SILENT_MS
-            state = "running" if is_alive else "done" if total and done >= total else "stopped"
-        (began_ms, before) = record.began
+        state = self._compute_state(total, done, failed, now_ms)
+        began_ms, done_before = record.began
         left_ms = None
         waits = self._explain_wait(now_ms) if state == "running" else ""
-        if state == "running" and total is not None and done > before and not waits:
-            left_ms = max(0, now_ms - began_ms) * max(0, total - done - failed) // (done - before)
+        if state == "running" and total is not None and done > done_before and not waits:
+            left_ms = (
+                max(0, now_ms - began_ms) * max(0, total - done - failed) // (done - done_before)
+            )
         return JobShown(
             record.id.hex(),
             order.name,
@@ -187,10 +188,26 @@ class Job:
             left_ms,
             reason="" if state == "done" else report.reason or record.reason,
             waits=waits,
-            machines=tuple(use.describe(name) for name, use in record.machines.items()),
+            machines=tuple(usage.describe(name) for name, usage in record.machines.items()),
             notes=record.notes,
             command=record.command,
         )
+
+    def _compute_state(self, total: int | None, done: int, failed: int, now_ms: int) -> State:
+        record = self.record
+        if record.is_cancelled:
+            return "cancelled"
+        if self.open:
+            return "running"
+        if not record.report.closed:
+            if self.runs or now_ms < record.changed_ms + SILENT_MS:
+                return "running"
+            return "done" if total and done >= total else "stopped"
+        if not failed and (total is None or done >= total):
+            return "done"
+        if self.runs:
+            return "running"
+        return "failed" if failed else "stopped"
 
     def _explain_wait(self, now_ms: int) -> str:
         record = self.record
@@ -222,8 +239,8 @@ class JobStore:
     async def read_all(self) -> dict[bytes, Job]:
         def read(db: sqlite3.Connection) -> dict[bytes, Job]:
             records = [decode(data, type=Record) for (data,) in db.execute("SELECT data FROM jobs")]
-            records.sort(key=lambda each: each.number)
-            jobs = {each.id: Job(each, {}, trio.Lock()) for each in records}
+            records.sort(key=lambda record: record.number)
+            jobs = {record.id: Job(record, {}, trio.Lock()) for record in records}
             for id_, number, data in db.execute(
                 "SELECT job, number, data FROM tasks WHERE is_open"
             ):
@@ -237,15 +254,15 @@ class JobStore:
         """A page of a job's tasks after the number `after`, and whether more follow."""
 
         def read(db: sqlite3.Connection) -> tuple[list[Entry], bool]:
-            found = list[Entry]()
+            entries = list[Entry]()
             size = 0
             query = "SELECT data FROM tasks WHERE job = ? AND number > ? ORDER BY number"
             for (data,) in db.execute(query, (job, after)):
-                if len(found) == limit or size > _PAGE_BYTES:
-                    return found, True
-                found.append(decode(data, type=Entry))
+                if len(entries) == limit or size > _PAGE_BYTES:
+                    return entries, True
+                entries.append(decode(data, type=Entry))
                 size += len(data)
-            return found, False
+            return entries, False
 
         await self.flush()
         async with self._turn:
@@ -272,7 +289,8 @@ class JobStore:
                     if jobs:
                         await self._use(lambda db: _write(db, statements))
                 except Problem:
-                    self._jobs, self._tasks = jobs | self._jobs, tasks | self._tasks
+                    self._jobs = jobs | self._jobs
+                    self._tasks = tasks | self._tasks
                     raise
 
     async def close(self) -> None:
@@ -301,15 +319,17 @@ class JobStore:
 def _list_statements(
     jobs: dict[bytes, Record | None], tasks: dict[tuple[bytes, int], Entry | None]
 ) -> dict[str, list[Any]]:
-    gone = [(id_,) for id_, each in jobs.items() if not each]
+    deleted_ids = [(id_,) for id_, record in jobs.items() if not record]
     return {
-        "REPLACE INTO jobs VALUES (?, ?)": [(x.id, encode(x)) for x in jobs.values() if x],
+        "REPLACE INTO jobs VALUES (?, ?)": [(job.id, encode(job)) for job in jobs.values() if job],
         "REPLACE INTO tasks VALUES (?, ?, ?, ?)": [
-            (*key, x.shown.state == "open", encode(x)) for key, x in tasks.items() if x
+            (*key, entry.shown.state == "open", encode(entry))
+            for key, entry in tasks.items()
+            if entry
         ],
-        "DELETE FROM tasks WHERE job = ? AND number = ?": [x for x in tasks if not tasks[x]],
-        "DELETE FROM tasks WHERE job = ?": gone,
-        "DELETE FROM jobs WHERE id = ?": gone,
+        "DELETE FROM tasks WHERE job = ? AND number = ?": [key for key in tasks if not tasks[key]],
+        "DELETE FROM tasks WHERE job = ?": deleted_ids,
+        "DELETE FROM jobs WHERE id = ?": deleted_ids,
     }
 
 

@@ -37,9 +37,9 @@ class Listings:
         """The ledger's offers, and the listed capabilities that those lack."""
         offers = dict(self._node.main.chain.state.offers())
         for seller, listed in self._list_current().items():
-            merged = {each.id: each for each in offers.get(seller, ())}
-            for each in listed:
-                merged.setdefault(each.id, each)
+            merged = {offer.id: offer for offer in offers.get(seller, ())}
+            for offer in listed:
+                merged.setdefault(offer.id, offer)
             offers[seller] = tuple(merged.values())
         return offers
 
@@ -48,12 +48,12 @@ class Listings:
         capability; 0 if it does not sell by time."""
         books = self._node.main.chain.state.books
         eligible = books.list_eligible(capability, self._node.key.public, None)
-        ordered = [(seller, books.agents[seller].capabilities) for seller in eligible]
+        in_ledger = [(seller, books.agents[seller].capabilities) for seller in eligible]
         return {
-            seller: each.second_price or 0
-            for seller, offered in (*ordered, *self._list_current().items())
-            for each in offered
-            if each.id == capability
+            seller: offer.second_price or 0
+            for seller, offered in (*in_ledger, *self._list_current().items())
+            for offer in offered
+            if offer.id == capability
         }
 
     def find_resources(self, seller: bytes) -> Resources | None:

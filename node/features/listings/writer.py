@@ -38,23 +38,25 @@ class ListingWriter:
         """Encode the listing, with the owner's prices: learnt ones apply only to tasks."""
         offers = self._offers
         capabilities = tuple(
-            replace(each, second_price=offers.owner_rates[each.id] if each.second_price else UNSET)
-            for each in offers.list_offered()
+            replace(
+                offer, second_price=offers.owner_rates[offer.id] if offer.second_price else UNSET
+            )
+            for offer in offers.list_offered()
         )
         if not capabilities:
             return None
         return schema.encode(SellerListing(capabilities, offers.resources))
 
-    def _publish(self, wanted: bytes | None) -> None:
+    def _publish(self, listing: bytes | None) -> None:
         me = self._node.key.public
         logs = self._node.logs
-        known = logs.directory.get_data(me, *LISTING)
+        published = logs.directory.get_data(me, *LISTING)
         self._trouble = ""
-        if wanted == (known.value if known else None):
+        if listing == (published.value if published else None):
             return
-        size = len(wanted or b"")
+        size = len(listing or b"")
         if size <= VALUE_BYTES_MAX and logs.directory.has_room(me, LISTING, size):
-            logs.append([Data(*LISTING, wanted)])
+            logs.append([Data(*LISTING, listing)])
         else:
             self._trouble = (
                 f"this node's published data has no room for its offers ({size} bytes), so buyers"

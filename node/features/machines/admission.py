@@ -13,7 +13,10 @@ from protocols.machines.records import MachineAdded
 
 
 class Admission:
-    """Invitations are named by their ids in hex. Methods may raise Problem."""
+    """Decides which machines may join the owner's group by an invitation.
+
+    Invitations are named by their ids in hex. Methods may raise Problem.
+    """
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
@@ -22,8 +25,10 @@ class Admission:
     def open(self, id_: str, terms: Terms, listed: Collection[str]) -> None:
         """Let machines join by an invitation, and forget those that are no longer `listed`."""
         self._book.found()
-        kept = {key: each for key, each in self._book.stored.invitations.items() if key in listed}
-        self._book.change(invitations={id_: terms} | kept)
+        still_listed = {
+            key: entry for key, entry in self._book.stored.invitations.items() if key in listed
+        }
+        self._book.change(invitations={id_: terms} | still_listed)
 
     def close(self, id_: str) -> None:
         invitations = self._book.stored.invitations

@@ -61,9 +61,10 @@ class MachineBook:
                 )
             ]
         return [
-            f"your machine {each.peer_id} has not confirmed a removal: see `econode peers --mine`"
-            for each in self.describe().machines
-            if not each.knows_removals
+            f"your machine {machine.peer_id} has not confirmed a removal:"
+            " see `econode peers --mine`"
+            for machine in self.describe().machines
+            if not machine.knows_removals
         ]
 
     def get_current(self) -> Roster | None:
@@ -132,8 +133,8 @@ class MachineBook:
         self._damage = None
         stored = replace(self.stored, group=roster.group, records=tuple(roster.records))
         if self.roster and _has_lost_machines(self.roster, roster):
-            # A lost machine may have seen any line.
-            ended = {id_: replace(x, expires_ms=0) for id_, x in stored.invitations.items()}
+            # A lost machine may have seen any invitation.
+            ended = {id_: replace(terms, expires_ms=0) for id_, terms in stored.invitations.items()}
             stored = replace(stored, invitations=ended, informed=frozenset())
         self.roster = roster
         self.stored = stored

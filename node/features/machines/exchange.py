@@ -28,6 +28,8 @@ _TICK_SECONDS = 1.0
 
 
 class MachineExchange:
+    """Synchronises the roster with the owner's other machines, and handles requests to join."""
+
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._book = node.services[MachineBook]
@@ -74,14 +76,14 @@ class MachineExchange:
                     self._sent[connection] = message
 
     def _dial_and_ask(self) -> None:
-        wanted = set(self._node.own_machines)
+        peers = set(self._node.own_machines)
         if (ticket := self._joining.ticket) is not None:
-            wanted.add(ticket.inviter)
+            peers.add(ticket.inviter)
             proof = messages.compute_proof(ticket.secret, self._node.key.public)
             self.send(
                 ticket.inviter, messages.MachinesJoin(ticket.group.id, ticket.invitation, proof)
             )
-        self._node.dial("machines", sorted(wanted))
+        self._node.dial("machines", sorted(peers))
 
     def _note(self, problem: Problem) -> None:
         self._trouble = f"{problem.detail}; {problem.remedy}"

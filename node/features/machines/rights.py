@@ -35,7 +35,11 @@ def delete_removed(config_path: Path, roster: Roster) -> None:
     Problem."""
     sharing = load_config(config_path, environment={}).sharing
     lists = _drop_removed(sharing, roster).items()
-    changes = {("sharing", key): list(kept) for key, kept in lists if kept != getattr(sharing, key)}
+    changes = {
+        ("sharing", key): list(remaining)
+        for key, remaining in lists
+        if remaining != getattr(sharing, key)
+    }
     if changes:
         set_keys(config_path, changes)
 
@@ -43,6 +47,8 @@ def delete_removed(config_path: Path, roster: Roster) -> None:
 def _drop_removed(sharing: Sharing, roster: Roster) -> dict[str, tuple[str, ...]]:
     removed = set(map(compute_peer_id, roster.removed))
     return {
-        key: tuple(each for each in getattr(sharing, key) if each.partition(":")[0] not in removed)
+        key: tuple(
+            entry for entry in getattr(sharing, key) if entry.partition(":")[0] not in removed
+        )
         for key in ("trusted", "folders", *GRANT_KEYS)
     }

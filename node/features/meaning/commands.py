@@ -65,6 +65,6 @@ def _describe(state: "MeaningState", default: str) -> str:
 
 
 def register(root: typer.Typer) -> None:
-    memory = next(each for each in root.registered_groups if each.name == "memory")
+    memory = next(group for group in root.registered_groups if group.name == "memory")
     assert memory.typer_instance is not None
     memory.typer_instance.command("model")(_model)

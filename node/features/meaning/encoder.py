@@ -24,9 +24,9 @@ class Encoder:
 
     def __init__(self, folder: Path, pools_first: bool) -> None:
         config = json.loads((folder / "config.json").read_text())
-        found = config.get("model_type"), config.get("hidden_act")
-        if found != ("bert", "gelu"):
-            raise ValueError(f"expected a model of the type bert with gelu, got {found}")
+        architecture = config.get("model_type"), config.get("hidden_act")
+        if architecture != ("bert", "gelu"):
+            raise ValueError(f"expected a model of the type bert with gelu, got {architecture}")
         self._layers = config["num_hidden_layers"]
         self._heads = config["num_attention_heads"]
         self._epsilon = config["layer_norm_eps"]
@@ -45,11 +45,11 @@ class Encoder:
         """
         tokens = [self._tokenizer.encode(text).ids for text in texts]
         spans = list(pairwise([0, *accumulate(map(len, tokens))]))
-        places = numpy.concatenate([numpy.arange(len(each)) for each in tokens])
+        positions = numpy.concatenate([numpy.arange(len(ids)) for ids in tokens])
         state = self._normalise(
             "embeddings",
             self._weights["embeddings.word_embeddings.weight"][numpy.concatenate(tokens)]
-            + self._weights["embeddings.position_embeddings.weight"][places]
+            + self._weights["embeddings.position_embeddings.weight"][positions]
             + self._weights["embeddings.token_type_embeddings.weight"][0],
         )
         for number in range(self._layers):
@@ -77,11 +77,13 @@ class Encoder:
             attended[start:end] = mixed.swapaxes(0, 1).reshape(end - start, -1)
         output = f"{layer}.attention.output"
         state = self._normalise(output, state + self._project(f"{output}.dense", attended))
-        wide = self._project(f"{layer}.intermediate.dense", state)
+        intermediate = self._project(f"{layer}.intermediate.dense", state)
         # The GELU activation, by its tanh approximation, because numpy lacks `erf`.
-        wide *= 0.5 + 0.5 * numpy.tanh(wide * (0.7978845608 + 0.0356774081 * wide * wide))
+        intermediate *= 0.5 + 0.5 * numpy.tanh(
+            intermediate * (0.7978845608 + 0.0356774081 * intermediate * intermediate)
+        )
         output = f"{layer}.output"
-        return self._normalise(output, state + self._project(f"{output}.dense", wide))
+        return self._normalise(output, state + self._project(f"{output}.dense", intermediate))
 
     def _project(self, name: str, state: _Floats) -> _Floats:
         return state @ self._weights[f"{name}.weight"].T + self._weights[f"{name}.bias"]

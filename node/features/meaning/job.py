@@ -38,16 +38,18 @@ class _Holder:
         import numpy
 
         for author in {author for _, author, vector in rows if vector}:
-            own = [row for row in rows if row[1] == author and row[2]]
-            data = b"".join(row[2] for row in own)
+            own = [(id_, vector) for id_, owner, vector in rows if owner == author and vector]
+            data = b"".join(vector for _, vector in own)
             vectors = numpy.frombuffer(data, "int8").reshape(len(own), -1)
-            lengths = numpy.linalg.norm(vectors.astype("float32"), axis=1)
-            new: Any = numpy.array([row[0] for row in own]), vectors, lengths
+            norms = numpy.linalg.norm(vectors.astype("float32"), axis=1)
+            columns: Any = numpy.array([id_ for id_, _ in own]), vectors, norms
             chunks = self._authors.setdefault(author, [])
             if chunks:
-                new = tuple(map(numpy.concatenate, zip(chunks.pop(), new, strict=True)))
-            for start in range(0, len(new[0]), _CHUNK_VECTORS):
-                chunks.append(tuple(each[start : start + _CHUNK_VECTORS].copy() for each in new))
+                columns = tuple(map(numpy.concatenate, zip(chunks.pop(), columns, strict=True)))
+            for start in range(0, len(columns[0]), _CHUNK_VECTORS):
+                chunks.append(
+                    tuple(column[start : start + _CHUNK_VECTORS].copy() for column in columns)
+                )
 
     def retain(self, ids: list[int]) -> None:
         """Keep only the vectors with these ids."""
@@ -64,29 +66,29 @@ class _Holder:
         """
         import numpy
 
-        asked = self._encoder.encode([question])[0]
-        wanted = None if among is None else numpy.array(among, "int64")
-        found: list[tuple[int, float]] = []
+        query_vector = self._encoder.encode([question])[0]
+        allowed_ids = None if among is None else numpy.array(among, "int64")
+        matches: list[tuple[int, float]] = []
         for author in self._authors.keys() & authors:
             scored = [
-                (ids, vectors.astype("float32") @ asked / lengths)
-                for ids, vectors, lengths in self._choose(author, wanted)
+                (ids, vectors.astype("float32") @ query_vector / norms)
+                for ids, vectors, norms in self._choose(author, allowed_ids)
             ]
             if scored:
                 ids, cosines = map(numpy.concatenate, zip(*scored, strict=True))
                 best = numpy.argpartition(-cosines, min(count, len(ids)) - 1)[:count]
-                found += zip(ids[best].tolist(), cosines[best].tolist(), strict=True)
-        return found
+                matches += zip(ids[best].tolist(), cosines[best].tolist(), strict=True)
+        return matches
 
     def _choose(self, author: int, ids: Any) -> Iterator[tuple[Any, ...]]:
         """Yield the author's non-empty chunks, reduced to these `ids` unless that is None."""
         import numpy
 
         for chunk in self._authors[author]:
-            if ids is None or (kept := numpy.isin(chunk[0], ids)).all():
+            if ids is None or (mask := numpy.isin(chunk[0], ids)).all():
                 yield chunk
-            elif kept.any():
-                yield tuple(each[kept] for each in chunk)
+            elif mask.any():
+                yield tuple(column[mask] for column in chunk)
 
 
 _holder: _Holder | None = None

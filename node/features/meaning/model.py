@@ -93,13 +93,13 @@ def _make_card(source: str, folder: Path) -> Card:
     pooling = json.loads((folder / _POOLING).read_text()) if (folder / _POOLING).exists() else {}
     # The E5 models were trained with these prefixes, which their files do not state.
     is_e5 = "e5" in name.lower().replace("/", "-").replace("_", "-").split("-")
-    usage = ("query: ", "passage: ") if is_e5 else ("", "")
+    prefixes = ("query: ", "passage: ") if is_e5 else ("", "")
     pools_first = bool(pooling.get("pooling_mode_cls_token"))
-    digest = hashlib.sha256(repr((usage, pools_first)).encode())
-    for each in _FILES:
-        with (folder / each).open("rb") as file:
+    digest = hashlib.sha256(repr((prefixes, pools_first)).encode())
+    for file_name in _FILES:
+        with (folder / file_name).open("rb") as file:
             digest.update(hashlib.file_digest(file, "sha256").digest())
-    return Card(name, digest.hexdigest(), *usage, pools_first)
+    return Card(name, digest.hexdigest(), *prefixes, pools_first)
 
 
 def _try(folder: Path, card: Card) -> None:
@@ -108,9 +108,9 @@ def _try(folder: Path, card: Card) -> None:
     Encoder(folder, card.pools_first).encode(["a trial"])
 
 
-def _unfit(source: str, why: str) -> Problem:
+def _unfit(source: str, reason: str) -> Problem:
     return Problem(
         "unfit-model",
-        f"the model {source!r} cannot be used: {why}",
+        f"the model {source!r} cannot be used: {reason}",
         remedy=f"choose a BERT sentence encoder with {', '.join(_FILES)}, such as {DEFAULT}",
     )

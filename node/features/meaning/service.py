@@ -155,7 +155,7 @@ class Meaning:
         return MeaningState(card.name, embedded, waiting, self._failure)
 
     async def find(
-        self, space: HeldSpace, question: str, wanted: Filter
+        self, space: HeldSpace, question: str, note_filter: Filter
     ) -> list[tuple[int, float]]:
         """Find the notes of a space (a shared memory) that are closest in meaning to the question.
 
@@ -165,15 +165,15 @@ class Meaning:
         if (embedder := self._embedder) is None or not question.strip():
             return []
         authors = await self._store.run(vectors.list_authors, space)
-        among = await self._store.run(vectors.list_among, space, wanted)
-        asked = embedder.card.question_prefix + question
+        allowed_ids = await self._store.run(vectors.list_among, space, note_filter)
+        query = embedder.card.question_prefix + question
         try:
-            near = await embedder.call("find", asked, authors, among, CANDIDATES_MAX)
+            nearest = await embedder.call("find", query, authors, allowed_ids, CANDIDATES_MAX)
         except _WorkerFailed as error:
             if embedder is self._embedder:
                 self._failure = str(error)
             return []
-        return await self._store.run(vectors.find_rows, near)
+        return await self._store.run(vectors.find_rows, nearest)
 
     async def _work(self, card: model.Card) -> None:
         check_extra("tokenizers", "meaning")
@@ -199,26 +199,29 @@ class Meaning:
 
     async def _keep_up(self, embedder: _Embedder) -> None:
         """Embed new notes, and drop the vectors of those that are gone."""
-        counted = None
+        counted_change = None
         recount_at = 0.0
         while True:
-            news = self._store.news
-            if news is not counted and trio.current_time() >= recount_at:
-                counted = news
+            changed = self._store.news
+            if changed is not counted_change and trio.current_time() >= recount_at:
+                counted_change = changed
                 recount_at = trio.current_time() + _RECOUNT_S
                 self._embedded, self._waiting = await self._store.run(vectors.count)
                 if embedder.held != self._embedded:
-                    live = await self._store.run(vectors.list_ids)
-                    await embedder.call("retain", live)
-                    embedder.held = len(live)
+                    live_ids = await self._store.run(vectors.list_ids)
+                    await embedder.call("retain", live_ids)
+                    embedder.held = len(live_ids)
             if batch := await self._store.run(vectors.list_waiting):
-                texts = [text and embedder.card.note_prefix + text for _, _, text in batch]
-                made = await embedder.call("embed", texts)
-                rows = [(x[0], x[1], vector) for x, vector in zip(batch, made, strict=True)]
+                texts = [embedder.card.note_prefix + text if text else text for _, _, text in batch]
+                embeddings = await embedder.call("embed", texts)
+                rows = [
+                    (id_, author, vector)
+                    for (id_, author, _), vector in zip(batch, embeddings, strict=True)
+                ]
                 await embedder.hold(rows)
                 await self._store.run(vectors.save, rows)
                 self._retry_s = _RETRY_S
             else:
                 with trio.move_on_after(_RECOUNT_S):
-                    await news.wait()
+                    await changed.wait()
                 await embedder.check()

@@ -26,11 +26,11 @@ def adopt_model(tables: Tables, digest: str) -> None:
     """Record that the model `digest` is in use. If another model made the stored vectors, clear
     them, so that the notes are embedded again.
     """
-    mark = int(digest[:15], 16)
-    if tables.get_setting("model") != mark:
+    fingerprint = int(digest[:15], 16)
+    if tables.get_setting("model") != fingerprint:
         with tables.change():
             tables.all("UPDATE search_vectors SET vector = NULL WHERE vector IS NOT NULL")
-            tables.put_setting("model", mark)
+            tables.put_setting("model", fingerprint)
 
 
 def list_waiting(tables: Tables) -> list[tuple[int, int, str]]:
@@ -44,7 +44,7 @@ def list_waiting(tables: Tables) -> list[tuple[int, int, str]]:
         assert isinstance(note, Note)
         text = f"{note.speaker}: {note.text}" if note.speaker and note.text else note.text
         batch.append((id_, author, text[:_NOTE_CHARS]))
-        if sum(len(each[2]) for each in batch) >= _BATCH_CHARS:
+        if sum(len(text) for _, _, text in batch) >= _BATCH_CHARS:
             break
     return batch
 
@@ -52,7 +52,8 @@ def list_waiting(tables: Tables) -> list[tuple[int, int, str]]:
 def save(tables: Tables, rows: Sequence[tuple[int, int, bytes]]) -> None:
     with tables.change():
         tables.db.executemany(
-            "UPDATE search_vectors SET vector = ? WHERE id = ?", ((x[2], x[0]) for x in rows)
+            "UPDATE search_vectors SET vector = ? WHERE id = ?",
+            ((vector, id_) for id_, _, vector in rows),
         )
 
 
@@ -78,16 +79,16 @@ def list_authors(tables: Tables, space: HeldSpace) -> list[int]:
     return tables.column("SELECT id FROM search_authors WHERE space = ?", space.id)
 
 
-def list_among(tables: Tables, space: HeldSpace, wanted: Filter) -> list[int] | None:
-    """List the ids of the vectors whose notes match the tags and key prefix in `wanted`; None if it
-    has neither.
+def list_among(tables: Tables, space: HeldSpace, note_filter: Filter) -> list[int] | None:
+    """List the ids of the vectors whose notes match the tags and key prefix in `note_filter`; None
+    if it has neither.
 
     The filter must apply before the comparison. In a large space, the nearest notes overall would
     seldom include the few that match.
     """
-    if wanted.key_prefix is None and not wanted.tags:
+    if note_filter.key_prefix is None and not note_filter.tags:
         return None
-    condition, values = render_filter(tables, space, wanted)
+    condition, values = render_filter(tables, space, note_filter)
     return tables.column(
         f"SELECT v.id FROM {NOTES} CROSS JOIN search_vectors v ON v.row = n.row"
         f" WHERE n.space = ? AND {condition}",
@@ -96,10 +97,12 @@ def list_among(tables: Tables, space: HeldSpace, wanted: Filter) -> list[int] | 
     )
 
 
-def find_rows(tables: Tables, near: Sequence[tuple[int, float]]) -> list[tuple[int, float]]:
+def find_rows(tables: Tables, nearest: Sequence[tuple[int, float]]) -> list[tuple[int, float]]:
     """Convert (vector id, similarity) pairs into (note's row number, similarity) pairs. Notes that
     have been deleted meanwhile are left out.
     """
-    likeness = dict(near)
+    similarities = dict(nearest)
     select = f"SELECT id, row FROM search_vectors WHERE id {IN_LIST}"
-    return [(row, likeness[id_]) for id_, row in tables.all(select, json.dumps(list(likeness)))]
+    return [
+        (row, similarities[id_]) for id_, row in tables.all(select, json.dumps(list(similarities)))
+    ]

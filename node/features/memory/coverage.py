@@ -26,7 +26,7 @@ class Coverage:
 
     def measure(self, words: Iterable[str], rows: list[int]) -> dict[int, Overlap]:
         """For each row, the overlap of its note's own words and labels with `words`."""
-        shared: dict[int, list[float]] = {row: [] for row in rows}
+        weights_by_row: dict[int, list[float]] = {row: [] for row in rows}
         weights = []
         for word in sorted(set(words)) if rows else ():
             expression = f"{{own labels}}: {terms.match_any([word])}"
@@ -34,9 +34,12 @@ class Coverage:
                 self._weights[word] = self._weigh(expression)
             weights.append(self._weights[word])
             for row in self._list_matching(expression, rows):
-                shared[row].append(self._weights[word])
+                weights_by_row[row].append(self._weights[word])
         total = sum(weights) or 1.0
-        return {row: Overlap(len(each), sum(each) / total) for row, each in shared.items()}
+        return {
+            row: Overlap(len(matched), sum(matched) / total)
+            for row, matched in weights_by_row.items()
+        }
 
     def _weigh(self, expression: str) -> float:
         for table, is_insider, notes in self._tables:
@@ -48,13 +51,13 @@ class Coverage:
     def _list_matching(self, expression: str, rows: list[int]) -> Iterable[int]:
         for table, _, _ in self._tables:
             name = f"search_words_{table}"
-            among = "rowid IN (SELECT value FROM json_each(?))"
-            select = f"SELECT rowid FROM {name} WHERE {name} MATCH ? AND {among}"
+            in_rows = "rowid IN (SELECT value FROM json_each(?))"
+            select = f"SELECT rowid FROM {name} WHERE {name} MATCH ? AND {in_rows}"
             yield from (row for (row,) in self._db.execute(select, (expression, json.dumps(rows))))
 
 
-def count_matches(db: sqlite3.Connection, table: int, expression: str, most: int) -> int:
-    """Count the notes of a word table that match an FTS5 query, up to `most`."""
+def count_matches(db: sqlite3.Connection, table: int, expression: str, limit: int) -> int:
+    """Count the notes of a word table that match an FTS5 query, up to `limit`."""
     name = f"search_words_{table}"
     select = f"SELECT count(*) FROM (SELECT 1 FROM {name} WHERE {name} MATCH ? LIMIT ?)"
-    return int(db.execute(select, (expression, most)).fetchone()[0])
+    return int(db.execute(select, (expression, limit)).fetchone()[0])

@@ -52,8 +52,9 @@ class Episodes:
 
     def on_executed(self, executed: Executed) -> None:
         if self._ended is not None:
-            self._ended += (x.task for x in executed.find(TaskEnded))
-            self._ended = self._ended if len(self._ended) <= EPISODES_MAX else None
+            self._ended += (fact.task for fact in executed.find(TaskEnded))
+            if len(self._ended) > EPISODES_MAX:
+                self._ended = None
 
     def on_transferred(self, transferred: Transferred) -> None:
         self._ended = None
@@ -83,14 +84,16 @@ class Episodes:
         place = self._place
         run = self._memory.store.run
         await place.flush()
-        noted_ms = await run(Tables.get_setting, self._setting)
-        since_ms = max(noted_ms or 0, read_clock_ms() - KEEP_MS)
-        own = (place.node.home.ledger_path, place.id, place.node.key.public)
-        rows = await trio.to_thread.run_sync(_read_ended, *own, ended, since_ms)
+        last_episode_ms = await run(Tables.get_setting, self._setting)
+        since_ms = max(last_episode_ms or 0, read_clock_ms() - KEEP_MS)
+        own_ledger = (place.node.home.ledger_path, place.id, place.node.key.public)
+        rows = await trio.to_thread.run_sync(_read_ended, *own_ledger, ended, since_ms)
         if rows:
             await self._waits.recall_names(place, rows)
         for start in range(0, len(rows), _BATCH):
-            notes = [_tell(x, self._waits.get_name(x.capability)) for x in rows[start:][:_BATCH]]
+            notes = [
+                _tell(row, self._waits.get_name(row.capability)) for row in rows[start:][:_BATCH]
+            ]
             await run(_keep, private, notes, self._setting)
 
 
@@ -106,8 +109,8 @@ def _read_ended(
             newest = f"{select} ended_ms > ? ORDER BY ended_ms DESC LIMIT ?"
             rows = ledger.execute(newest, (committee, me, since_ms, EPISODES_MAX)).fetchall()[::-1]
         else:
-            one = f"{select} task = ? AND ended_ms IS NOT NULL"
-            rows = [row for task in ended for row in ledger.execute(one, (committee, me, task))]
+            by_id = f"{select} task = ? AND ended_ms IS NOT NULL"
+            rows = [row for task in ended for row in ledger.execute(by_id, (committee, me, task))]
     return [TaskRow(*row[1:]) for row in rows]
 
 
@@ -116,8 +119,10 @@ def _tell(row: TaskRow, capability: str) -> Note:
     executor = row.winner and compute_peer_id(row.winner)
     took_ms = row.ended_ms - row.opened_ms
     parts = [f"Task {row.task.hex()[:12]} of {capability} {row.state} after {took_ms} ms"]
-    parts += [f"run by {executor} for {row.price} credits"] if executor else []
-    parts += [f"graded {grade}"] if (grade := find_grade(row)) else []
+    if executor:
+        parts.append(f"run by {executor} for {row.price} credits")
+    if grade := find_grade(row):
+        parts.append(f"graded {grade}")
     value = {"task": row.task.hex(), "capability": capability, "state": row.state}
     figures = {"executor": executor, "price": row.price, "took_ms": took_ms, "grade": grade}
     return Note(
@@ -131,20 +136,24 @@ def _tell(row: TaskRow, capability: str) -> Note:
 
 
 def _keep(tables: Tables, private: HeldSpace, notes: list[Note], setting: str) -> None:
-    new = [x for x in notes if not finder.list_held(tables, private, x.key or "")]
+    new = [note for note in notes if not finder.list_held(tables, private, note.key or "")]
     with tables.change():
         writer.add(tables, private, list(map(writer.Draft, new)), read_clock_ms())
-        tables.put_setting(setting, max(each.written_ms for each in notes))
+        tables.put_setting(setting, max(note.written_ms for note in notes))
 
 
 def _trim(tables: Tables, private: HeldSpace, now_ms: int) -> None:
-    found = tables.all(
+    newest_first = tables.all(
         "SELECT row, written_ms FROM notes n WHERE space = ? AND key GLOB ?"
         f" AND NOT EXISTS (SELECT 1 FROM {fold.USEFUL}) ORDER BY written_ms DESC",
         private.number,
         _PREFIX + "[0-9a-f]" * 64,
     )
-    old = [row for i, (row, ms) in enumerate(found) if i >= EPISODES_MAX or ms < now_ms - KEEP_MS]
+    old = [
+        row
+        for i, (row, ms) in enumerate(newest_first)
+        if i >= EPISODES_MAX or ms < now_ms - KEEP_MS
+    ]
     if old:
         with tables.change():
             fold.erase(tables, private, old, is_urgent=False)

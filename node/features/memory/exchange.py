@@ -79,6 +79,7 @@ class _Talks:
     """
     followers: dict[bytes, None] = field(default_factory=dict)
     told: dict[bytes, tuple[int, float]] = field(default_factory=dict)
+    """By peer: the version last announced to it (-1 for none), and when it was last contacted."""
     held: dict[bytes, m.SpaceHeld] = field(default_factory=dict)
     heads: tuple[int, bytes] = (-1, b"")
 
@@ -104,14 +105,14 @@ class Exchange:
     def tick(self, now: float, reachable: Collection[bytes]) -> Outgoing:
         """Return the announcements and requests that are due. Call this about once a second, and
         after each write."""
-        spaces = [x for x in self._tables.spaces.values() if not x.is_private]
-        self._talks = {x.number: self._get_talks(x) for x in spaces}
-        out: Outgoing = []
+        spaces = [space for space in self._tables.spaces.values() if not space.is_private]
+        self._talks = {space.number: self._get_talks(space) for space in spaces}
+        outgoing: Outgoing = []
         for space in spaces:
             if not space.is_current and space.recorded is not None:
-                out += self._seek_roster(space, now, reachable)
-            out += self._advance(space, now, reachable)
-        return out
+                outgoing += self._seek_roster(space, now, reachable)
+            outgoing += self._advance(space, now, reachable)
+        return outgoing
 
     def handle(
         self, peer: bytes, message: m.SpaceMessage, now: float, reachable: Collection[bytes]
@@ -138,8 +139,8 @@ class Exchange:
 
     def list_followers(self, space: HeldSpace) -> list[bytes]:
         """The space's followers. Another thread may call this."""
-        talks = self._talks.get(space.number)
-        return list(talks.followers) if talks else []
+        sync = self._talks.get(space.number)
+        return list(sync.followers) if sync else []
 
     def is_in_touch(self, space: HeldSpace, reachable: Collection[bytes]) -> bool:
         """Whether this node has caught up with a connected writer of the space, or there are no
@@ -148,7 +149,9 @@ class Exchange:
         If not, a writer may have marked a note as useful without this node knowing. The node must
         then not erase notes merely because they are older than the space's default lifetime.
         """
-        writers = {x for x in space.members if space.get_role(x) in WRITING_ROLES} - {self._me}
+        writers = {peer for peer in space.members if space.get_role(peer) in WRITING_ROLES} - {
+            self._me
+        }
         if not space.is_current or not writers:
             return space.is_current
         pulled = writers & self._get_talks(space).pulled.keys()
@@ -160,22 +163,30 @@ class Exchange:
         """Count the other members that have confirmed that they hold all entries of `log`, which is
         this node's own. Also returns messages that ask the remaining reachable members to confirm.
         """
-        said = self._get_talks(space).held
+        confirmations = self._get_talks(space).held
         holders = {
-            x for x, held in said.items() if held.log == log.id and held.length >= log.length
+            peer
+            for peer, confirmation in confirmations.items()
+            if confirmation.log == log.id and confirmation.length >= log.length
         }
-        question = m.SpaceAskHeld(space.id, log.id, log.length)
-        others = (x for x in self._list_members(space) if x in reachable and x not in holders)
-        return len(holders), [(peer, question) for peer in others]
+        request = m.SpaceAskHeld(space.id, log.id, log.length)
+        others = (
+            peer for peer in self._list_members(space) if peer in reachable and peer not in holders
+        )
+        return len(holders), [(peer, request) for peer in others]
 
     def _get_talks(self, space: HeldSpace) -> _Talks:
-        talks = self._talks.get(space.number)
-        if talks is None or talks.roster != space.digest:
-            talks = self._talks[space.number] = _Talks(space.digest)
-        return talks
+        sync = self._talks.get(space.number)
+        if sync is None or sync.roster != space.digest:
+            sync = self._talks[space.number] = _Talks(space.digest)
+        return sync
 
     def _list_members(self, space: HeldSpace) -> list[bytes]:
-        return [x for x in space.members if x != self._me and space.get_role(x) in MEMBER_ROLES]
+        return [
+            peer
+            for peer in space.members
+            if peer != self._me and space.get_role(peer) in MEMBER_ROLES
+        ]
 
     def _seek_roster(self, space: HeldSpace, now: float, reachable: Collection[bytes]) -> Outgoing:
         assert space.recorded is not None
@@ -183,14 +194,14 @@ class Exchange:
         if (proposed := self._tables.one(select, space.number, space.recorded)) is not None:
             self._take_roster(space, proposed)
             return []
-        told = self._get_talks(space).told
-        out = []
+        announced = self._get_talks(space).told
+        outgoing = []
         for peer in dict.fromkeys([space.keeper, *self._list_members(space)]):
-            version, at = told.get(peer, (0, now))
-            if peer in reachable and (version != -1 or now - at >= STALLED_SECONDS / 2):
-                told[peer] = (-1, now)
-                out.append((peer, m.SpaceWantRoster(space.id, space.recorded)))
-        return list(out)
+            version, sent_at = announced.get(peer, (0, now))
+            if peer in reachable and (version != -1 or now - sent_at >= STALLED_SECONDS / 2):
+                announced[peer] = (-1, now)
+                outgoing.append((peer, m.SpaceWantRoster(space.id, space.recorded)))
+        return list(outgoing)
 
     def _take_roster(self, space: HeldSpace, data: bytes) -> None:
         if hashlib.sha256(data).digest() == space.recorded:
@@ -201,33 +212,38 @@ class Exchange:
     def _answer(
         self, space: HeldSpace, peer: bytes, message: m.SpaceMessage, now: float
     ) -> m.SpaceMessage | None:
-        talks = self._get_talks(space)
-        pull = talks.pulls.get(peer)
+        sync = self._get_talks(space)
+        pull = sync.pulls.get(peer)
         match message:
             case m.SpaceHave() if peer not in space.members:
-                put_newest(talks.followers, peer, None, FOLLOWERS_MAX)
+                put_newest(sync.followers, peer, None, FOLLOWERS_MAX)
             case m.SpaceHave() if message.roster == space.digest:
-                talks.news[peer] = message
+                sync.news[peer] = message
             case m.SpaceWantEntries():
                 return self._give_entries(space, message)
             case m.SpaceWantBodies():
                 return self._give_bodies(space, message.ids)
             case m.SpaceEntries() if pull and pull.rows is None:
-                has_gained = self._take_entries(space, _cut_batch(message.entries)[0])
-                pull.gained_at = now if has_gained else pull.gained_at
-                return self._ask(space, peer, now, None if has_gained and message.has_more else 0)
+                entries, _ = _cut_batch(message.entries)
+                has_progressed = self._take_entries(space, entries)
+                if has_progressed:
+                    pull.gained_at = now
+                return self._ask(
+                    space, peer, now, None if has_progressed and message.has_more else 0
+                )
             case m.SpaceBodies() if pull and pull.rows:
                 bodies, _ = _cut_batch(message.bodies)
                 rows = pull.rows[: len(bodies)] or pull.rows
                 if self._take_bodies(space, dict(zip(rows, bodies, strict=False))):
                     pull.gained_at = now
                 elif len(rows) == m.BATCH_MAX and not any(bodies):
-                    talks.lacks[peer] = (rows[-1], talks.get_lacked(peer, now)[1])
+                    _, skip_until = sync.get_lacked(peer, now)
+                    sync.lacks[peer] = (rows[-1], skip_until)
                 return self._ask(space, peer, now, rows[-1])
             case m.SpaceAskHeld() if self._holds(space, message.log, message.length):
                 return m.SpaceHeld(space.id, message.log, message.length)
             case m.SpaceHeld() if peer in space.members:
-                talks.held[peer] = message
+                sync.held[peer] = message
         return None
 
     def _advance(self, space: HeldSpace, now: float, reachable: Collection[bytes]) -> Outgoing:
@@ -236,56 +252,64 @@ class Exchange:
         """
         if not space.is_current or not space.may_read(self._me):
             return []
-        talks = self._get_talks(space)
-        out = self._announce(space, talks, now, reachable)
-        talks.pulled = {peer: last for peer, last in talks.pulled.items() if peer in reachable}
-        for peer, pull in list(talks.pulls.items()):
+        sync = self._get_talks(space)
+        outgoing = self._announce(space, sync, now, reachable)
+        sync.pulled = {peer: last for peer, last in sync.pulled.items() if peer in reachable}
+        for peer, pull in list(sync.pulls.items()):
             if peer not in reachable or now - pull.asked_at > PULL_SECONDS_MAX:
-                del talks.pulls[peer]
-        for peer, have in list(talks.news.items()):
-            if any(pull.is_awaited(now) for pull in talks.pulls.values()):
+                del sync.pulls[peer]
+        for peer, announcement in list(sync.news.items()):
+            if any(pull.is_awaited(now) for pull in sync.pulls.values()):
                 break
-            if peer in talks.pulls or peer not in reachable:
+            if peer in sync.pulls or peer not in reachable:
                 continue
-            del talks.news[peer]
-            version, retry_at = talks.pulled.get(peer, (-1, now))
-            if version != have.version or now >= retry_at:
-                talks.pulls[peer] = _Pull(have.version, now, now, now)
-                is_level = have.heads == hashlib.sha256(self._pack_heads(space)).digest()
-                if question := self._ask(space, peer, now, 0 if is_level else None):
-                    out.append((peer, question))
-        return out
+            del sync.news[peer]
+            version, retry_at = sync.pulled.get(peer, (-1, now))
+            if version != announcement.version or now >= retry_at:
+                sync.pulls[peer] = _Pull(announcement.version, now, now, now)
+                has_same_heads = (
+                    announcement.heads == hashlib.sha256(self._pack_heads(space)).digest()
+                )
+                if request := self._ask(space, peer, now, 0 if has_same_heads else None):
+                    outgoing.append((peer, request))
+        return outgoing
 
     def _announce(
-        self, space: HeldSpace, talks: _Talks, now: float, reachable: Collection[bytes]
+        self, space: HeldSpace, sync: _Talks, now: float, reachable: Collection[bytes]
     ) -> Outgoing:
-        peers = [x for x in (*self._list_members(space), *talks.followers) if x in reachable]
-        talks.told = {x: talks.told.get(x, (-1, now)) for x in peers[: MEMBERS_MAX + FOLLOWERS_MAX]}
+        peers = [
+            peer for peer in (*self._list_members(space), *sync.followers) if peer in reachable
+        ]
+        sync.told = {
+            peer: sync.told.get(peer, (-1, now)) for peer in peers[: MEMBERS_MAX + FOLLOWERS_MAX]
+        }
         due = [
             peer
-            for peer, (version, at) in talks.told.items()
-            if version != space.version or now - at >= ANNOUNCE_SECONDS
+            for peer, (version, sent_at) in sync.told.items()
+            if version != space.version or now - sent_at >= ANNOUNCE_SECONDS
         ]
         if not due:
             return []
-        talks.told |= dict.fromkeys(due, (space.version, now))
+        sync.told |= dict.fromkeys(due, (space.version, now))
         heads = hashlib.sha256(self._pack_heads(space)).digest()
-        return [(x, m.SpaceHave(space.id, space.digest, heads, space.version)) for x in due]
+        return [(peer, m.SpaceHave(space.id, space.digest, heads, space.version)) for peer in due]
 
     def _pack_heads(self, space: HeldSpace) -> bytes:
-        talks = self._get_talks(space)
-        if talks.heads[0] != space.version:
-            talks.heads = (space.version, m.pack_heads(logs.list_heads(self._tables, space)))
-        return talks.heads[1]
+        sync = self._get_talks(space)
+        version, packed = sync.heads
+        if version != space.version:
+            packed = m.pack_heads(logs.list_heads(self._tables, space))
+            sync.heads = (space.version, packed)
+        return packed
 
     def _ask(
         self, space: HeldSpace, peer: bytes, now: float, after: int | None
     ) -> m.SpaceMessage | None:
         """A pull's next request: for entries if `after` is None, otherwise for the missing bodies
         after that row. Returns None, and ends the pull, if there is nothing to ask for."""
-        talks = self._get_talks(space)
+        sync = self._get_talks(space)
         tables = self._tables
-        pull = talks.pulls[peer]
+        pull = sync.pulls[peer]
         pull.asked_at = now
         if after is None:
             at_limit = tuple(logs.list_at_limit(tables, space))
@@ -294,31 +318,33 @@ class Exchange:
             f"SELECT row, id FROM notes INDEXED BY notes_missing WHERE space = ? AND {MISSING}"
             " AND row > ? ORDER BY row LIMIT ?",
             space.number,
-            max(after, talks.get_lacked(peer, now)[0]),
+            max(after, sync.get_lacked(peer, now)[0]),
             m.BATCH_MAX,
         )
         is_full = tables.is_full()
         if missing and not is_full:
             pull.rows = [row for row, _ in missing]
             return m.SpaceWantBodies(space.id, tuple(id_ for _, id_ in missing))
-        is_whole = not is_full and not tables.one(
+        is_complete = not is_full and not tables.one(
             f"SELECT 1 FROM notes INDEXED BY notes_missing WHERE space = ? AND {MISSING} LIMIT 1",
             space.number,
         )
-        talks.pulled[peer] = (pull.version, math.inf if is_whole else now + RETRY_SECONDS)
-        del talks.pulls[peer]
+        sync.pulled[peer] = (pull.version, math.inf if is_complete else now + RETRY_SECONDS)
+        del sync.pulls[peer]
         return None
 
-    def _give_entries(self, space: HeldSpace, asked: m.SpaceWantEntries) -> m.SpaceEntries:
-        heads = m.unpack_heads(asked.heads)
-        at_limit = set(asked.at_limit)
+    def _give_entries(self, space: HeldSpace, request: m.SpaceWantEntries) -> m.SpaceEntries:
+        heads = m.unpack_heads(request.heads)
+        at_limit = set(request.at_limit)
         lacking = logs.list_lacking(self._tables, space, heads, at_limit)
         return m.SpaceEntries(space.id, *_cut_batch(lacking))
 
     def _give_bodies(self, space: HeldSpace, ids: tuple[bytes, ...]) -> m.SpaceBodies:
         select = "SELECT data FROM notes JOIN bodies USING (row) WHERE space = ? AND id = ?"
-        found = (self._tables.one(f"{select} AND is_counted", space.number, x) or b"" for x in ids)
-        return m.SpaceBodies(space.id, _cut_batch(found)[0])
+        bodies = (
+            self._tables.one(f"{select} AND is_counted", space.number, id_) or b"" for id_ in ids
+        )
+        return m.SpaceBodies(space.id, _cut_batch(bodies)[0])
 
     def _takes_entries(self) -> bool:
         """Whether the database has space for more log entries. Entries are accepted up to a quarter
@@ -333,9 +359,9 @@ class Exchange:
             return False
         opened = [open_entry(data, space.id) for data in statements]
         with tables.change():
-            taken = [logs.take_entry(tables, space, each) for each in opened]
+            accepted = [logs.take_entry(tables, space, entry) for entry in opened]
             fold.apply_quotas(tables, space)
-        return any(taken)
+        return any(accepted)
 
     def _take_bodies(self, space: HeldSpace, bodies: dict[int, bytes]) -> bool:
         select = f"SELECT row, n.id, l.id, size FROM {fold.NOTES} WHERE row {IN_LIST} AND {MISSING}"
@@ -383,13 +409,13 @@ def _cut_batch(parts: Iterable[bytes]) -> tuple[tuple[bytes, ...], bool]:
     """Take as many entries or bodies from the start of `parts` as fit into one message. Also
     returns whether any are left.
     """
-    found: list[bytes] = []
+    batch: list[bytes] = []
     size = 0
     for data in parts:
         # Take at least two. A fork (two different entries at one position of a log) is proven by
         # both entries, which must be able to arrive in one message.
-        if len(found) == m.BATCH_MAX or (size >= BATCH_BYTES and len(found) >= 2):
-            return tuple(found), True
-        found.append(data)
+        if len(batch) == m.BATCH_MAX or (size >= BATCH_BYTES and len(batch) >= 2):
+            return tuple(batch), True
+        batch.append(data)
         size += len(data)
-    return tuple(found), False
+    return tuple(batch), False

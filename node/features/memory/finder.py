@@ -41,7 +41,7 @@ _RIVALS = tuple(
         ("", "r.id = n.origin"),
     )
 )
-_IN_CONFLICT = f"({' OR '.join(f'EXISTS (SELECT 1 FROM {each})' for each in _RIVALS)})"
+_IN_CONFLICT = f"({' OR '.join(f'EXISTS (SELECT 1 FROM {rivals})' for rivals in _RIVALS)})"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,40 +67,44 @@ class Filter:
     """Select the replaced notes instead of the live ones."""
 
 
-def render_filter(tables: Tables, space: HeldSpace, wanted: Filter) -> tuple[str, list[object]]:
+def render_filter(
+    tables: Tables, space: HeldSpace, note_filter: Filter
+) -> tuple[str, list[object]]:
     """Translate a filter into an SQL condition on `NOTES`, and its parameters."""
     parts = ["coalesce(expires_ms > ?, 1)", "is_live"]
-    values: list[object] = [wanted.now_ms]
-    if wanted.replaced:
+    values: list[object] = [note_filter.now_ms]
+    if note_filter.replaced:
         parts[-1] = f"is_replaced AND {_READABLE}"
-    elif wanted.at_ms is not None and not wanted.conflicts:
+    elif note_filter.at_ms is not None and not note_filter.conflicts:
         parts[-1] = f"(is_live OR n.row {IN_LIST})"
-        values.append(json.dumps(_list_former(tables, space, wanted.at_ms)))
-    if wanted.trusted is not None:
+        values.append(json.dumps(_list_former(tables, space, note_filter.at_ms)))
+    if note_filter.trusted is not None:
         parts.append(f"(hex(author) {IN_LIST}) = ?")
-        values += [_list_trusted(tables, space), wanted.trusted]
+        values += [_list_trusted(tables, space), note_filter.trusted]
     muted = [key for key, regard in space.regards.items() if regard == "muted"]
-    prefix = wanted.key_prefix
+    prefix = note_filter.key_prefix
     for condition, value in (
-        ("key = ?", wanted.key),
+        ("key = ?", note_filter.key),
         ("key >= ?", prefix),
         ("key < ? || x'ff'", prefix),
-        ("thread = ?", wanted.thread),
-        ("author = ?", wanted.author),
-        ("written_ms >= ?", wanted.since_ms),
-        ("written_ms < ?", wanted.before_ms),
-        ("coalesce(from_ms <= ?, 1)", wanted.at_ms),
-        ("coalesce(until_ms > ?, 1)", wanted.at_ms),
+        ("thread = ?", note_filter.thread),
+        ("author = ?", note_filter.author),
+        ("written_ms >= ?", note_filter.since_ms),
+        ("written_ms < ?", note_filter.before_ms),
+        ("coalesce(from_ms <= ?, 1)", note_filter.at_ms),
+        ("coalesce(until_ms > ?, 1)", note_filter.at_ms),
         *(
-            ("EXISTS (SELECT 1 FROM tags t WHERE t.row = n.row AND tag = ?)", x)
-            for x in wanted.tags
+            ("EXISTS (SELECT 1 FROM tags t WHERE t.row = n.row AND tag = ?)", tag)
+            for tag in note_filter.tags
         ),
         *(("author != ?", key) for key in muted),
     ):
         if value is not None:
             parts.append(condition)
             values.append(value)
-    return " AND ".join(parts + [_IN_CONFLICT] * wanted.conflicts), values
+    if note_filter.conflicts:
+        parts.append(_IN_CONFLICT)
+    return " AND ".join(parts), values
 
 
 def _list_trusted(tables: Tables, space: HeldSpace) -> str:
@@ -112,11 +116,12 @@ def _list_former(tables: Tables, space: HeldSpace, at_ms: int) -> list[int]:
     """Find the earlier versions that were valid at the time `at_ms`. For each live note that was
     not valid then, returns the rows of its latest earlier versions that were.
     """
-    misses = "coalesce(n.from_ms > ?2 OR n.until_ms <= ?2, 0)"
+    invalid_then = "coalesce(n.from_ms > ?2 OR n.until_ms <= ?2, 0)"
     return tables.column(
         f"WITH RECURSIVE s (row, id, misses) AS (SELECT row, id, 1 FROM notes n"
         " INDEXED BY notes_live_by_origin WHERE space = ?1 AND is_live AND origin IS NOT NULL"
-        f" AND {misses} UNION SELECT n.row, n.id, {misses} FROM s CROSS JOIN successors m"
+        f" AND {invalid_then} UNION SELECT n.row, n.id, {invalid_then} FROM s"
+        " CROSS JOIN successors m"
         " INDEXED BY successors_by_id ON m.successor = s.id"
         " CROSS JOIN notes n ON n.space = ?1 AND n.id = m.target"
         " JOIN logs l ON l.number = n.log JOIN logs w ON w.number = m.log"
@@ -141,8 +146,8 @@ def complete_id(tables: Tables, space: HeldSpace, text: str) -> str:
     named = "SELECT 1 FROM notes WHERE space = ?1 AND (key = ?2 OR thread = ?2) LIMIT 1"
     if len(text) == 64 or tables.one(named, space.number, text):
         return text
-    whole: bytes = tables.one("SELECT id FROM notes WHERE row = ?", find_row(tables, space, text))
-    return whole.hex()
+    full_id: bytes = tables.one("SELECT id FROM notes WHERE row = ?", find_row(tables, space, text))
+    return full_id.hex()
 
 
 def find_row(tables: Tables, space: HeldSpace, prefix: str, condition: str = _READABLE) -> int:
@@ -207,7 +212,7 @@ def search(
     space: HeldSpace,
     question: str,
     limit: int,
-    wanted: Filter,
+    note_filter: Filter,
     scores: Mapping[bytes, int],
     near: Sequence[tuple[int, float]] = (),
 ) -> schemas.Notes:
@@ -217,24 +222,26 @@ def search(
     order of their reputations, which are in `scores`. `near` holds rows with the similarity of
     their embeddings to the question's.
     """
-    condition, values = render_filter(tables, space, wanted)
-    if wanted.at_ms is None:
+    condition, values = render_filter(tables, space, note_filter)
+    if note_filter.at_ms is None:
         condition = f"{condition} AND coalesce(until_ms > ?, 1)"
-        values = [*values, wanted.now_ms]
+        values = [*values, note_filter.now_ms]
 
-    def keep(rows: list[int]) -> list[int]:
+    def filter_rows(rows: list[int]) -> list[int]:
         select = f"SELECT row FROM {NOTES} WHERE row {IN_LIST} AND {condition}"
         return tables.column(select, json.dumps(rows), *values)
 
     others = [key for key in space.members if space.regards.get(key) != "muted"]
     others.sort(key=lambda key: -scores.get(key, 0))
-    found = tables.index.search(space.id, question, limit, others, keep, near)
-    notes = describe(tables, space, [each.row for each in found])
+    hits = tables.index.search(space.id, question, limit, others, filter_rows, near)
+    notes = describe(tables, space, [hit.row for hit in hits])
     similarities = dict(near)
     return schemas.Notes(
         tuple(
-            replace(x, score=y.score, coverage=y.coverage, similarity=similarities.get(y.row))
-            for x, y in zip(notes, found, strict=True)
+            replace(
+                note, score=hit.score, coverage=hit.coverage, similarity=similarities.get(hit.row)
+            )
+            for note, hit in zip(notes, hits, strict=True)
         )
     )
 
@@ -255,43 +262,49 @@ def list_related(
     trusted = _list_trusted(tables, space)
     condition, values = render_filter(tables, space, Filter(now_ms=now_ms))
 
-    def select(chosen: str, *given: object) -> list[int]:
-        sql = f"SELECT row FROM {NOTES} WHERE row IN ({chosen}) AND +n.space = ? AND {condition}"
+    def select(subquery: str, *parameters: object) -> list[int]:
+        sql = f"SELECT row FROM {NOTES} WHERE row IN ({subquery}) AND +n.space = ? AND {condition}"
         order = f"ORDER BY hex(author) {IN_LIST} DESC, row LIMIT {WALKED_MAX}"
-        return tables.column(f"{sql} {order}", *given, space.number, *values, trusted)
+        return tables.column(f"{sql} {order}", *parameters, space.number, *values, trusted)
 
     def resolve(name: str) -> list[int]:
         id_ = bytes.fromhex(name) if len(name) == 64 and _HEX_ID.fullmatch(name) else None
-        former = "SELECT origin FROM notes WHERE space = ? AND id = ? AND is_replaced"
-        origin = id_ and (tables.one(former, space.number, id_) or id_)
+        origin_query = "SELECT origin FROM notes WHERE space = ? AND id = ? AND is_replaced"
+        origin = id_ and (tables.one(origin_query, space.number, id_) or id_)
         pairs = {"key": name, "thread": name, "id": id_, "origin": origin}
-        union = " UNION ".join(f"SELECT row FROM notes WHERE space = ? AND {x} = ?" for x in pairs)
-        return select(union, *(x for value in pairs.values() for x in (space.number, value)))
+        union = " UNION ".join(
+            f"SELECT row FROM notes WHERE space = ? AND {column} = ?" for column in pairs
+        )
+        parameters: list[object] = []
+        for value in pairs.values():
+            parameters += [space.number, value]
+        return select(union, *parameters)
 
-    first = _find_start(tables, space, start)
-    reached = dict.fromkeys(first or resolve(start), 0)
-    edge = list(reached)
-    names = set() if first else {start}
+    start_rows = _find_start(tables, space, start)
+    distances = dict.fromkeys(start_rows or resolve(start), 0)
+    frontier = list(distances)
+    names = set() if start_rows else {start}
     of_kind = "coalesce(kind = ?, 1)"
     for step in range(1, steps + 1):
-        chosen = json.dumps(edge)
+        frontier_json = json.dumps(frontier)
         for id_, origin, *labels in tables.all(
-            f"SELECT id, origin, key, thread FROM notes WHERE row {IN_LIST}", chosen
+            f"SELECT id, origin, key, thread FROM notes WHERE row {IN_LIST}", frontier_json
         ):
             names.update(filter(None, (id_.hex(), origin and origin.hex(), *labels)))
         outward = f"SELECT DISTINCT target FROM links WHERE row {IN_LIST} AND {of_kind} LIMIT ?"
-        found = [y for x in tables.column(outward, chosen, kind, WALKED_MAX) for y in resolve(x)]
+        targets = tables.column(outward, frontier_json, kind, WALKED_MAX)
+        linked = [row for target in targets for row in resolve(target)]
         inward = f"SELECT row FROM links WHERE target {IN_LIST} AND {of_kind}"
-        found += select(inward, json.dumps(sorted(names)), kind)
-        new = [row for row in found if row not in reached]
-        edge = select("SELECT value FROM json_each(?)", json.dumps(new))
-        edge = edge[: WALKED_MAX + len(first) - len(reached)]
+        linked += select(inward, json.dumps(sorted(names)), kind)
+        new = [row for row in linked if row not in distances]
+        frontier = select("SELECT value FROM json_each(?)", json.dumps(new))
+        frontier = frontier[: WALKED_MAX + len(start_rows) - len(distances)]
         names = set()
-        reached |= dict.fromkeys(edge, step)
-    rows = [row for row in reached if row not in first]
+        distances |= dict.fromkeys(frontier, step)
+    rows = [row for row in distances if row not in start_rows]
     notes = describe(tables, space, rows)
     return schemas.Notes(
-        tuple(replace(x, steps=reached[y]) for x, y in zip(notes, rows, strict=True))
+        tuple(replace(note, steps=distances[row]) for note, row in zip(notes, rows, strict=True))
     )
 
 
@@ -308,16 +321,16 @@ _LATER = _VERSIONS.format(
 )
 
 
-def _walk_versions(tables: Tables, rows: Iterable[int], *ways: str) -> dict[int, set[int]]:
-    """Find the other versions of the notes in `rows`, by repeating the queries in `ways` (for
+def _walk_versions(tables: Tables, rows: Iterable[int], *queries: str) -> dict[int, set[int]]:
+    """Find the other versions of the notes in `rows`, by repeating the queries in `queries` (for
     earlier or later versions). Returns a map from each row found to the rows that it replaced.
     """
     replaced: dict[int, set[int]] = {row: set() for row in rows}
-    edge = list(replaced)
-    while edge:
-        pairs = [pair for way in ways for pair in tables.all(way, json.dumps(edge))]
-        edge = list({row for pair in pairs for row in pair if row not in replaced})
-        replaced |= {row: set() for row in edge}
+    frontier = list(replaced)
+    while frontier:
+        pairs = [pair for query in queries for pair in tables.all(query, json.dumps(frontier))]
+        frontier = list({row for pair in pairs for row in pair if row not in replaced})
+        replaced |= {row: set() for row in frontier}
         for later, earlier in pairs:
             replaced[later].add(earlier)
     return replaced
@@ -344,33 +357,40 @@ def list_history(tables: Tables, space: HeldSpace, start: str) -> schemas.Notes:
     select = f"SELECT row FROM notes WHERE row {IN_LIST} AND {_READABLE}"
     readable = set(tables.column(select, json.dumps(ordered)))
     return schemas.Notes(
-        describe(tables, space, [x for x in ordered if x in readable][-WALKED_MAX:])
+        describe(tables, space, [row for row in ordered if row in readable][-WALKED_MAX:])
     )
 
 
 def describe(tables: Tables, space: HeldSpace, rows: list[int]) -> tuple[schemas.NoteShown, ...]:
     trusted = fold.list_trusted(tables, space)
-    found = tables.all(
+    records = tables.all(
         "SELECT n.row, n.id, author, is_replaced, data, citation,"
         f" (SELECT count(DISTINCT w.author) FROM {fold.USEFUL}), is_live AND {_IN_CONFLICT}"
         f" FROM {NOTES} JOIN bodies b ON b.row = n.row WHERE n.row {IN_LIST}",
         json.dumps(rows),
     )
-    by_row = {each[0]: _describe(tables, space, each, each[2] in trusted) for each in found}
+    by_row = {}
+    for columns in records:
+        row, _, author, *_ = columns
+        by_row[row] = _describe(tables, space, columns, author in trusted)
     return tuple(by_row[row] for row in rows)
 
 
-def _describe(tables: Tables, space: HeldSpace, found: Any, is_trusted: bool) -> schemas.NoteShown:
-    row, id_, author, is_replaced, data, cited, useful, is_in_conflict = found
+def _describe(
+    tables: Tables, space: HeldSpace, columns: Any, is_trusted: bool
+) -> schemas.NoteShown:
+    row, id_, author, is_replaced, data, cited, useful, is_in_conflict = columns
     note = fold.load_body(data)
     assert isinstance(note, Note)
     citation = msgspec.json.decode(cited, type=fold.Citation) if cited else None
     replaces = tables.column("SELECT target FROM successors WHERE successor = ?", id_)
     linked = [
-        bytes.fromhex(x.to) for x in note.links if len(x.to) == 64 and _HEX_ID.fullmatch(x.to)
+        bytes.fromhex(link.to)
+        for link in note.links
+        if len(link.to) == 64 and _HEX_ID.fullmatch(link.to)
     ]
     by_id = f"SELECT author FROM {NOTES} WHERE n.space = ? AND n.id = ?"
-    authors = (tables.one(by_id, space.number, each) for each in replaces + linked)
+    authors = (tables.one(by_id, space.number, target) for target in replaces + linked)
     return schemas.NoteShown(
         id=id_.hex(),
         author=compute_peer_id(author),
@@ -384,22 +404,24 @@ def _describe(tables: Tables, space: HeldSpace, found: Any, is_trusted: bool) ->
         valid_from_ms=note.valid_from_ms,
         valid_until_ms=note.valid_until_ms,
         expires_ms=note.expires_ms,
-        links=tuple(schemas.NoteLink(x.to, x.kind) for x in note.links),
-        replaces=tuple(x.hex() for x in replaces),
+        links=tuple(schemas.NoteLink(link.to, link.kind) for link in note.links),
+        replaces=tuple(target.hex() for target in replaces),
         source=note.source,
         task=citation.task if citation else None,
         proven=bool(citation and citation.is_proven),
         trusted=is_trusted,
         replaced=bool(is_replaced),
         conflicts=_list_rivals(tables, row) if is_in_conflict else (),
-        cites_closed=any(space.get_role(each) == "closed" for each in authors),
+        cites_closed=any(space.get_role(account) == "closed" for account in authors),
         useful=useful,
-        agent=next((x[len(AGENT_TAG) :] for x in note.tags if x.startswith(AGENT_TAG)), None),
+        agent=next((tag[len(AGENT_TAG) :] for tag in note.tags if tag.startswith(AGENT_TAG)), None),
     )
 
 
 def _list_rivals(tables: Tables, row: int) -> tuple[str, ...]:
-    selects = (f"SELECT r.id FROM notes n CROSS JOIN {x} AND n.row = ? LIMIT ?" for x in _RIVALS)
+    selects = (
+        f"SELECT r.id FROM notes n CROSS JOIN {rivals} AND n.row = ? LIMIT ?" for rivals in _RIVALS
+    )
     ids = {id_ for select in selects for id_ in tables.column(select, row, CONFLICTS_MAX)}
     return tuple(id_.hex() for id_ in sorted(ids)[:CONFLICTS_MAX])
 
@@ -416,9 +438,13 @@ def _read_value(text: str | None) -> Any:
 def measure_depth(value: Any) -> int:
     depth = 0
     level = [value]
-    while nested := [x for x in level if isinstance(x, dict | list)]:
+    while nested := [item for item in level if isinstance(item, dict | list)]:
         depth += 1
-        level = [y for x in nested for y in (x.values() if isinstance(x, dict) else x)]
+        level = [
+            child
+            for item in nested
+            for child in (item.values() if isinstance(item, dict) else item)
+        ]
     return depth
 
 
@@ -427,8 +453,8 @@ def count_notes(tables: Tables, space: HeldSpace) -> tuple[int, int, int]:
     count = "SELECT count(*) FROM notes n INDEXED BY notes_{} WHERE space = ? AND {}".format
     rivalled = f"is_live AND {_IN_CONFLICT}"
     live, missing, *conflicts = (
-        tables.one(each, space.number)
-        for each in (
+        tables.one(query, space.number)
+        for query in (
             count("live", "is_live"),
             count("missing", MISSING),
             count("live_by_key", f"key IS NOT NULL AND {rivalled}"),

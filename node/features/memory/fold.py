@@ -81,31 +81,41 @@ def load_body(data: bytes) -> Body:
 
 def keep_bodies(tables: Tables, space: HeldSpace, arrived: Collection[Arrived]) -> None:
     db = tables.db
-    notes = {x.row: x.body for x in arrived if isinstance(x.body, Note)}
+    notes = {item.row: item.body for item in arrived if isinstance(item.body, Note)}
     db.executemany(
         "INSERT INTO bodies VALUES (?, ?, ?)",
-        [(x.row, x.data, x.citation and msgspec.json.encode(x.citation)) for x in arrived],
+        [
+            (item.row, item.data, item.citation and msgspec.json.encode(item.citation))
+            for item in arrived
+        ],
     )
     db.executemany(
         "UPDATE notes SET is_held = 1, key = ?, thread = ?, origin = ?, written_ms = ?,"
         " from_ms = ?, until_ms = ?, expires_ms = ? WHERE row = ?",
         [
-            (x.key, x.thread, x.origin, x.written_ms, *_get_times(x), row)
-            for row, x in notes.items()
+            (note.key, note.thread, note.origin, note.written_ms, *_get_times(note), row)
+            for row, note in notes.items()
         ],
     )
-    changes = [(x.body.document, x.row) for x in arrived if isinstance(x.body, DocumentChange)]
+    changes = [
+        (item.body.document, item.row) for item in arrived if isinstance(item.body, DocumentChange)
+    ]
     db.executemany("UPDATE notes SET is_held = 1, document = ? WHERE row = ?", changes)
     db.executemany(
         "INSERT OR IGNORE INTO tags VALUES (?, ?)",
-        [(row, tag) for row, x in notes.items() for tag in x.tags],
+        [(row, tag) for row, note in notes.items() for tag in note.tags],
     )
     db.executemany(
         "INSERT INTO links VALUES (?, ?, ?)",
-        [(row, link.kind, link.to) for row, x in notes.items() for link in x.links],
+        [(row, link.kind, link.to) for row, note in notes.items() for link in note.links],
     )
-    settle(tables, space, [x.row for x in arrived], notes)
-    if dated := [row for row, x in notes.items() if _get_times(x)[:2] != (None, None)]:
+    settle(tables, space, [item.row for item in arrived], notes)
+    dated = [
+        row
+        for row, note in notes.items()
+        if note.valid_from_ms is not None or note.valid_until_ms is not None
+    ]
+    if dated:
         earlier = tables.column(
             "SELECT n.row FROM notes s CROSS JOIN successors m ON m.successor = s.id CROSS JOIN"
             f" notes n ON n.space = m.space AND n.id = m.target WHERE s.row {IN_LIST}",
@@ -120,18 +130,20 @@ def _get_times(note: Note) -> tuple[int | None, ...]:
 
 
 def settle(
-    tables: Tables, space: HeldSpace, rows: Iterable[int], known: dict[int, Note] | None = None
+    tables: Tables, space: HeldSpace, rows: Iterable[int], decoded: dict[int, Note] | None = None
 ) -> None:
-    """Recompute the state of these notes, and update the search index. `known` holds decoded bodies
-    by row, which need not be read again."""
+    """Recompute the state of these notes, and update the search index. `decoded` holds decoded
+    bodies by row, which need not be read again."""
     space.version += 1
     ordered = sorted(rows)
     for start in range(0, len(ordered), _SETTLED_AT_ONCE):
-        _settle_some(tables, space, ordered[start : start + _SETTLED_AT_ONCE], known or {})
+        _settle_some(tables, space, ordered[start : start + _SETTLED_AT_ONCE], decoded or {})
 
 
-def _settle_some(tables: Tables, space: HeldSpace, rows: list[int], known: dict[int, Note]) -> None:
-    found = tables.all(
+def _settle_some(
+    tables: Tables, space: HeldSpace, rows: list[int], decoded: dict[int, Note]
+) -> None:
+    states = tables.all(
         "SELECT row, is_counted, is_replaced, is_live, is_held, document IS NOT NULL,"
         " n.position < min(l.writes, l.length) AND NOT is_over,"
         f" (SELECT max(m.kind = 'forget') FROM {MARKS} AND m.kind != 'useful' AND {VALID_MARK})"
@@ -140,32 +152,35 @@ def _settle_some(tables: Tables, space: HeldSpace, rows: list[int], known: dict[
     )
     changed = []
     forgotten = []
-    shown = list[int]()
-    hidden = list[int]()
-    for row, was_counted, was_replaced, was_live, is_held, is_change, is_counted, mark in found:
+    to_index = list[int]()
+    to_unindex = list[int]()
+    for row, was_counted, was_replaced, was_live, is_held, is_change, is_counted, mark in states:
+        # The query gives 1 for a mark that forgets, 0 for one that replaces, and None for neither.
+        is_forgotten = mark == 1
         is_replaced = mark == 0
         is_live = bool(is_counted and is_held and not is_change and not is_replaced)
-        if mark == 1:
+        if is_forgotten:
             forgotten.append(row)
         elif (is_counted, is_replaced, is_live) != (was_counted, was_replaced, was_live):
             changed.append((is_counted, is_replaced, is_live, row))
             if was_live or was_replaced:
-                hidden.append(row)
+                to_unindex.append(row)
             if is_change:
                 space.touch([row])
-        if is_held and mark != 1 and (is_replaced or is_live > was_live):
-            shown.append(row)
+        became_live = is_live and not was_live
+        if is_held and not is_forgotten and (is_replaced or became_live):
+            to_index.append(row)
     tables.db.executemany(
         "UPDATE notes SET is_counted = ?, is_replaced = ?, is_live = ? WHERE row = ?", changed
     )
-    if hidden:
-        tables.index.remove(space.id, hidden)
-    if shown:
-        _index(tables, space, shown, known)
+    if to_unindex:
+        tables.index.remove(space.id, to_unindex)
+    if to_index:
+        _index(tables, space, to_index, decoded)
     erase(tables, space, forgotten)
 
 
-def _index(tables: Tables, space: HeldSpace, rows: list[int], known: dict[int, Note]) -> None:
+def _index(tables: Tables, space: HeldSpace, rows: list[int], decoded: dict[int, Note]) -> None:
     """Add those of the notes in `rows` that are searchable to the search index.
 
     A live note is also found by the words of its neighbours in its thread (its conversation or
@@ -176,20 +191,22 @@ def _index(tables: Tables, space: HeldSpace, rows: list[int], known: dict[int, N
         f"SELECT row, author, is_live FROM {NOTES} WHERE row {IN_LIST} AND {_SEARCHABLE}",
         json.dumps(rows),
     ):
-        note = known.get(row) or load_body(tables.one("SELECT data FROM bodies WHERE row = ?", row))
+        note = decoded.get(row) or load_body(
+            tables.one("SELECT data FROM bodies WHERE row = ?", row)
+        )
         assert isinstance(note, Note)
         time_ms = note.written_ms if note.valid_from_ms is None else note.valid_from_ms
         thread = note.thread if is_live else None
-        placed = (thread, note.written_ms, note.speaker, time_ms)
+        context = (thread, note.written_ms, note.speaker, time_ms)
         labels = (note.thread or "", *note.tags)
-        indexed.append(Row(row, author, note.text, *placed, labels, compute_content(note)))
+        indexed.append(Row(row, author, note.text, *context, labels, compute_content(note)))
     tables.index.add(space.id, indexed)
 
 
 def compute_content(note: Note) -> bytes:
     """A digest of a note's content, without its salt, time of writing and origin."""
-    said = replace(note, salt=b"", written_ms=0, origin=None)
-    return hashlib.sha256(msgspec.msgpack.encode(said)).digest()[:_CONTENT_BYTES]
+    content = replace(note, salt=b"", written_ms=0, origin=None)
+    return hashlib.sha256(msgspec.msgpack.encode(content)).digest()[:_CONTENT_BYTES]
 
 
 def renew_index(tables: Tables) -> None:
@@ -214,12 +231,12 @@ def erase(tables: Tables, space: HeldSpace, rows: list[int], *, is_urgent: bool 
     if not rows:
         return
     space.version += 1
-    chosen = json.dumps(rows)
+    rows_json = json.dumps(rows)
     tables.index.remove(space.id, rows)
-    for log, count, size, changes, held in tables.all(
+    for log, count, size, changes, stored_bodies in tables.all(
         "SELECT log, count(*), sum(size), count(document), sum(is_held) FROM notes"
         f" WHERE row {IN_LIST} AND NOT is_erased GROUP BY log",
-        chosen,
+        rows_json,
     ):
         tables.all(
             "UPDATE logs SET notes = notes - ?, bytes = bytes - ?, is_changed = 1 WHERE number = ?",
@@ -229,25 +246,25 @@ def erase(tables: Tables, space: HeldSpace, rows: list[int], *, is_urgent: bool 
         )
         if changes:
             space.touch(rows)
-        if held:
+        if stored_bodies:
             tables.put_setting("must_scrub" if is_urgent else "should_scrub", 1)
     for table in ("bodies", "tags", "links"):
-        tables.all(f"DELETE FROM {table} WHERE row {IN_LIST}", chosen)
+        tables.all(f"DELETE FROM {table} WHERE row {IN_LIST}", rows_json)
     tables.all(
         "UPDATE notes SET is_erased = 1, is_held = 0, is_live = 0, is_over = 0, key = NULL,"
         " thread = NULL, origin = NULL, document = NULL, written_ms = NULL, from_ms = NULL,"
         f" until_ms = NULL, expires_ms = NULL WHERE row {IN_LIST}",
-        chosen,
+        rows_json,
     )
     if space.is_private:  # no peer can send private notes again, so delete their rows too
         if not is_urgent:  # keep expired successors: `forget` follows them to earlier versions
             select = f"SELECT row FROM notes n WHERE row {IN_LIST} AND NOT EXISTS"
-            first = f"{select} (SELECT 1 FROM successors WHERE successor = n.id)"
-            chosen = json.dumps(tables.column(first, chosen))
-        theirs = f"space = ? AND target IN (SELECT id FROM notes WHERE row {IN_LIST})"
+            first_versions = f"{select} (SELECT 1 FROM successors WHERE successor = n.id)"
+            rows_json = json.dumps(tables.column(first_versions, rows_json))
+        targets_rows = f"space = ? AND target IN (SELECT id FROM notes WHERE row {IN_LIST})"
         for table in ("marks", "successors"):
-            tables.all(f"DELETE FROM {table} WHERE {theirs}", space.number, chosen)
-        tables.all(f"DELETE FROM notes WHERE row {IN_LIST}", chosen)
+            tables.all(f"DELETE FROM {table} WHERE {targets_rows}", space.number, rows_json)
+        tables.all(f"DELETE FROM notes WHERE row {IN_LIST}", rows_json)
 
 
 def count_used(tables: Tables, space: HeldSpace, author: bytes) -> tuple[int, int]:
@@ -273,14 +290,14 @@ def apply_quotas(tables: Tables, space: HeldSpace) -> None:
         space.roster.notes_max,
         space.roster.bytes_max,
     ):
-        taken = tables.column(
+        counted = tables.column(
             "SELECT row FROM logs l CROSS JOIN notes n INDEXED BY notes_within ON n.log = l.number"
             " WHERE l.space = ? AND author = ? AND NOT is_over AND NOT is_erased"
             " AND position < min(writes, length)",
             space.number,
             author,
         )
-        if changed := set(taken) ^ set(_list_within(tables, space, author)):
+        if changed := set(counted) ^ set(_list_within(tables, space, author)):
             flip = f"UPDATE notes SET is_over = NOT is_over WHERE row {IN_LIST}"
             tables.all(flip, json.dumps(list(changed)))
             settle(tables, space, changed)
@@ -290,20 +307,20 @@ def apply_quotas(tables: Tables, space: HeldSpace) -> None:
 def _list_within(tables: Tables, space: HeldSpace, author: bytes) -> Iterator[int]:
     """The rows of an account's bodies in log order, until its quota is used up."""
     assert space.roster is not None
-    notes = space.roster.notes_max
-    size = space.roster.bytes_max
+    notes_left = space.roster.notes_max
+    bytes_left = space.roster.bytes_max
     logs = "SELECT number, min(writes, length) FROM logs WHERE space = ? AND author = ?"
     for log, length in tables.all(f"{logs} ORDER BY nonce", space.number, author):
-        for row, more in tables.all(
+        for row, note_bytes in tables.all(
             "SELECT row, size FROM notes WHERE log = ? AND position < ? AND NOT is_erased"
             " ORDER BY position, row LIMIT ?",
             log,
             length,
-            notes,
+            notes_left,
         ):
-            notes = notes - 1
-            size = size - more
-            if size < 0:
+            notes_left = notes_left - 1
+            bytes_left = bytes_left - note_bytes
+            if bytes_left < 0:
                 return
             yield row
 
@@ -311,10 +328,10 @@ def _list_within(tables: Tables, space: HeldSpace, author: bytes) -> Iterator[in
 def settle_entries(tables: Tables, space: HeldSpace, log: int, start: int, end: int) -> None:
     """Recompute the notes that a log's entries from `start` up to `end` list or mark, after those
     entries have begun or ceased to count."""
-    among = "m.log = ?1 AND m.position >= ?2 AND m.position < ?3"
+    in_range = "m.log = ?1 AND m.position >= ?2 AND m.position < ?3"
     rows = tables.column(
-        f"SELECT row FROM notes m WHERE {among} UNION SELECT row FROM marks m CROSS JOIN"
-        f" notes n ON n.space = m.space AND n.id = m.target WHERE {among}",
+        f"SELECT row FROM notes m WHERE {in_range} UNION SELECT row FROM marks m CROSS JOIN"
+        f" notes n ON n.space = m.space AND n.id = m.target WHERE {in_range}",
         log,
         start,
         end,
@@ -329,12 +346,16 @@ def adopt_roster(tables: Tables, space: HeldSpace, data: bytes) -> None:
         update = "UPDATE spaces SET roster = ?, revision = ? WHERE number = ?"
         tables.all(update, data, space.revision, space.number)
         changed = []
-        for number, id_, author, *before in tables.all(
+        for number, id_, author, *old_counts in tables.all(
             "SELECT number, id, author, writes, edits FROM logs WHERE space = ?", space.number
         ):
-            now = space.members[author].count_valid(id_) if author in space.members else (0, 0)
-            if list(now) != before:
-                tables.all("UPDATE logs SET writes = ?, edits = ? WHERE number = ?", *now, number)
+            valid_counts = (
+                space.members[author].count_valid(id_) if author in space.members else (0, 0)
+            )
+            if list(valid_counts) != old_counts:
+                tables.all(
+                    "UPDATE logs SET writes = ?, edits = ? WHERE number = ?", *valid_counts, number
+                )
                 changed.append(number)
         for number in changed:
             settle_entries(tables, space, number, 0, ALL)
@@ -359,8 +380,8 @@ def list_trusted(tables: Tables, space: HeldSpace) -> set[bytes]:
     """The trusted accounts: this node, the editors, and those whom the owner trusts; but nobody
     whom the owner distrusts or has muted."""
     editors = {key for key, member in space.members.items() if member.role == "editor"}
-    named = {key for key, regard in space.regards.items() if regard == "trusted"}
-    return {tables.key.public} | named | (editors - space.regards.keys())
+    trusted_by_owner = {key for key, regard in space.regards.items() if regard == "trusted"}
+    return {tables.key.public} | trusted_by_owner | (editors - space.regards.keys())
 
 
 def list_insiders(tables: Tables, space: HeldSpace) -> set[bytes]:
@@ -382,13 +403,13 @@ def list_expired(
     `keep_ms`, unless they are marked useful.
     """
     select = f"SELECT row, n.id, author FROM {NOTES} WHERE n.space = ? AND"
-    found = tables.all(f"{select} expires_ms <= ? LIMIT ?", space.number, now_ms, EXPIRED_MAX)
+    expired = tables.all(f"{select} expires_ms <= ? LIMIT ?", space.number, now_ms, EXPIRED_MAX)
     if by_default and space.roster is not None and space.roster.keep_ms:
-        found += tables.all(
+        expired += tables.all(
             f"{select} written_ms <= ? AND expires_ms IS NULL"
             f" AND NOT EXISTS (SELECT 1 FROM {USEFUL}) LIMIT ?",
             space.number,
             now_ms - space.roster.keep_ms,
             EXPIRED_MAX,
         )
-    return found
+    return expired

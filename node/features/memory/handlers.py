@@ -108,10 +108,10 @@ class MemoryHandlers(Handlers):
     @handles(routes.ADD)
     async def _add(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
         """Write notes to a space. They are on this node's disk when the response comes."""
-        held = self._memory.find(space)
-        sent = await request.body()
-        wanted = parse(sent, schemas.NoteDrafts)
-        tasks = dict.fromkeys(each.task for each in wanted.notes if each.task)
+        local_space = self._memory.find(space)
+        raw_body = await request.body()
+        body = parse(raw_body, schemas.NoteDrafts)
+        tasks = dict.fromkeys(draft.task for draft in body.notes if draft.task)
         proofs = {task: await self._prove(task) for task in tasks}
 
         def prepare(number: int, draft: schemas.NoteDraft) -> writer.Draft:
@@ -120,9 +120,11 @@ class MemoryHandlers(Handlers):
 
         now_ms = read_clock_ms()
         drafts = await trio.to_thread.run_sync(
-            lambda: [prepare(*x) for x in enumerate(wanted.notes)]
+            lambda: [prepare(number, draft) for number, draft in enumerate(body.notes)]
         )
-        return answer(await self._memory.write(held, drafts, wanted.copies, wanted.wait_ms, sent))
+        return answer(
+            await self._memory.write(local_space, drafts, body.copies, body.wait_ms, raw_body)
+        )
 
     async def _prove(self, name: str) -> TaskProof:
         """Build the proof that a task was run and what its result was, to attach to a note.
@@ -141,18 +143,20 @@ class MemoryHandlers(Handlers):
     @handles(routes.FORGET)
     async def _forget(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
         """Have every member erase notes, with their earlier versions."""
-        held = self._memory.find(space)
-        wanted = parse(await request.body(), schemas.NoteChoice)
-        waiting = (wanted.copies, wanted.wait_ms)
-        return answer(await self._memory.change(held, *waiting, writer.forget, wanted))
+        local_space = self._memory.find(space)
+        body = parse(await request.body(), schemas.NoteChoice)
+        replication = (body.copies, body.wait_ms)
+        return answer(await self._memory.change(local_space, *replication, writer.forget, body))
 
     @handles(routes.MARK)
     async def _mark(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
         """Mark notes as useful, which exempts them from the space's default expiry."""
-        held = self._memory.find(space)
-        wanted = parse(await request.body(), schemas.NoteChoice)
-        waiting = (wanted.copies, wanted.wait_ms)
-        return answer(await self._memory.change(held, *waiting, writer.mark_useful, wanted))
+        local_space = self._memory.find(space)
+        body = parse(await request.body(), schemas.NoteChoice)
+        replication = (body.copies, body.wait_ms)
+        return answer(
+            await self._memory.change(local_space, *replication, writer.mark_useful, body)
+        )
 
     @handles(routes.LIST)
     async def _list(
@@ -170,13 +174,13 @@ class MemoryHandlers(Handlers):
         cursor: Annotated[str | None, Query(pattern="^([0-9]{1,18}-)?[0-9]{1,18}$")] = None,
     ) -> Response:
         """List the live notes of a space, in the order in which this node learnt of them."""
-        held = await self._open(space, after)
-        if key is not None and not held.is_private:
-            await self._memory.wait_successor(held, key)
+        local_space = await self._open(space, after)
+        if key is not None and not local_space.is_private:
+            await self._memory.wait_successor(local_space, key)
         wanted = replace(wanted, key=key, thread=thread, conflicts=conflicts)
         wanted = replace(wanted, trusted=trusted, replaced=replaced, now_ms=read_clock_ms())
         page = partial(listing.list_notes, newest=newest)
-        return answer(await self._memory.store.run(page, held, wanted, cursor or "", limit))
+        return answer(await self._memory.store.run(page, local_space, wanted, cursor or "", limit))
 
     @handles(routes.FOLDERS)
     async def _folders(
@@ -192,9 +196,9 @@ class MemoryHandlers(Handlers):
 
         For the order, `%2F` and `%25` in a name stand for a slash and a percent sign.
         """
-        wanted = finder.Filter(now_ms=read_clock_ms(), key_prefix=key_prefix)
-        page = (self._memory.find(space), wanted, depth, cursor or "", limit)
-        return answer(await self._memory.store.run(listing.list_folders, *page))
+        note_filter = finder.Filter(now_ms=read_clock_ms(), key_prefix=key_prefix)
+        arguments = (self._memory.find(space), note_filter, depth, cursor or "", limit)
+        return answer(await self._memory.store.run(listing.list_folders, *arguments))
 
     @handles(routes.SEARCH)
     async def _search(
@@ -223,12 +227,14 @@ class MemoryHandlers(Handlers):
         return await self._find(question, wanted, await self._open(space, after), limit)
 
     async def _find(
-        self, question: str, wanted: finder.Filter, held: HeldSpace, limit: int
+        self, question: str, note_filter: finder.Filter, space: HeldSpace, limit: int
     ) -> Response:
-        scores = self._memory.list_scores(held)
+        scores = self._memory.list_scores(space)
         run = self._memory.store.run
-        near = await self._node.services[Meaning].find(held, question[:_MEANT_CHARS_MAX], wanted)
-        return answer(await run(finder.search, held, question, limit, wanted, scores, near))
+        near = await self._node.services[Meaning].find(
+            space, question[:_MEANT_CHARS_MAX], note_filter
+        )
+        return answer(await run(finder.search, space, question, limit, note_filter, scores, near))
 
     @handles(routes.SHOW)
     async def _show(
@@ -245,8 +251,8 @@ class MemoryHandlers(Handlers):
     @handles(routes.HISTORY)
     async def _history(self, start: _Start, space: SpaceQuery = PRIVATE) -> Response:
         """List the versions of a note or a key, each after those that it replaced."""
-        held = self._memory.find(space)
-        return answer(await self._memory.store.run(finder.list_history, held, start))
+        local_space = self._memory.find(space)
+        return answer(await self._memory.store.run(finder.list_history, local_space, start))
 
     @handles(routes.RELATED)
     async def _related(
@@ -269,10 +275,12 @@ class MemoryHandlers(Handlers):
     async def _spaces(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """List the spaces that this node holds and the token names."""
         self._memory.store.get_tables()
-        held = sorted(self._memory.list_spaces(), key=lambda each: each.name)
-        page, following = cut_page(held, lambda each: each.name, limit, cursor)
+        spaces = sorted(self._memory.list_spaces(), key=lambda space: space.name)
+        page, next_cursor = cut_page(spaces, lambda space: space.name, limit, cursor)
         return answer(
-            schemas.Spaces(tuple([await self._keeper.describe(x) for x in page]), following)
+            schemas.Spaces(
+                tuple([await self._keeper.describe(space) for space in page]), next_cursor
+            )
         )
 
     @handles(routes.SPACE)
@@ -284,47 +292,49 @@ class MemoryHandlers(Handlers):
     async def _create(self, request: Request) -> Response:
         """Create a space that this node keeps. The cell with its roster's digest locks 288
         credits."""
-        wanted = parse(await request.body(), schemas.SpaceOrder)
-        return await self._describe(await self._keeper.create(wanted))
+        body = parse(await request.body(), schemas.SpaceOrder)
+        return await self._describe(await self._keeper.create(body))
 
     @handles(routes.CHANGE)
     async def _change(self, request: Request) -> Response:
         """Change a space's quotas, its default expiry, or whether it is public."""
-        wanted = parse(await request.body(), schemas.SpaceOrder)
-        return await self._describe(await self._keeper.change(wanted))
+        body = parse(await request.body(), schemas.SpaceOrder)
+        return await self._describe(await self._keeper.change(body))
 
     @handles(routes.JOIN)
     async def _join(self, request: Request) -> Response:
         """Hold a copy of a space from now on. Notes may still arrive after `wait_ms`."""
-        wanted = parse(await request.body(), schemas.SpaceJoin)
-        if "/" not in wanted.address:
+        body = parse(await request.body(), schemas.SpaceJoin)
+        if "/" not in body.address:
             raise invalid("address", "KEEPER/NAME, as `econode space show` prints it")
-        check_peer("address", wanted.address.partition("/")[0])
-        return await self._describe(await self._keeper.join(wanted))
+        check_peer("address", body.address.partition("/")[0])
+        return await self._describe(await self._keeper.join(body))
 
     @handles(routes.LEAVE)
     async def _leave(self, space: SpaceQuery) -> Response:
         """Erase this node's copy of a space, and describe it as it was. The roster stays."""
-        held = self._memory.find(space)
-        before = await self._describe(held)
-        await self._keeper.abandon(held)
+        local_space = self._memory.find(space)
+        before = await self._describe(local_space)
+        await self._keeper.abandon(local_space)
         return before
 
     @handles(routes.SET_ROLE)
     async def _set_role(self, request: Request, space: SpaceQuery) -> Response:
         """Change an account's role in a space. Only the keeper can."""
-        held = self._memory.find(space)
-        wanted = parse(await request.body(), schemas.RoleOrder)
-        await self._keeper.set_role(held, _read_account("account", wanted.account), wanted.role)
-        return await self._describe(held)
+        local_space = self._memory.find(space)
+        body = parse(await request.body(), schemas.RoleOrder)
+        await self._keeper.set_role(local_space, _read_account("account", body.account), body.role)
+        return await self._describe(local_space)
 
     @handles(routes.SET_REGARD)
     async def _set_regard(self, request: Request, space: SpaceQuery) -> Response:
         """Trust, distrust or mute an author of a space, on this node alone."""
-        held = self._memory.find(space)
-        wanted = parse(await request.body(), schemas.RegardOrder)
-        await self._keeper.set_regard(held, _read_account("account", wanted.account), wanted.regard)
-        return await self._describe(held)
+        local_space = self._memory.find(space)
+        body = parse(await request.body(), schemas.RegardOrder)
+        await self._keeper.set_regard(
+            local_space, _read_account("account", body.account), body.regard
+        )
+        return await self._describe(local_space)
 
     async def _open(self, name: str, after: str | None) -> HeldSpace:
         space = self._memory.find(name)
@@ -365,7 +375,7 @@ def _make_note(number: int, draft: schemas.NoteDraft, proof: TaskProof | None, n
             valid_from_ms=draft.valid_from_ms,
             valid_until_ms=draft.valid_until_ms,
             expires_ms=draft.expires_ms,
-            links=tuple(Link(each.kind, each.to) for each in draft.links),
+            links=tuple(Link(link.kind, link.to) for link in draft.links),
             source=draft.source,
             proof=proof,
         )

@@ -128,7 +128,7 @@ class Index:
         identifies the old layout and is dropped last, so an interrupted removal resumes at the next
         start.
         """
-        columns = [each[1] for each in self._db.execute("PRAGMA table_info(search_notes)")]
+        columns = [column for _, column, *_ in self._db.execute("PRAGMA table_info(search_notes)")]
         if "author" in columns:
             select = "SELECT name FROM sqlite_master WHERE sql LIKE 'CREATE VIRTUAL TABLE search_%'"
             words = [name for (name,) in self._db.execute(select).fetchall()]
@@ -137,8 +137,8 @@ class Index:
 
     def add(self, space: bytes, rows: Iterable[Row]) -> None:
         """Index notes. Rows that are indexed already are skipped, unless their terms differ."""
-        given = {each.row: each for each in rows}
-        new = {row: _prepare(each) for row, each in given.items()}
+        by_row = {note.row: note for note in rows}
+        new = {row: _prepare(note) for row, note in by_row.items()}
         select = f"SELECT {_INDEXED} FROM search_notes WHERE row {_IN_LIST}"
         stale = []
         for known in map(_Indexed._make, self._db.execute(select, (json.dumps(list(new)),))):
@@ -150,29 +150,29 @@ class Index:
             self.remove(space, stale)
         by_author = defaultdict[bytes, _Threads](dict)
         for row, note in new.items():
-            by_author[given[row].author].setdefault(given[row].thread or None, []).append(note)
+            by_author[by_row[row].author].setdefault(by_row[row].thread or None, []).append(note)
         for author, threads in by_author.items():
             number, is_insider = self._enter_author(space, author)
             self._put_in(space, number, is_insider, threads)
-            numbers = [(each.row,) for some in threads.values() for each in some]
+            numbers = [(note.row,) for notes in threads.values() for note in notes]
             self._db.executemany(f"INSERT INTO search_rows VALUES (?, {number})", numbers)
             self._db.executemany("INSERT OR IGNORE INTO search_vectors (row) VALUES (?)", numbers)
 
     def remove(self, space: bytes, rows: Iterable[int]) -> None:
         """Remove notes, also from their neighbours' entries. Unknown rows are skipped. The notes'
         words stay in the file until `erase`."""
-        found = defaultdict[tuple[int, bool], _Threads](dict)
+        by_author = defaultdict[tuple[int, bool], _Threads](dict)
         for number, is_insider, thread, *rest in self._db.execute(
             f"SELECT a.id, is_insider, thread, {_INDEXED} FROM search_rows r"
             " CROSS JOIN search_notes USING (row) CROSS JOIN search_authors a ON a.id = r.author"
             f" WHERE row {_IN_LIST} AND space = ?",
             (json.dumps(list(rows)), space),
         ):
-            found[number, is_insider].setdefault(thread, []).append(_Indexed(*rest))
-        for (number, is_insider), threads in found.items():
-            gone = self._take_out(space, number, is_insider, threads)
+            by_author[number, is_insider].setdefault(thread, []).append(_Indexed(*rest))
+        for (number, is_insider), threads in by_author.items():
+            removed_json = self._take_out(space, number, is_insider, threads)
             for name in ("search_rows", "search_vectors"):
-                self._db.execute(f"DELETE FROM {name} WHERE row {_IN_LIST}", (gone,))
+                self._db.execute(f"DELETE FROM {name} WHERE row {_IN_LIST}", (removed_json,))
 
     def set_insiders(self, space: bytes, authors: Collection[bytes]) -> None:
         """Set all insiders of a space. An author who becomes or stops being one is indexed anew."""
@@ -186,8 +186,8 @@ class Index:
 
     def list_equal(self, digest: bytes) -> list[int]:
         """The rows of the indexed notes, in any space, whose content has this digest."""
-        found = self._db.execute("SELECT row FROM search_notes WHERE digest = ?", (digest,))
-        return [row for (row,) in found]
+        cursor = self._db.execute("SELECT row FROM search_notes WHERE digest = ?", (digest,))
+        return [row for (row,) in cursor]
 
     def drop(self, space: bytes) -> None:
         """Remove a whole space from the index."""
@@ -195,14 +195,14 @@ class Index:
             self._db.execute(f"DROP TABLE search_words_{table}")
         authors = "author IN (SELECT id FROM search_authors WHERE space = ?)"
         rows = f"row IN (SELECT row FROM search_rows WHERE {authors})"
-        for name, which in (
+        for name, condition in (
             ("search_vectors", rows),
             ("search_notes", rows),
             ("search_rows", authors),
             ("search_authors", "space = ?"),
             ("search_tables", "space = ?"),
         ):
-            self._db.execute(f"DELETE FROM {name} WHERE {which}", (space,))
+            self._db.execute(f"DELETE FROM {name} WHERE {condition}", (space,))
 
     def erase(self) -> None:
         """Rewrite the tables from which notes were removed.
@@ -230,40 +230,47 @@ class Index:
         `others` are the outsiders whose notes may be returned; they take turns in this order.
         `near` holds rows with the similarity of their embeddings to the question's.
         """
-        asked = terms.choose_words(text)
-        said = set(terms.split_words(text))
+        keywords = terms.choose_words(text)
+        question_words = set(terms.split_words(text))
         numbers = dict(
             self._db.execute(
                 "SELECT author, id FROM search_authors WHERE space = ? AND NOT is_insider", (space,)
             ).fetchall()
         )
-        turns = [numbers[author] for author in others if author in numbers]
-        alike = self._group_near(space, near)
-        used = list[str]()
+        outsider_order = [numbers[author] for author in others if author in numbers]
+        similar = self._group_near(space, near)
+        searched_words = list[str]()
         insiders = list[Candidate]()
         outsiders = list[Candidate]()
         tables = self._list_tables(space)
         coverage = Coverage(self._db, tables)
         for table, is_insider, notes in tables:
-            groups = [0] if is_insider else turns
+            groups = [0] if is_insider else outsider_order
             if not notes or not groups:
                 continue
-            used += (words := self._choose_telling(table, asked))
+            words = self._choose_telling(table, keywords)
+            searched_words += words
             measure = partial(coverage.measure, words)
             for matches in self._match(table, is_insider, notes, words):
-                lists = list(islice(self._rank(groups, matches, alike, said, k, keep, measure), k))
-                if sum(map(len, lists)) >= k:
+                rankings = list(
+                    islice(
+                        self._rank(groups, matches, similar, question_words, k, keep, measure), k
+                    )
+                )
+                if sum(map(len, rankings)) >= k:
                     break
             if is_insider:
-                insiders = lists[0][:k] if lists else []
+                insiders = rankings[0][:k] if rankings else []
             else:
-                outsiders = take_turns(lists, k)
-        overlaps = coverage.measure(used, [each.row for each in (*insiders, *outsiders)])
-        fits = {row: each.coverage for row, each in overlaps.items()}
-        return share_places(insiders, outsiders, fits, k)
+                outsiders = take_turns(rankings, k)
+        overlaps = coverage.measure(
+            searched_words, [candidate.row for candidate in (*insiders, *outsiders)]
+        )
+        coverages = {row: overlap.coverage for row, overlap in overlaps.items()}
+        return share_places(insiders, outsiders, coverages, k)
 
-    def _count(self, table: int, expression: str, most: int = SCORED_MAX + 1) -> int:
-        return count_matches(self._db, table, expression, most)
+    def _count(self, table: int, expression: str, rows_max: int = SCORED_MAX + 1) -> int:
+        return count_matches(self._db, table, expression, rows_max)
 
     def _choose_telling(self, table: int, words: list[str]) -> list[str]:
         """Choose which of a question's words to search for. A question of up to SEARCHED_MAX words
@@ -271,15 +278,15 @@ class Index:
         """
         if len(words) <= SEARCHED_MAX:
             return words
-        counted = ((self._count(table, terms.match_any([x]), _RARE_MAX), x) for x in words)
+        counted = ((self._count(table, terms.match_any([word]), _RARE_MAX), word) for word in words)
         return [word for count, word in sorted(counted) if count][:SEARCHED_MAX]
 
     def _rank(
         self,
         groups: list[int],
         matches: dict[int, list[tuple[int, float]]],
-        alike: dict[int, list[tuple[int, float]]],
-        said: set[str],
+        similar: dict[int, list[tuple[int, float]]],
+        question_words: set[str],
         k: int,
         keep: Keep | None,
         measure: Measure,
@@ -290,9 +297,9 @@ class Index:
         count = max(k, CANDIDATES_MAX)
         for group in groups:
             by_words = self._take_best(matches.get(group, []), count, keep)
-            by_meaning = self._take_best(alike.get(group, []), count, keep)
+            by_meaning = self._take_best(similar.get(group, []), count, keep)
             if by_words or by_meaning:
-                yield rank(by_words, by_meaning, said, measure)
+                yield rank(by_words, by_meaning, question_words, measure)
 
     def _match(
         self, table: int, is_insider: bool, notes: int, words: list[str]
@@ -332,13 +339,13 @@ class Index:
     def _group_near(
         self, space: bytes, near: Sequence[tuple[int, float]]
     ) -> dict[int, list[tuple[int, float]]]:
-        likeness = dict(near)
-        found = self._db.execute(
+        similarities = dict(near)
+        cursor = self._db.execute(
             "SELECT CASE WHEN is_insider THEN 0 ELSE a.id END, row FROM search_rows r "
             f"CROSS JOIN search_authors a ON a.id = r.author WHERE row {_IN_LIST} AND space = ?",
-            (json.dumps(list(likeness)), space),
+            (json.dumps(list(similarities)), space),
         )
-        return _group((group, row, likeness[row]) for group, row in found)
+        return _group((group, row, similarities[row]) for group, row in cursor)
 
     def _take_best(
         self, scored: list[tuple[int, float]], count: int, keep: Keep | None
@@ -347,22 +354,22 @@ class Index:
         scored.sort(key=itemgetter(1), reverse=True)
         best: list[tuple[int, float]] = []
         for start in range(0, len(scored), 2 * count):
-            some = scored[start : start + 2 * count]
+            batch = scored[start : start + 2 * count]
             if keep is not None:
-                kept = set(keep([row for row, _ in some]))
-                some = [each for each in some if each[0] in kept]
-            best += some
+                allowed = set(keep([row for row, _ in batch]))
+                batch = [(row, score) for row, score in batch if row in allowed]
+            best += batch
             if len(best) >= count:
                 break
         if not best:
             return []
         scores = dict(best[:count])
-        found = self._db.execute(
+        cursor = self._db.execute(
             f"SELECT row, circle, thread, speaker FROM search_notes WHERE row {_IN_LIST}",
             (json.dumps(list(scores)),),
         )
-        candidates = (Candidate(row, scores[row], *rest) for row, *rest in found)
-        return sorted(candidates, key=lambda each: (-each.score, each.row))
+        candidates = (Candidate(row, scores[row], *rest) for row, *rest in cursor)
+        return sorted(candidates, key=lambda candidate: (-candidate.score, candidate.row))
 
     def _enter_author(self, space: bytes, author: bytes) -> tuple[int, bool]:
         """The author's number in this space, and whether the author is an insider."""
@@ -384,15 +391,15 @@ class Index:
         for table, kind, _ in self._list_tables(space):
             if kind == is_insider:
                 return table
-        made = self._db.execute(
+        new_table = self._db.execute(
             "INSERT INTO search_tables (space, is_insider) VALUES (?, ?)", (space, is_insider)
         ).lastrowid
-        assert made is not None
+        assert new_table is not None
         self._db.execute(
-            f"CREATE VIRTUAL TABLE search_words_{made} USING "
+            f"CREATE VIRTUAL TABLE search_words_{new_table} USING "
             f"fts5(own, previous, near, labels, content='', tokenize='{_TOKENIZER}')"
         )
-        return made
+        return new_table
 
     def _move(self, space: bytes, author: int, is_insider: bool) -> None:
         self._db.execute(
@@ -415,7 +422,7 @@ class Index:
         self._rewrite(table, circle, threads, is_adding=True)
         self._db.executemany(
             f"INSERT INTO search_notes (circle, thread, {_INDEXED}) VALUES (?,?,?,?,?,?,?,?,?)",
-            ((circle, thread, *each) for thread, some in threads.items() for each in some),
+            ((circle, thread, *note) for thread, notes in threads.items() for note in notes),
         )
 
     def _take_out(self, space: bytes, author: int, is_insider: bool, threads: _Threads) -> str:
@@ -423,9 +430,9 @@ class Index:
         table = self._open_table(space, is_insider)
         self._rewrite(table, -table if is_insider else author, threads, is_adding=False)
         self._db.execute("UPDATE search_tables SET has_deleted = 1 WHERE id = ?", (table,))
-        gone = json.dumps([each.row for some in threads.values() for each in some])
-        self._db.execute(f"DELETE FROM search_notes WHERE row {_IN_LIST}", (gone,))
-        return gone
+        removed_json = json.dumps([note.row for notes in threads.values() for note in notes])
+        self._db.execute(f"DELETE FROM search_notes WHERE row {_IN_LIST}", (removed_json,))
+        return removed_json
 
     def _rewrite(self, table: int, circle: int, threads: _Threads, is_adding: bool) -> None:
         """Update the FTS5 entries of notes that are being added or removed, and those of their
@@ -454,18 +461,19 @@ class Index:
         )
 
         def read(condition: str, bounds: tuple[object, ...], limit: int) -> set[_Indexed]:
-            found = self._db.execute(
+            cursor = self._db.execute(
                 f"{query} {condition} LIMIT {limit}", (circle, thread, *bounds)
             )
-            return {_Indexed(*each) for each in found}
+            return {_Indexed(*fields) for fields in cursor}
 
-        notes, most = sorted(notes), (4 * _REACH + 1) * len(notes)
-        first = notes[0][:2]
-        last = notes[-1][:2]
-        between = read(">= (?, ?) AND (position, row) <= (?, ?)", first + last, most)
-        if len(between) == most:
+        notes = sorted(notes)
+        rows_max = (4 * _REACH + 1) * len(notes)
+        first = (notes[0].position, notes[0].row)
+        last = (notes[-1].position, notes[-1].row)
+        between = read(">= (?, ?) AND (position, row) <= (?, ?)", first + last, rows_max)
+        if len(between) == rows_max:
             halves = notes[: len(notes) // 2], notes[len(notes) // 2 :]
-            return {x for half in halves for x in self._read_around(circle, thread, half)}
+            return {note for half in halves for note in self._read_around(circle, thread, half)}
         before = read("< (?, ?) ORDER BY position DESC, row DESC", first, 2 * _REACH)
         return before | between | read("> (?, ?) ORDER BY position, row", last, 2 * _REACH)
 
@@ -490,7 +498,7 @@ class Index:
 def _prepare(note: Row) -> _Indexed:
     speaker = " ".join(terms.split_words(note.speaker or ""))
     day = _name_day(note.time_ms)
-    text, labels = (" ".join(terms.split(each)) for each in (note.text, "\n".join(note.labels)))
+    text, labels = (" ".join(terms.split(part)) for part in (note.text, "\n".join(note.labels)))
     return _Indexed(note.position, note.row, speaker, day, text, labels, note.digest)
 
 
@@ -508,10 +516,11 @@ def _list_columns(thread: str | None, notes: Iterable[_Indexed]) -> Iterator[_Co
     """The index's entries for consecutive notes: own terms, the previous note's, the other
     neighbours', and labels. Notes without a thread have no neighbours."""
     ordered = sorted(notes)
-    texts = ["", "", *("" if thread is None else each.terms for each in ordered), "", ""]
+    texts = ["", "", *("" if thread is None else note.terms for note in ordered), "", ""]
     for i, note in enumerate(ordered):
-        near = f"{texts[i + 3]} {texts[i]} {texts[i + 4]}"
-        yield note.row, f"{note.speaker} {note.day} {note.terms}", texts[i + 1], near, note.labels
+        two_before, previous, _, following, two_after = texts[i : i + 5]
+        near = f"{following} {two_before} {two_after}"
+        yield note.row, f"{note.speaker} {note.day} {note.terms}", previous, near, note.labels
 
 
 def _group(scored: Iterable[tuple[int, int, float]]) -> dict[int, list[tuple[int, float]]]:

@@ -8,6 +8,7 @@ owner's local choice to trust, distrust or mute an author.
 import hashlib
 import secrets
 from collections.abc import Callable, Iterator
+from typing import Literal
 
 import trio
 from msgspec.structs import replace
@@ -56,55 +57,65 @@ class Keeper:
         Before version 5 of the rules, an account that `econode cell allow` has named (to share a
         lock, say) may write all of this account's cells, and so a roster's digest.
         """
-        kept = [x for x in self._memory.list_spaces() if x.keeper == self._me and x.roster]
-        if not (kept := [x for x in kept if not x.is_private]):
+        own_spaces = [
+            space
+            for space in self._memory.list_spaces()
+            if space.keeper == self._me and space.roster
+        ]
+        own_spaces = [space for space in own_spaces if not space.is_private]
+        if not own_spaces:
             return
         books = self._node.main.chain.state.books
-        for owner, deputy in sorted(books.cells.writers) if not books.rules.reserved_cells else ():
-            if owner == self._me and (names := [x.name for x in kept if not x.may_read(deputy)]):
+        if books.rules.reserved_cells:
+            return
+        for owner, deputy in sorted(books.cells.writers):
+            if owner == self._me and (
+                names := [space.name for space in own_spaces if not space.may_read(deputy)]
+            ):
                 account = compute_peer_id(deputy)
                 yield (
                     f"{account} may write this account's cells, and so can let itself into"
                     f" {', '.join(names)}: make it a member, or run `econode cell deny {account}`"
                 )
 
-    async def create(self, wanted: schemas.SpaceOrder) -> HeldSpace:
-        if "/" in wanted.name:
-            detail = f"expected a name without a slash, got {wanted.name!r}"
+    async def create(self, request: schemas.SpaceOrder) -> HeldSpace:
+        if "/" in request.name:
+            detail = f"expected a name without a slash, got {request.name!r}"
             raise Problem("invalid-request", detail, where="name")
         async with self._turn:
-            if self._find_cell(self._me, wanted.name) is not None:
+            if self._find_cell(self._me, request.name) is not None:
                 raise Problem(
                     "name-taken",
-                    f"this account keeps a space {wanted.name!r} already",
-                    remedy=f"join it: econode space join {compute_peer_id(self._me)}/{wanted.name};"
-                    f" or free the name: econode cell delete {SPACES}{wanted.name}",
+                    f"this account keeps a space {request.name!r} already",
+                    remedy=f"join it: econode space join"
+                    f" {compute_peer_id(self._me)}/{request.name};"
+                    f" or free the name: econode cell delete {SPACES}{request.name}",
                     status=409,
                 )
-            space = await self._hold(self._me, wanted.name, wanted.name)
+            space = await self._hold(self._me, request.name, request.name)
             quota = (rosters.NOTES_DEFAULT, rosters.BYTES_DEFAULT)
-            first = Roster(
+            first_roster = Roster(
                 space.id, bytes(16), False, *quota, 0, (RosterMember(self._me, "editor"),)
             )
             try:
-                await self._record(space, _apply(space.roster or first, wanted), 0)
+                await self._record(space, _apply(space.roster or first_roster, request), 0)
             except Problem as problem:
                 if space.roster is None and problem.status < 500:
                     await self._store.run(Tables.drop_space, space)
                 raise
         return space
 
-    async def join(self, wanted: schemas.SpaceJoin) -> HeldSpace:
-        named, _, title = wanted.address.rpartition("/")
-        keeper = parse_peer_id(named)
+    async def join(self, request: schemas.SpaceJoin) -> HeldSpace:
+        keeper_id, _, title = request.address.rpartition("/")
+        keeper = parse_peer_id(keeper_id)
         with trio.move_on_after(_CELL_SECONDS):
             while self._find_cell(keeper, title) is None:
                 await trio.sleep(_CELL_SECONDS / 20)
         if self._find_cell(keeper, title) is None:
-            raise not_found("space", wanted.address, "ask its keeper for: econode space show NAME")
+            raise not_found("space", request.address, "ask its keeper for: econode space show NAME")
         async with self._turn:
-            space = await self._hold(keeper, title, wanted.name or title)
-        with trio.move_on_after(wanted.wait_ms / 1_000):
+            space = await self._hold(keeper, title, request.name or title)
+        with trio.move_on_after(request.wait_ms / 1_000):
             await self._wait_current(space)
             await self._memory.wait_caught_up(space)
         return space
@@ -114,9 +125,9 @@ class Keeper:
         async with self._turn:
             await self._store.run(Tables.drop_space, space)
 
-    async def change(self, wanted: schemas.SpaceOrder) -> HeldSpace:
-        space = self._memory.find(wanted.name)
-        await self._revise(space, lambda _, roster: _apply(roster, wanted))
+    async def change(self, request: schemas.SpaceOrder) -> HeldSpace:
+        space = self._memory.find(request.name)
+        await self._revise(space, lambda _, roster: _apply(roster, request))
         return space
 
     async def set_role(self, space: HeldSpace, account: bytes, role: schemas.Role) -> None:
@@ -142,7 +153,9 @@ class Keeper:
         await self._store.run(fold.set_regard, space, account, regard)
 
     async def describe(self, space: HeldSpace) -> schemas.Space:
-        connected = {x for x in space.members if x == self._me or self._memory.is_connected(x)}
+        connected = {
+            key for key in space.members if key == self._me or self._memory.is_connected(key)
+        }
         return await self._store.run(_describe, space, connected)
 
     def _find_cell(self, keeper: bytes, title: str) -> Cell | None:
@@ -153,17 +166,17 @@ class Keeper:
 
     async def _hold(self, keeper: bytes, title: str, name: str) -> HeldSpace:
         id_ = rosters.compute_space_id(self._node.genesis.compute_origin(), keeper, title)
-        held = self._store.get_tables().spaces
-        if id_ in held and not held[id_].is_private:
-            return held[id_]
-        if id_ in held or any(each.name == name for each in held.values()):
+        spaces = self._store.get_tables().spaces
+        if id_ in spaces and not spaces[id_].is_private:
+            return spaces[id_]
+        if id_ in spaces or any(space.name == name for space in spaces.values()):
             raise Problem(
                 "name-taken",
                 f"this node has another space called {name!r}",
                 remedy="choose another name; `econode space join` takes it as --as NAME",
                 status=409,
             )
-        if len(held) > SPACES_MAX:
+        if len(spaces) > SPACES_MAX:
             detail = f"this node holds {SPACES_MAX} shared spaces, which is the limit"
             raise Problem("too-many-spaces", detail, remedy="leave one", status=409)
         return await self._store.run(Tables.add_space, id_, name, keeper, title)
@@ -221,10 +234,16 @@ def _check_shared(space: HeldSpace) -> None:
         raise Problem("invalid-request", detail, remedy="create another: econode space new NAME")
 
 
-def _apply(roster: Roster, wanted: schemas.SpaceOrder) -> Roster:
-    given = {"is_public": wanted.public, "keep_ms": wanted.keep_ms}
-    given |= {"notes_max": wanted.notes_max, "bytes_max": wanted.bytes_max}
-    return replace(roster, **{name: value for name, value in given.items() if value is not None})
+def _apply(roster: Roster, request: schemas.SpaceOrder) -> Roster:
+    settings = {"is_public": request.public, "keep_ms": request.keep_ms}
+    settings |= {"notes_max": request.notes_max, "bytes_max": request.bytes_max}
+    return replace(roster, **{name: value for name, value in settings.items() if value is not None})
+
+
+def _classify(space: HeldSpace) -> Literal["private", "public", "group"]:
+    if space.is_private:
+        return "private"
+    return "public" if space.roster and space.roster.is_public else "group"
 
 
 def _describe(tables: Tables, space: HeldSpace, connected: set[bytes]) -> schemas.Space:
@@ -245,17 +264,13 @@ def _describe(tables: Tables, space: HeldSpace, connected: set[bytes]) -> schema
         name=space.name,
         address=None if space.is_private else render_address(space),
         keeper=compute_peer_id(space.keeper),
-        kind="private"
-        if space.is_private
-        else "public"
-        if roster and roster.is_public
-        else "group",
+        kind=_classify(space),
         role=own.role if own else None,
         current=space.is_current,
         notes=notes,
         missing=missing,
         conflicts=conflicts,
-        used_bytes=sum(each.used_bytes for each in members),
+        used_bytes=sum(member.used_bytes for member in members),
         notes_max=roster.notes_max if roster else 0,
         bytes_max=min(roster.bytes_max, tables.bytes_max) if roster else 0,
         keep_ms=(roster.keep_ms or None) if roster else None,

@@ -18,7 +18,7 @@ notes.
 def list_notes(
     tables: Tables,
     space: HeldSpace,
-    wanted: Filter,
+    note_filter: Filter,
     cursor: str,
     limit: int,
     *,
@@ -26,7 +26,7 @@ def list_notes(
 ) -> schemas.Notes:
     """A page of notes in the order of arrival, or with `newest` by the authors' clocks, newest
     first. A cursor is the last note's row, or `TIME-ROW` with `newest`."""
-    condition, values = finder.render_filter(tables, space, wanted)
+    condition, values = finder.render_filter(tables, space, note_filter)
     time_ms, _, row = cursor.rpartition("-")
     if not newest:
         condition = f"{condition} AND row > ?"
@@ -37,29 +37,30 @@ def list_notes(
         if cursor:
             condition += " AND (written_ms, row) < (?, ?)"
             values += [int(time_ms or 0), int(row)]
-    found = tables.all(
-        f"SELECT row, written_ms FROM notes n {_choose_index(tables, space, wanted, newest)}"
+    matches = tables.all(
+        f"SELECT row, written_ms FROM notes n {_choose_index(tables, space, note_filter, newest)}"
         f" CROSS JOIN logs l ON l.number = n.log WHERE n.space = ? AND {condition}"
         f" ORDER BY {order} LIMIT ?",
         space.number,
         *values,
         limit + 1,
     )
-    following = None
-    if len(found) > limit:
-        last, written_ms = found[limit - 1]
-        following = f"{written_ms}-{last}" if newest else str(last)
-    return schemas.Notes(finder.describe(tables, space, [x[0] for x in found[:limit]]), following)
+    next_cursor = None
+    if len(matches) > limit:
+        last, written_ms = matches[limit - 1]
+        next_cursor = f"{written_ms}-{last}" if newest else str(last)
+    page_rows = [number for number, _ in matches[:limit]]
+    return schemas.Notes(finder.describe(tables, space, page_rows), next_cursor)
 
 
-def _choose_index(tables: Tables, space: HeldSpace, wanted: Filter, newest: bool) -> str:
-    if wanted.at_ms is not None or wanted.replaced:
+def _choose_index(tables: Tables, space: HeldSpace, note_filter: Filter, newest: bool) -> str:
+    if note_filter.at_ms is not None or note_filter.replaced:
         return ""
-    if wanted.key is not None or (
-        wanted.key_prefix and _is_sparse(tables, space, wanted.key_prefix)
+    if note_filter.key is not None or (
+        note_filter.key_prefix and _is_sparse(tables, space, note_filter.key_prefix)
     ):
         return "INDEXED BY notes_live_by_key"
-    if wanted.thread is not None:
+    if note_filter.thread is not None:
         return "INDEXED BY notes_by_thread"
     return f"INDEXED BY notes_{'live_by_time' if newest else 'live'}"
 
@@ -75,12 +76,17 @@ def _is_sparse(tables: Tables, space: HeldSpace, prefix: str) -> bool:
 
 
 def list_folders(
-    tables: Tables, space: HeldSpace, wanted: Filter, depth: int | None, cursor: str, limit: int
+    tables: Tables,
+    space: HeldSpace,
+    note_filter: Filter,
+    depth: int | None,
+    cursor: str,
+    limit: int,
 ) -> schemas.Folders:
-    """List a page of the folders whose names begin with `wanted.key_prefix`, each cut to `depth`
-    levels. The page begins after the folder `cursor`.
+    """List a page of the folders whose names begin with `note_filter.key_prefix`, each cut to
+    `depth` levels. The page begins after the folder `cursor`.
     """
-    condition, values = finder.render_filter(tables, space, Filter(now_ms=wanted.now_ms))
+    condition, values = finder.render_filter(tables, space, Filter(now_ms=note_filter.now_ms))
     select = (
         "SELECT key FROM notes n INDEXED BY notes_live_by_folder CROSS JOIN logs l"
         f" ON l.number = n.log WHERE n.space = ? AND key IS NOT NULL AND {FOLDER} >= ?"
@@ -89,15 +95,16 @@ def list_folders(
         # key.
         f" AND NOT instr(CAST(key AS BLOB), x'00') ORDER BY {FOLDER} LIMIT 1"
     )
-    within = _make_sortable(wanted.key_prefix or "")
+    sort_prefix = _make_sortable(note_filter.key_prefix or "")
     folders = list[str]()
-    start = max(within, _step_over(cursor, depth))
+    start = max(sort_prefix, _step_over(cursor, depth))
     while len(folders) <= limit and (
-        key := tables.one(select, space.number, start, within, *values)
+        key := tables.one(select, space.number, start, sort_prefix, *values)
     ):
         folders.append("".join(f"{name}/" for name in key.split("/")[:-1][:depth]))
         start = _step_over(folders[-1], depth)
-    return schemas.Folders(tuple(folders[:limit]), folders[limit - 1] if folders[limit:] else None)
+    next_cursor = folders[limit - 1] if len(folders) > limit else None
+    return schemas.Folders(tuple(folders[:limit]), next_cursor)
 
 
 def _make_sortable(folder: str) -> str:

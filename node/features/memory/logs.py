@@ -37,6 +37,7 @@ class Log(NamedTuple):
     id: bytes
     length: int
     writes: int
+    """Entries at positions below this are valid, according to the roster."""
     is_forked: bool
 
 
@@ -44,25 +45,25 @@ _LOG = "SELECT number, id, length, writes, fork IS NOT NULL FROM logs WHERE spac
 
 
 def find_log(tables: Tables, space: HeldSpace, id_: bytes) -> Log | None:
-    found = tables.all(f"{_LOG} AND id = ?", space.number, id_)
-    return Log(*found[0]) if found else None
+    rows = tables.all(f"{_LOG} AND id = ?", space.number, id_)
+    return Log(*rows[0]) if rows else None
 
 
 def list_cuts(tables: Tables, space: HeldSpace, author: bytes) -> list[Cut]:
     """The length of each of an account's logs on this node."""
-    found = tables.all(f"{_LOG} AND author = ? ORDER BY id", space.number, author)
-    return [Cut(log.id, log.length) for log in map(Log._make, found)]
+    rows = tables.all(f"{_LOG} AND author = ? ORDER BY id", space.number, author)
+    return [Cut(log.id, log.length) for log in map(Log._make, rows)]
 
 
 def list_heads(tables: Tables, space: HeldSpace) -> list[LogHead]:
-    found = tables.all(
+    rows = tables.all(
         "SELECT id, min(length, writes), coalesce(digest, ?), fork IS NOT NULL AND length < writes"
         " FROM logs l LEFT JOIN entries e ON log = number AND position = min(length, writes) - 1"
         " WHERE space = ?",
         FIRST,
         space.number,
     )
-    return [head for head in map(LogHead._make, found) if head.length or head.is_forked]
+    return [head for head in map(LogHead._make, rows) if head.length or head.is_forked]
 
 
 def _get_digest(tables: Tables, log: Log, position: int) -> bytes:
@@ -77,35 +78,45 @@ def list_at_limit(tables: Tables, space: HeldSpace) -> list[bytes]:
     accepts no further log, or no further entry, from them.
     """
     select = "SELECT author FROM logs WHERE space = ? GROUP BY author"
-    most = (LOGS_MAX, IDS_MAX)
-    found = tables.column(f"{select} HAVING count(*) >= ? OR sum(ids) >= ?", space.number, *most)
-    return [author for author in found if author in space.members]
+    limits = (LOGS_MAX, IDS_MAX)
+    authors = tables.column(
+        f"{select} HAVING count(*) >= ? OR sum(ids) >= ?", space.number, *limits
+    )
+    return [author for author in authors if author in space.members]
 
 
 def list_lacking(
-    tables: Tables, space: HeldSpace, theirs: Mapping[bytes, LogHead], at_limit: Collection[bytes]
+    tables: Tables,
+    space: HeldSpace,
+    peer_heads: Mapping[bytes, LogHead],
+    at_limit: Collection[bytes],
 ) -> Iterator[bytes]:
-    """Yield the entries to send to a peer whose log heads are `theirs`: those that it lacks, and
-    those that show it a fork. Entries of the authors in `at_limit` come last, because the peer has
-    reached its limit for these authors and may refuse them.
+    """Yield the entries to send to a peer whose log heads are `peer_heads`: those that it lacks,
+    and those that show it a fork. Entries of the authors in `at_limit` come last, because the peer
+    has reached its limit for these authors and may refuse them.
     """
     authors = dict(tables.all("SELECT id, author FROM logs WHERE space = ?", space.number))
     heads = list_heads(tables, space)
-    heads.sort(key=lambda head: (authors[head.log] in at_limit, head.log not in theirs))
+    heads.sort(
+        key=lambda peer_head: (authors[peer_head.log] in at_limit, peer_head.log not in peer_heads)
+    )
     select = "SELECT data FROM entries WHERE log = ? AND position = ?"
-    for mine in heads:
-        head = theirs.get(mine.log) or LogHead(mine.log, 0, FIRST, False)
-        if head == mine:
+    for own_head in heads:
+        peer_head = peer_heads.get(own_head.log) or LogHead(own_head.log, 0, FIRST, False)
+        if peer_head == own_head:
             continue
-        log = find_log(tables, space, mine.log)
+        log = find_log(tables, space, own_head.log)
         assert log is not None
-        if head.length <= mine.length and _get_digest(tables, log, head.length - 1) != head.digest:
-            if head.length:
-                yield tables.one(select, log.number, head.length - 1)
-        elif not head.is_forked or head.length > mine.length:
-            for position in range(head.length, mine.length):
+        if (
+            peer_head.length <= own_head.length
+            and _get_digest(tables, log, peer_head.length - 1) != peer_head.digest
+        ):
+            if peer_head.length:
+                yield tables.one(select, log.number, peer_head.length - 1)
+        elif not peer_head.is_forked or peer_head.length > own_head.length:
+            for position in range(peer_head.length, own_head.length):
                 yield tables.one(select, log.number, position)
-            if mine.is_forked:
+            if own_head.is_forked:
                 (proof,) = tables.all("SELECT fork, rival FROM logs WHERE number = ?", log.number)
                 yield from proof
 
@@ -176,7 +187,7 @@ def _end_at_fork(tables: Tables, space: HeldSpace, log: Log, rival: Signed) -> N
 
 def _append(tables: Tables, space: HeldSpace, log: Log, signed: Signed) -> None:
     position = signed.entry.position
-    at = (log.number, signed.entry.position)
+    entry_key = (log.number, signed.entry.position)
     added: dict[bytes, Add] = {}
     marks: list[tuple[bytes, str]] = []
     for item in signed.entry.items:
@@ -186,32 +197,34 @@ def _append(tables: Tables, space: HeldSpace, log: Log, signed: Signed) -> None:
             marks.append((item.id, "forget" if isinstance(item, Forget) else "useful"))
     if space.is_private:  # nobody asks for earlier entries
         tables.all("DELETE FROM entries WHERE log = ?", log.number)
-    tables.all("INSERT INTO entries VALUES (?, ?, ?, ?)", *at, signed.digest, signed.data)
+    tables.all("INSERT INTO entries VALUES (?, ?, ?, ?)", *entry_key, signed.digest, signed.data)
     tables.db.executemany(
         "INSERT OR IGNORE INTO notes (space, log, position, id, size) VALUES (?, ?, ?, ?, ?)",
-        [(space.number, *at, id_, item.size) for id_, item in added.items()],
+        [(space.number, *entry_key, id_, item.size) for id_, item in added.items()],
     )
     # If the log has listed a body before, the repeat is ignored, including the notes that it claims
     # to replace.
-    new = dict(tables.all("SELECT id, row FROM notes WHERE log = ? AND position = ?", *at))
-    replaced = [(target, id_) for id_ in new for target in added[id_].replaces]
+    new_rows = dict(
+        tables.all("SELECT id, row FROM notes WHERE log = ? AND position = ?", *entry_key)
+    )
+    replaced = [(target, id_) for id_ in new_rows for target in added[id_].replaces]
     marks += [(target, "replace") for target, _ in replaced]
     for table, rows in (("marks", marks), ("successors", replaced)):
         insert = f"INSERT OR IGNORE INTO {table} VALUES (?, ?, ?, ?, ?)"
-        tables.db.executemany(insert, [(space.number, *each, *at) for each in rows])
+        tables.db.executemany(insert, [(space.number, *values, *entry_key) for values in rows])
     ids = sum(map(entries.count_ids, signed.entry.items))
     tables.all(
         "UPDATE logs SET length = ?, ids = ids + ?, notes = notes + ?, bytes = bytes + ?,"
         " is_changed = 1 WHERE number = ?",
         position + 1,
         ids,
-        len(new),
-        sum(added[id_].size for id_ in new),
+        len(new_rows),
+        sum(added[id_].size for id_ in new_rows),
         log.number,
     )
     select = "SELECT row FROM notes WHERE space = ? AND id = ?"
     marked = [row for target in dict(marks) for row in tables.column(select, space.number, target)]
-    fold.settle(tables, space, [*new.values(), *marked])
+    fold.settle(tables, space, [*new_rows.values(), *marked])
 
 
 def open_own_log(tables: Tables, space: HeldSpace, now_ms: int) -> Log:

@@ -66,25 +66,29 @@ def rank(
     its speaker.
     """
     weight = _weigh_words(by_words, measure) if measure and by_words and by_meaning else 1.0
-    scores = {each.row: weight * each.score / by_words[0].score for each in by_words}
-    for each in by_meaning:
+    scores = {candidate.row: weight * candidate.score / by_words[0].score for candidate in by_words}
+    for candidate in by_meaning:
         low = by_meaning[-1].score
         high = by_meaning[0].score
-        nearness = (each.score - low) / (high - low) if high > low else 1.0
-        scores[each.row] = scores.get(each.row, 0.0) + _MEANING_WEIGHT * nearness
-    for each in by_words[:_KEPT_MATCHES]:
-        scores[each.row] = max(scores[each.row], _KEPT_WEIGHT * each.score / by_words[0].score)
-    notes = {each.row: each for each in chain(by_words, by_meaning)}.values()
-    best: dict[object, float] = {}
-    for each in notes:
-        best[_name_thread(each)] = max(best.get(_name_thread(each), 0.0), scores[each.row])
+        nearness = (candidate.score - low) / (high - low) if high > low else 1.0
+        scores[candidate.row] = scores.get(candidate.row, 0.0) + _MEANING_WEIGHT * nearness
+    for candidate in by_words[:_KEPT_MATCHES]:
+        scores[candidate.row] = max(
+            scores[candidate.row], _KEPT_WEIGHT * candidate.score / by_words[0].score
+        )
+    notes = {candidate.row: candidate for candidate in chain(by_words, by_meaning)}.values()
+    best_by_thread: dict[object, float] = {}
+    for candidate in notes:
+        best_by_thread[_name_thread(candidate)] = max(
+            best_by_thread.get(_name_thread(candidate), 0.0), scores[candidate.row]
+        )
     ranked = []
-    for each in notes:
-        score = scores[each.row] + _THREAD_WEIGHT * best[_name_thread(each)]
-        if each.speaker and words.issuperset(each.speaker.split()):
+    for candidate in notes:
+        score = scores[candidate.row] + _THREAD_WEIGHT * best_by_thread[_name_thread(candidate)]
+        if candidate.speaker and words.issuperset(candidate.speaker.split()):
             score *= 1 + _SPEAKER_WEIGHT
-        ranked.append(each._replace(score=score))
-    return sorted(ranked, key=lambda each: (-each.score, each.row))
+        ranked.append(candidate._replace(score=score))
+    return sorted(ranked, key=lambda candidate: (-candidate.score, candidate.row))
 
 
 def _weigh_words(by_words: Sequence[Candidate], measure: Measure) -> float:
@@ -93,39 +97,45 @@ def _weigh_words(by_words: Sequence[Candidate], measure: Measure) -> float:
     Their scores are relative to the best one, however poor that is. If none shares more than one
     word with the question, that may be chance, unless the word is most of the question.
     """
-    overlaps = measure([each.row for each in by_words[:_JUDGED_MATCHES]]).values()
-    if any(each.words > 1 for each in overlaps):
+    overlaps = measure([candidate.row for candidate in by_words[:_JUDGED_MATCHES]]).values()
+    if any(overlap.words > 1 for overlap in overlaps):
         return 1.0
-    return max(each.coverage for each in overlaps) ** 2
+    return max(overlap.coverage for overlap in overlaps) ** 2
 
 
 def take_turns(outsiders: Iterable[Sequence[Candidate]], k: int) -> list[Candidate]:
     """Take at most `k` notes from the outsiders in turn, each one's best first, so that an author
     with many notes cannot crowd out the others."""
-    return [each for turn in zip_longest(*outsiders) for each in turn if each is not None][:k]
+    return [
+        candidate for turn in zip_longest(*outsiders) for candidate in turn if candidate is not None
+    ][:k]
 
 
 def share_places(
-    insiders: Sequence[Candidate], outsiders: Sequence[Candidate], fits: Mapping[int, float], k: int
+    insiders: Sequence[Candidate],
+    outsiders: Sequence[Candidate],
+    coverages: Mapping[int, float],
+    k: int,
 ) -> list[Found]:
     """Merge the two lists into at most `k` results. Outsiders get at most a fifth of the slots,
     plus any that insiders leave empty.
 
     The scores of the two lists cannot be compared. So an outsider's note is placed behind as many
-    insiders' notes as match the question at least as well, according to `fits`, which gives by row
-    the weighted share of the question's words in a note.
+    insiders' notes as match the question at least as well, according to `coverages`, which gives by
+    row the weighted share of the question's words in a note.
     """
-    share = 0 if k == 1 else -(-k // _PLACES_FOR_ONE_OUTSIDER)
-    placed = [(place, 1, 0.0, each) for place, each in enumerate(insiders)]
-    for each in outsiders[: max(share, k - len(insiders))]:
-        place = sum(fits[other.row] >= fits[each.row] for other in insiders)
-        placed.append((place, 0, -fits[each.row], each))
-    found = []
+    outsider_slots = 0 if k == 1 else -(-k // _PLACES_FOR_ONE_OUTSIDER)
+    # Sorted by slot, then outsiders (0) before the insider (1), then the best coverage first.
+    placed = [((slot, 1, 0.0), candidate) for slot, candidate in enumerate(insiders)]
+    for candidate in outsiders[: max(outsider_slots, k - len(insiders))]:
+        slot = sum(coverages[other.row] >= coverages[candidate.row] for other in insiders)
+        placed.append(((slot, 0, -coverages[candidate.row]), candidate))
+    results = []
     score = inf
-    for place, _, _, note in sorted(placed, key=lambda each: each[:3])[:k]:
-        score = min(score, insiders[place].score if place < len(insiders) else note.score)
-        found.append(Found(note.row, score, fits.get(note.row, 0.0)))
-    return found
+    for (slot, _, _), note in sorted(placed, key=lambda pair: pair[0])[:k]:
+        score = min(score, insiders[slot].score if slot < len(insiders) else note.score)
+        results.append(Found(note.row, score, coverages.get(note.row, 0.0)))
+    return results
 
 
 def _name_thread(note: Candidate) -> object:

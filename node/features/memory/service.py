@@ -48,6 +48,8 @@ The interval is 20 times the duration of the last scrub, but at most this limit.
 slow, the interval is 4 times their duration even beyond the limit, since searches and writes must
 wait during a scrub.
 """
+_SCRUB_PAUSE_FACTOR = 20
+_SCRUB_PAUSE_FACTOR_MIN = 4
 EXPIRED_SCRUB_SECONDS = 3_600.0
 WAITING_BYTES_MAX = 4 * 1024 * 1024
 """No further message is sent to a peer for which this many bytes are queued. The peer repeats its
@@ -127,7 +129,9 @@ class Memory:
         asker = ASKER.get()
         tables = self.store.tables
         spaces = tables.spaces.values() if tables else ()
-        return [x for x in spaces if asker is None or _identify(x) in asker.grant.spaces]
+        return [
+            space for space in spaces if asker is None or _identify(space) in asker.grant.spaces
+        ]
 
     def find(self, name: str) -> HeldSpace:
         """The space with this name or address, if the request's API token may use it."""
@@ -151,15 +155,15 @@ class Memory:
         drafts: Sequence[writer.Draft],
         copies: int,
         wait_ms: int,
-        sent: bytes,
+        raw_body: bytes,
     ) -> NotesWritten:
-        """Write all drafts or none. `sent` is the request's body: a request that is repeated with
-        the same idempotency key and body writes nothing a second time.
+        """Write all drafts or none. `raw_body` is the request's body: a request that is repeated
+        with the same idempotency key and body writes nothing a second time.
         """
-        request = name_request(space.number.to_bytes(8) + sent).hex() if ASKED.get() else ""
-        done = await self.change(space, copies, wait_ms, writer.add, drafts, request=request)
+        request = name_request(space.number.to_bytes(8) + raw_body).hex() if ASKED.get() else ""
+        result = await self.change(space, copies, wait_ms, writer.add, drafts, request=request)
         self._written += len(drafts)
-        return done
+        return result
 
     async def change(
         self,
@@ -173,11 +177,11 @@ class Memory:
         """Run `work`, a write function of `writer`; announce the change, and wait up to `wait_ms`
         until `copies` other members hold it."""
         check_copies(space, copies)
-        done = await self.store.run(work, space, *arguments, now_ms=read_clock_ms(), **keywords)
+        result = await self.store.run(work, space, *arguments, now_ms=read_clock_ms(), **keywords)
         if not space.is_private:
             await self.tick()
-        held = await self._wait_held(space, done.log, copies, wait_ms)
-        return NotesWritten(tuple(id_.hex() for id_ in done.ids), held)
+        holders = await self._wait_held(space, result.log, copies, wait_ms)
+        return NotesWritten(tuple(id_.hex() for id_ in result.ids), holders)
 
     async def wait_copies(self, space: HeldSpace, written: str, copies: int, wait_ms: int) -> int:
         """Wait until `copies` other members hold this node's write with the id `written`. Returns
@@ -188,15 +192,15 @@ class Memory:
         return await self._wait_held(space, log, copies, wait_ms)
 
     async def _wait_held(self, space: HeldSpace, log: logs.Log, copies: int, wait_ms: int) -> int:
-        held = 0
+        holders = 0
         with trio.move_on_after(wait_ms / 1_000):
             pause = _ASK_COPIES_SECONDS
-            while held < copies:
+            while holders < copies:
                 await trio.sleep(pause)
                 pause = min(pause * 1.5, TICK_SECONDS)
-                held, questions = await self._talk([space], Exchange.count_copies, space, log)
-                self._send(questions)
-        return held
+                holders, requests = await self._talk([space], Exchange.count_copies, space, log)
+                self._send(requests)
+        return holders
 
     async def wait_for(self, space: HeldSpace, after: str | None) -> None:
         """Wait until the note or document operation whose id begins with `after` has arrived."""
@@ -219,7 +223,11 @@ class Memory:
         """Wait until this node has pulled the notes of a connected writer. Also returns if no
         writer is connected, or if this node may not read the space.
         """
-        writers = [x for x in space.members if space.get_role(x) in WRITING_ROLES and x != self._me]
+        writers = [
+            peer
+            for peer in space.members
+            if space.get_role(peer) in WRITING_ROLES and peer != self._me
+        ]
         while space.may_read(self._me) and any(map(self.is_connected, writers)):
             if await self._talk([space], Exchange.is_in_touch, space):
                 return
@@ -268,8 +276,8 @@ class Memory:
         space = self.store.tables and self.store.tables.spaces.get(message.space)
         if self._exchange is not None and space and self._has_room(peer):
             with suppress(Problem):  # an alarm reports it
-                given = (peer, message, trio.current_time())
-                self._send(await self._talk([space], Exchange.handle, *given, asker=peer))
+                arguments = (peer, message, trio.current_time())
+                self._send(await self._talk([space], Exchange.handle, *arguments, asker=peer))
         return _WINDOW_BYTES
 
     async def _talk(
@@ -288,7 +296,7 @@ class Memory:
         for space in spaces:
             self._read_cell(space)
             peers.update(space.members, [space.keeper], exchange.list_followers(space))
-        reachable = {x for x in peers if x != self._me and self._streams.can_reach(x)}
+        reachable = {peer for peer in peers if peer != self._me and self._streams.can_reach(peer)}
         return await self.store.run(lambda _: method(exchange, *arguments, reachable))
 
     def _send(self, outgoing: Outgoing) -> None:
@@ -310,44 +318,54 @@ class Memory:
     def _list_partners(self) -> list[bytes]:
         """The peers to connect to, by priority: keepers first, then each space's members in key
         order, starting after this node's key, so that the members of a large space form a ring."""
-        spaces = [x for x in self.list_spaces() if not x.is_private]
-        turns = dict.fromkeys((x.keeper for x in spaces), -1)
+        spaces = [space for space in self.list_spaces() if not space.is_private]
+        priorities = dict.fromkeys((space.keeper for space in spaces), -1)
         for space in spaces:
-            members = [key for key, x in space.members.items() if x.role in MEMBER_ROLES]
-            for turn, key in enumerate(sorted(members, key=lambda key: (key <= self._me, key))):
-                turns[key] = min(turn, turns.get(key, turn))
-        return [key for key in sorted(turns, key=turns.__getitem__) if key != self._me]
+            members = [key for key, member in space.members.items() if member.role in MEMBER_ROLES]
+            for priority, key in enumerate(sorted(members, key=lambda key: (key <= self._me, key))):
+                priorities[key] = min(priority, priorities.get(key, priority))
+        return [key for key in sorted(priorities, key=priorities.__getitem__) if key != self._me]
 
     async def _keep_up(self) -> None:
         """Expire notes, and rewrite the file after some were erased."""
-        default_at = scrub_at = lazy_at = 0.0
+        next_default_expiry = next_scrub = next_expired_scrub = 0.0
         while True:
             await trio.sleep(UPKEEP_SECONDS)
             now = trio.current_time()
-            by_default = now >= default_at
-            default_at = now + DEFAULT_EXPIRY_SECONDS if by_default else default_at
-            if by_default and not self._is_indexed:
+            is_default_expiry_due = now >= next_default_expiry
+            if is_default_expiry_due:
+                next_default_expiry = now + DEFAULT_EXPIRY_SECONDS
+            if is_default_expiry_due and not self._is_indexed:
                 with suppress(Problem):  # an alarm reports it
                     await self._renew_index()
             for space in self.list_spaces():
                 with suppress(Problem):  # an alarm reports it
-                    is_due = by_default and await self._talk([space], Exchange.is_in_touch, space)
-                    await self.store.run(writer.expire, space, read_clock_ms(), is_due)
+                    applies_default_expiry = is_default_expiry_due and await self._talk(
+                        [space], Exchange.is_in_touch, space
+                    )
+                    await self.store.run(
+                        writer.expire, space, read_clock_ms(), applies_default_expiry
+                    )
             began = trio.current_time()
-            was_due = True
+            has_tried_scrub = True
             with suppress(Problem):  # an alarm reports it; the retry waits for the usual pause
                 self._used_bytes = await self.store.run(Tables.count_bytes)
                 began = trio.current_time()
-                was_due = began >= scrub_at and await self.store.run(_scrub, began >= lazy_at)
-                lazy_at = began + EXPIRED_SCRUB_SECONDS if was_due else lazy_at
-            if was_due:
-                took = trio.current_time() - began
-                scrub_at = began + max(min(20 * took, SCRUB_PAUSE_SECONDS_MAX), 4 * took)
+                if began >= next_scrub and await self.store.run(
+                    _scrub, began >= next_expired_scrub
+                ):
+                    next_expired_scrub = began + EXPIRED_SCRUB_SECONDS
+                else:
+                    has_tried_scrub = False
+            if has_tried_scrub:
+                scrub_s = trio.current_time() - began
+                usual_pause_s = min(_SCRUB_PAUSE_FACTOR * scrub_s, SCRUB_PAUSE_SECONDS_MAX)
+                next_scrub = began + max(usual_pause_s, _SCRUB_PAUSE_FACTOR_MIN * scrub_s)
 
 
 def check_copies(space: HeldSpace, copies: int) -> None:
     """Raise Problem, before a write, if the space has fewer than `copies` other members."""
-    others = max(sum(x.role in MEMBER_ROLES for x in space.members.values()) - 1, 0)
+    others = max(sum(member.role in MEMBER_ROLES for member in space.members.values()) - 1, 0)
     if copies > others:
         detail = f"expected at most {others} copies in {space.name}, got {copies}"
         remedy = "copies are counted among the other members; nothing was written"

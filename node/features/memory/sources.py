@@ -57,22 +57,33 @@ class Sources:
         try:
             result = check_document(note.proof.result, self._trust, anchor.time_ms)
             bundles = (note.proof.opened, base64.b64decode(result.proof))
-            proven = [verify_bundle(decode_bundle(x), anchor, anchor.time_ms) for x in bundles]
+            proven = [
+                verify_bundle(decode_bundle(data), anchor, anchor.time_ms) for data in bundles
+            ]
         except (EconodeError, ValueError):
             return None
         id_ = result.id.partition(".")[0]
-        facts = [fact for each in proven for fact in each.facts]
-        opened = next((x for x in facts if isinstance(x, TaskOpened) and x.task.hex() == id_), None)
-        ended = next((x for x in facts if isinstance(x, TaskEnded) and x.task.hex() == id_), None)
+        facts = [fact for bundle in proven for fact in bundle.facts]
+        opened = next(
+            (fact for fact in facts if isinstance(fact, TaskOpened) and fact.task.hex() == id_),
+            None,
+        )
+        ended = next(
+            (fact for fact in facts if isinstance(fact, TaskEnded) and fact.task.hex() == id_), None
+        )
         if result.about != "result" or opened is None or ended is None or ended.output is None:
             return None
-        given = opened.input.hex()
-        output = ended.output.hex()
+        input_digest = opened.input.hex()
+        output_digest = ended.output.hex()
         if result.item:
-            given = result.item.input
-            output = result.item.output
-        is_result = hashlib.sha256(note.text.encode()).hexdigest() == output and note.value is None
-        task = NoteTask(result.id, opened.capability.hex(), given, output, opened.verification)
+            input_digest = result.item.input
+            output_digest = result.item.output
+        is_result = (
+            hashlib.sha256(note.text.encode()).hexdigest() == output_digest and note.value is None
+        )
+        task = NoteTask(
+            result.id, opened.capability.hex(), input_digest, output_digest, opened.verification
+        )
         return Citation(task, _is_checked(opened) and is_result and ended.outcome == "settled")
 
 

@@ -58,12 +58,12 @@ class Store:
         def call() -> T:
             nonlocal has_written
             before = tables.db.total_changes
-            found = work(tables, *arguments, **keywords)
+            result = work(tables, *arguments, **keywords)
             has_written = tables.db.total_changes != before
-            return found
+            return result
 
         try:
-            found = await trio.to_thread.run_sync(call, limiter=self._turn)
+            result = await trio.to_thread.run_sync(call, limiter=self._turn)
         except sqlite3.DatabaseError as error:
             self.trouble = self._explain(error)
             raise self.trouble from error
@@ -71,7 +71,7 @@ class Store:
             self.trouble = None
             self.news.set()
             self.news = trio.Event()
-        return found
+        return result
 
     def _explain(self, error: Exception) -> Problem:
         reason = str(error)

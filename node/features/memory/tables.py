@@ -168,7 +168,7 @@ class HeldSpace:
 
     def take_roster(self, data: bytes) -> None:
         self.roster = decode_roster(data)
-        self.members = {each.account: each for each in self.roster.members}
+        self.members = {member.account: member for member in self.roster.members}
         self.digest = hashlib.sha256(data).digest()
 
 
@@ -258,8 +258,8 @@ class Tables:
         return self.count_bytes() >= self.bytes_max
 
     def get_setting(self, name: str) -> int | None:
-        found: int | None = self.one("SELECT value FROM settings WHERE name = ?", name)
-        return found
+        value: int | None = self.one("SELECT value FROM settings WHERE name = ?", name)
+        return value
 
     def put_setting(self, name: str, value: int) -> None:
         self.all("INSERT OR REPLACE INTO settings VALUES (?, ?)", name, value)
@@ -276,8 +276,8 @@ class Tables:
                 *((name, "row", "notes", "row") for name in ("bodies", "tags", "links")),
                 ("entries", "log", "logs", "number"),
             ):
-                chosen = f"{column} IN (SELECT {key} FROM {parent} WHERE space = ?)"
-                self.all(f"DELETE FROM {table} WHERE {chosen}", space.number)
+                condition = f"{column} IN (SELECT {key} FROM {parent} WHERE space = ?)"
+                self.all(f"DELETE FROM {table} WHERE {condition}", space.number)
             for table in ("notes", "marks", "successors", "logs", "regards", "proposals"):
                 self.all(f"DELETE FROM {table} WHERE space = ?", space.number)
             self.all("DELETE FROM spaces WHERE number = ?", space.number)

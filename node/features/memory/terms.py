@@ -50,8 +50,8 @@ def split(text: str) -> list[str]:
     addresses and camel-case names.
     """
     names = (name for name in _NAME.findall(text) if len(name) <= _NAME_CHARS_MAX)
-    odd = (name for name in names if not (name.isalpha() and name[1:].islower()))
-    return split_words(text) + [term for name in odd for term in _split_name(name)]
+    identifiers = (name for name in names if not (name.isalpha() and name[1:].islower()))
+    return split_words(text) + [term for name in identifiers for term in _split_name(name)]
 
 
 def _split_name(name: str) -> Iterator[str]:
@@ -63,8 +63,8 @@ def _split_name(name: str) -> Iterator[str]:
     for word in re.split("[^A-Za-z0-9]+", name):
         if _HASH.fullmatch(word.lower()):
             yield word[:_HASH_CHARS].lower()
-        elif len(humps := _HUMP.split(word)) > 1:
-            yield from map(str.lower, humps)
+        elif len(camel_parts := _HUMP.split(word)) > 1:
+            yield from map(str.lower, camel_parts)
 
 
 def split_words(text: str) -> list[str]:
@@ -84,10 +84,11 @@ def choose_words(question: str) -> list[str]:
     """The words of a question that are worth a search. An identifier with punctuation is listed
     three times, so that it outweighs its parts; any other word is listed once."""
     words = list(dict.fromkeys(split(question)))
-    telling = [word for word in words if word not in _COMMON] or words
+    keywords = [word for word in words if word not in _COMMON] or words
     half = WORDS_MAX // 2
-    telling = telling if len(telling) <= WORDS_MAX else telling[:half] + telling[-half:]
-    return telling + [word for word in telling if _SIGNED.search(word)] * 2
+    if len(keywords) > WORDS_MAX:
+        keywords = keywords[:half] + keywords[-half:]
+    return keywords + [word for word in keywords if _SIGNED.search(word)] * 2
 
 
 def match_any(words: list[str]) -> str:
@@ -95,22 +96,25 @@ def match_any(words: list[str]) -> str:
     return " OR ".join(f'"{word}"' for word in words)
 
 
-def _name_emoji(found: re.Match[str]) -> str:
-    return f" {''.join(f'0u{ord(each)}' for each in found[0])} "
+def _name_emoji(match: re.Match[str]) -> str:
+    return f" {''.join(f'0u{ord(character)}' for character in match[0])} "
 
 
-def _keep_mark(found: re.Match[str]) -> str:
+def _keep_mark(match: re.Match[str]) -> str:
     """Replace a character that is no letter by a space, but keep a vowel sign: it is part of its
     word, although `re` does not count it as a letter.
     """
-    return found[0] if unicodedata.category(found[0])[0] == "M" else " "
+    return match[0] if unicodedata.category(match[0])[0] == "M" else " "
 
 
 def _cut_runs(text: str, pattern: re.Pattern[str], sizes: tuple[int, ...]) -> str:
-    def cut(found: re.Match[str]) -> str:
-        run = found[0]
+    def cut(match: re.Match[str]) -> str:
+        run = match[0]
         pieces = (
-            run[i : i + n] for i in range(len(run)) for n in sizes if i == 0 or i + n <= len(run)
+            run[i : i + size]
+            for i in range(len(run))
+            for size in sizes
+            if i == 0 or i + size <= len(run)
         )
         return f" {' '.join(pieces)} "
 

@@ -30,6 +30,7 @@ REQUESTS_KEPT_MAX = 256
 """The most writes that are remembered by their idempotency key, in case the node stops before it
 responds."""
 PROPOSALS_MAX = 16
+_ID_BYTES = 32
 
 
 class Draft(NamedTuple):
@@ -57,11 +58,13 @@ def add(
     """
     with tables.change():
         log = _open(tables, space, now_ms)
-        if request and (done := tables.one("SELECT ids FROM requests WHERE key = ?", request)):
-            ids = [done[i : i + 32] for i in range(0, len(done), 32)]
-            last = f"SELECT l.id FROM {fold.NOTES} WHERE n.space = ? AND n.id = ?"
-            former = tables.one(last, space.number, ids[-1])
-            return Written(ids, logs.find_log(tables, space, former) or log)
+        if request and (
+            packed_ids := tables.one("SELECT ids FROM requests WHERE key = ?", request)
+        ):
+            ids = [packed_ids[i : i + _ID_BYTES] for i in range(0, len(packed_ids), _ID_BYTES)]
+            select_log = f"SELECT l.id FROM {fold.NOTES} WHERE n.space = ? AND n.id = ?"
+            earlier_log_id = tables.one(select_log, space.number, ids[-1])
+            return Written(ids, logs.find_log(tables, space, earlier_log_id) or log)
         items, bodies, ids = _prepare(tables, space, log, drafts, now_ms)
         if not items:
             return Written(ids, log)
@@ -89,30 +92,31 @@ def _prepare(
     """
     items: list[Item] = []
     bodies: dict[bytes, tuple[bytes, Draft]] = {}
-    keyed: dict[str, dict[bytes, bytes]] = {}
+    origins_by_key: dict[str, dict[bytes, bytes]] = {}
     ids = list[bytes]()
-    repeats = _Repeats(tables, space, log, now_ms)
-    for body, named, citation in drafts:
+    duplicates = _Repeats(tables, space, log, now_ms)
+    for body, replaced_ids, citation in drafts:
         origins: dict[bytes, bytes] = {}
         if isinstance(body, Note):
             body = _complete_links(tables, space, body)
-            if not named and (earlier := repeats.find(body)) is not None:
+            if not replaced_ids and (earlier := duplicates.find(body)) is not None:
                 ids.append(earlier)
                 continue
-            rows = [finder.find_row(tables, space, each) for each in named]
+            rows = [finder.find_row(tables, space, prefix) for prefix in replaced_ids]
             _check_own(tables, space, rows, "replace")
             if rows and body.key is None:
                 body = replace(body, key=_inherit_key(tables, rows))
             if rows and body.thread is None:
                 body = replace(body, thread=_inherit_page(tables, rows[0]))
-            if body.key is not None and body.key not in keyed:
+            if body.key is not None and body.key not in origins_by_key:
                 _check_key(tables, space, body.key, "replace", now_ms)
                 rows += _keep_own(tables, space, finder.list_live(tables, space, body.key))
             select = f"SELECT id, coalesce(origin, id) FROM notes WHERE row {IN_LIST} LIMIT ?"
             if rows:
                 origins = dict(tables.all(select, json.dumps(rows), REPLACED_MAX))
-            origins = keyed.get(body.key or "", {}) | origins
-            body = replace(body, origin=min(origins.values())) if origins else body
+            origins = origins_by_key.get(body.key or "", {}) | origins
+            if origins:
+                body = replace(body, origin=min(origins.values()))
         data = schema.encode(body)
         if len(data) > BODY_BYTES_MAX:
             detail = f"expected a note of at most {BODY_BYTES_MAX} bytes in all, got {len(data)}"
@@ -120,12 +124,12 @@ def _prepare(
         digest = hashlib.sha256(data).digest()
         id_ = compute_id(log.id, digest)
         items.append(Add(digest, len(data), tuple(origins)[:REPLACED_MAX]))
-        bodies[id_] = (data, Draft(body, named, citation))
+        bodies[id_] = (data, Draft(body, replaced_ids, citation))
         ids.append(id_)
         if isinstance(body, Note):
-            repeats.note(body, id_, origins)
+            duplicates.note(body, id_, origins)
             if body.key is not None:
-                keyed[body.key] = {id_: body.origin or id_}
+                origins_by_key[body.key] = {id_: body.origin or id_}
     return items, bodies, ids
 
 
@@ -156,25 +160,25 @@ class _Repeats:
             return None
         tables = self._tables
         content = fold.compute_content(body)
-        found = self._new.get(content)
-        if found is None and (rows := tables.index.list_equal(content)):
+        duplicate_id = self._new.get(content)
+        if duplicate_id is None and (rows := tables.index.list_equal(content)):
             if body.key is not None and len(finder.list_live(tables, self._space, body.key, 2)) > 1:
                 return None  # the key has several live notes, which this write replaces
-            found = tables.one(
+            duplicate_id = tables.one(
                 f"SELECT id FROM notes WHERE row {IN_LIST} AND +log = ? AND is_live"
                 " AND written_ms >= ?",
                 json.dumps(rows),
                 self._log.number,
                 self._since_ms,
             )
-        return None if found in self._replaced else found
+        return None if duplicate_id in self._replaced else duplicate_id
 
 
 def _complete_links(tables: Tables, space: HeldSpace, note: Note) -> Note:
     """Replace each shortened id in the note's links with the whole id. Searches print short ids."""
     if not note.links:
         return note
-    links = (replace(x, to=finder.complete_id(tables, space, x.to)) for x in note.links)
+    links = (replace(link, to=finder.complete_id(tables, space, link.to)) for link in note.links)
     return replace(note, links=tuple(links))
 
 
@@ -201,7 +205,7 @@ def _inherit_page(tables: Tables, row: int) -> str | None:
 
 def forget(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) -> Written:
     """Forget notes, and those earlier versions that this account may forget. Raises Problem."""
-    rows = [finder.find_row(tables, space, each, "1") for each in choice.ids]
+    rows = [finder.find_row(tables, space, prefix, "1") for prefix in choice.ids]
     _check_own(tables, space, rows, "forget")
     for key in choice.keys:
         _check_key(tables, space, key, "forget", now_ms)
@@ -237,37 +241,39 @@ def _list_history(tables: Tables, space: HeldSpace) -> list[int]:
 def forget_document(tables: Tables, space: HeldSpace, document: str, now_ms: int) -> Written:
     """Forget all operations on a document that are here. Raises Problem."""
     select = "SELECT row, is_counted FROM notes WHERE space = ? AND document = ?"
-    found = dict(tables.all(select, space.number, document))
-    if not found:
+    is_counted_by_row = dict(tables.all(select, space.number, document))
+    if not is_counted_by_row:
         raise not_found("document", document)
-    _check_own(tables, space, [row for row in found if found[row]], "forget")
-    return _mark(tables, space, _keep_own(tables, space, found), Forget, now_ms)
+    _check_own(
+        tables, space, [row for row in is_counted_by_row if is_counted_by_row[row]], "forget"
+    )
+    return _mark(tables, space, _keep_own(tables, space, is_counted_by_row), Forget, now_ms)
 
 
 def mark_useful(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) -> Written:
     """Mark the chosen notes as useful, unless this account has already. Raises Problem."""
-    rows = [finder.find_row(tables, space, each) for each in choice.ids]
+    rows = [finder.find_row(tables, space, prefix) for prefix in choice.ids]
     rows += [row for key in choice.keys for row in finder.list_live(tables, space, key)]
-    found = tables.all(
+    notes = tables.all(
         f"SELECT row, id, EXISTS (SELECT 1 FROM {fold.USEFUL} AND w.author = ?) FROM notes n"
         f" WHERE row {IN_LIST}",
         tables.key.public,
         json.dumps(rows),
     )
-    unmarked = [row for row, _, is_marked in found if not is_marked]
-    return _mark(tables, space, unmarked, Useful, now_ms)._replace(ids=[x[1] for x in found])
+    unmarked = [row for row, _, is_marked in notes if not is_marked]
+    return _mark(tables, space, unmarked, Useful, now_ms)._replace(ids=[id_ for _, id_, _ in notes])
 
 
 def expire(tables: Tables, space: HeldSpace, now_ms: int, by_default: bool) -> None:
     """Erase the expired notes. For its own notes this node also logs a `Forget`, so that new
     members do not look for their bodies."""
-    found = fold.list_expired(tables, space, now_ms, by_default=by_default)
+    expired = fold.list_expired(tables, space, now_ms, by_default=by_default)
     me = tables.key.public
-    if not found:
+    if not expired:
         return
-    own: list[Item] = [Forget(id_) for _, id_, author in found if author == me]
+    own: list[Item] = [Forget(id_) for _, id_, author in expired if author == me]
     with tables.change():
-        fold.erase(tables, space, [row for row, _, _ in found], is_urgent=False)
+        fold.erase(tables, space, [row for row, _, _ in expired], is_urgent=False)
         if own and not space.is_private:
             with suppress(Problem):  # the account cannot write; the notes expire anyway
                 logs.write_items(tables, space, _open(tables, space, now_ms), own)

@@ -16,36 +16,42 @@ from node.problem import Problem
 from protocols.calls.model_list import ModelTraits
 
 
-def resolve_alias(aliases: Mapping[str, str], asked: str) -> str:
+def resolve_alias(aliases: Mapping[str, str], requested: str) -> str:
     """The model that a name means, with the requirements of both the alias and the request."""
-    name, _, required = asked.partition("?")
-    patterns = [name] if name in aliases else [x for x in aliases if fnmatchcase(name, x)]
+    name, _, required = requested.partition("?")
+    patterns = (
+        [name]
+        if name in aliases
+        else [pattern for pattern in aliases if fnmatchcase(name, pattern)]
+    )
     if not patterns:
-        return asked
+        return requested
     target = aliases[max(patterns, key=len)]
     separator = "&" if "?" in target else "?"
     return f"{target}{separator}{required}" if required else target
 
 
-def find_model(aliases: Mapping[str, str], offered: Sequence[Model], asked: str) -> Model | None:
+def find_model(
+    aliases: Mapping[str, str], offered: Sequence[Model], requested: str
+) -> Model | None:
     """Describe the model that a name means, by the sources that meet its requirements.
 
     Returns None if the model is not offered. Raises Problem if no source meets them.
     """
-    target = resolve_alias(aliases, asked)
+    target = resolve_alias(aliases, requested)
     name = strip_requirements(target)
-    by_name = {each.id: each for each in offered}
+    by_name = {entry.id: entry for entry in offered}
     model = by_name.get(name) or by_name.get(f"{name}:latest")
     if model is None:
         return None
     if name != target:
         model = _apply_requirements(model, target)
-    return replace(model, id=asked, alias_of=None if target == asked else target)
+    return replace(model, id=requested, alias_of=None if target == requested else target)
 
 
 def add_aliases(aliases: Mapping[str, str], offered: Sequence[Model]) -> tuple[Model, ...]:
     """The offered models, followed by the aliases that can be called now."""
-    listed = [each for each in offered if resolve_alias(aliases, each.id) == each.id]
+    listed = [entry for entry in offered if resolve_alias(aliases, entry.id) == entry.id]
     for name in (name for name, target in aliases.items() if name != target):
         with suppress(Problem):  # a request for the alias says which requirement is not met
             if model := find_model(aliases, offered, name):
@@ -54,16 +60,18 @@ def add_aliases(aliases: Mapping[str, str], offered: Sequence[Model]) -> tuple[M
 
 
 def _apply_requirements(model: Model, target: str) -> Model:
-    kept = list_required(target, {x.seller.encode(): _read_source(x) for x in model.sources})
-    sources = tuple(each for each in model.sources if each.seller.encode() in kept)
-    context = max((each.context for each in kept.values()), default=0) or None
+    matching = list_required(
+        target, {source.seller.encode(): _read_source(source) for source in model.sources}
+    )
+    sources = tuple(source for source in model.sources if source.seller.encode() in matching)
+    context = max((source.context for source in matching.values()), default=0) or None
     return replace(
         model, sellers=len(sources), context_length=context, max_model_len=context, sources=sources
     )
 
 
-def _read_source(shown: ModelSource) -> Source:
+def _read_source(source: ModelSource) -> Source:
     traits = ModelTraits(
-        "", quantization=shown.quantization or "", digest=shown.digest or "", abilities=None
+        "", quantization=source.quantization or "", digest=source.digest or "", abilities=None
     )
-    return Source(shown.context_length or 0, traits)
+    return Source(source.context_length or 0, traits)

@@ -62,10 +62,10 @@ def read_fields(line: bytes) -> Json:
 
 def _add_usage(line: bytes, receipt: Receipt, **changes: Any) -> bytes:
     fields = read_fields(line)
-    told = None
+    reported_usage = None
     with suppress(ValueError):
-        told = decode_object(fields.get("usage", b""))
-    return msgspec.json.encode(fields | changes | read_report(receipt, told))
+        reported_usage = decode_object(fields.get("usage", b""))
+    return msgspec.json.encode(fields | changes | read_report(receipt, reported_usage))
 
 
 class Events:

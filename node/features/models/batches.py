@@ -40,7 +40,10 @@ def split_texts(body: bytes) -> list[tuple[int, bytes]]:
     has_large_rest = len(body) - len(fields["input"]) > BATCH_BYTES_MAX // 10
     if not texts or has_large_rest or not bytes(texts[0]).startswith((b'"', b"[")):
         return [(0, body)]
-    return [(at, msgspec.json.encode(fields | {"input": part})) for at, part in _group(texts)]
+    return [
+        (first_index, msgspec.json.encode(fields | {"input": part}))
+        for first_index, part in _group(texts)
+    ]
 
 
 def _group(texts: list[msgspec.Raw]) -> Iterator[tuple[int, list[msgspec.Raw]]]:
@@ -67,7 +70,7 @@ def join_vectors(parts: Sequence[tuple[int, Receipt]]) -> Receipt:
         detail = f"the seller's answer has no embeddings: {error}"
         raise Problem("seller-failed", detail, status=502) from None
     bills = [receipt.paid for _, receipt in parts]
-    last = parts[-1][1]
-    paid = Paid(sum(each.price for each in bills), sum(each.inputs for each in bills), 0)
+    _, last = parts[-1]
+    paid = Paid(sum(bill.price for bill in bills), sum(bill.inputs for bill in bills), 0)
     fields = read_fields(last.pieces[0])
     return Receipt(last.seller, paid, [msgspec.json.encode(fields | {"data": vectors})])

@@ -33,7 +33,7 @@ class Chat:
         """
 
     def add(self, role: str, content: list[Json]) -> None:
-        if role == "system" and any(each["role"] != "system" for each in self._messages[-1:]):
+        if role == "system" and self._messages and self._messages[-1]["role"] != "system":
             role = "user"
         if content or role != "system":
             self._continue(role)["content"] += content
@@ -103,19 +103,19 @@ def encode_chat(chat: Json) -> bytes:
     too, since servers reject them."""
     skipped = () if chat.get("tools") else ("tools", "tool_choice", "parallel_tool_calls")
     return msgspec.json.encode(
-        {k: v for k, v in chat.items() if v is not None and k not in skipped}
+        {key: value for key, value in chat.items() if value is not None and key not in skipped}
     )
 
 
-def convert(given: object, kind: type[T], where: str = "") -> T:
+def convert(value: object, kind: type[T], where: str = "") -> T:
     """Convert a request, or its field `where`, to the type `kind`. Raises Problem."""
     try:
-        return msgspec.convert(given, kind)
+        return msgspec.convert(value, kind)
     except (msgspec.ValidationError, RecursionError) as error:
         detail = f"the request's body is invalid: {error}"
         raise Problem("invalid-request", detail, where=where) from None
 
 
-def refuse(expected: str, found: object, where: str) -> Problem:
-    detail = f"expected the type {expected} in `{where}`, got {str(found)[:64]!r}"
+def refuse(expected: str, actual: object, where: str) -> Problem:
+    detail = f"expected the type {expected} in `{where}`, got {str(actual)[:64]!r}"
     return Problem("invalid-request", detail, where=where, remedy="sellers run only the model")

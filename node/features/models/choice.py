@@ -21,7 +21,9 @@ class OwnServerChosen(Exception):
 
 
 class Choice:
-    """`own` is the owner's model while it may still take the request. `is_asking` says whether new
+    """Picks the server for one request.
+
+    `own` is the owner's model while it may still take the request. `is_asking` says whether new
     quotes are about to arrive."""
 
     def __init__(
@@ -40,7 +42,8 @@ class Choice:
         self._grades = grade_sources(meter, sources)
         if self.own is not None and not self.own.context:
             # Ollama tells a context only once the model is loaded, and a rejection fails over.
-            self._grades[me] = self._grades[me][0], 0
+            missing_abilities, _ = self._grades[me]
+            self._grades[me] = missing_abilities, 0
         self._inputs = meter.estimate_inputs()
         self._outputs = meter.outputs_max
         self._needs_slot = meter.path != "tokenize"
@@ -68,7 +71,7 @@ class Choice:
         )
 
     def choose(
-        self, priced: Sequence[tuple[Record, int]], now_ms: int, familiar: bytes | None
+        self, priced: Sequence[tuple[Record, int]], now_ms: int, previous_seller: bytes | None
     ) -> Record | None:
         """See `Order.choose`. Raises OwnServerChosen."""
         self._awaited = None
@@ -86,12 +89,21 @@ class Choice:
         if (own := self._describe_own()) is not None:
             candidates.append(own)
         candidates = list_unpaused(candidates, now_ms)
-        grade = min(self._grades[each.record.seller] for each in candidates)
-        suited = [each for each in candidates if self._grades[each.record.seller] == grade]
-        demand = Demand(self._inputs, self._outputs, now_ms - self._began_ms, familiar)
-        older = takewhile(lambda each: each is not self, self._queue)
-        awaited = Counter(each._awaited for each in older if each._model == self._model)
-        suited = [replace(each, earlier=awaited[each.record.seller]) for each in suited]
+        best_grade = min(self._grades[candidate.record.seller] for candidate in candidates)
+        suited = [
+            candidate
+            for candidate in candidates
+            if self._grades[candidate.record.seller] == best_grade
+        ]
+        demand = Demand(self._inputs, self._outputs, now_ms - self._began_ms, previous_seller)
+        older = takewhile(lambda choice: choice is not self, self._queue)
+        waiting_by_seller = Counter(
+            choice._awaited for choice in older if choice._model == self._model
+        )
+        suited = [
+            replace(candidate, earlier=waiting_by_seller[candidate.record.seller])
+            for candidate in suited
+        ]
         record, is_due = choose_server(suited, demand, now_ms)
         if not is_due:
             # With one server there is nothing to choose.

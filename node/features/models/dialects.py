@@ -42,33 +42,38 @@ class _Vectors(msgspec.Struct, frozen=True):
 async def rank(request: Json, post: Post, explain: Explain) -> bytes:
     """The answer to a rerank request, in the form of Jina's and Cohere's API. Raises CallFailed."""
     try:
-        asked = msgspec.convert(request, _Ranking)
+        rerank = msgspec.convert(request, _Ranking)
     except msgspec.ValidationError as error:
         raise CallFailed("rejected", f"the request's body is invalid: {error}") from None
     status, body = await post("rerank", request)
     try:
         if status in _NO_ROUTE:
-            return await _rank_by_vectors(asked, request["model"], post, explain(status, body))
+            return await _rank_by_vectors(rerank, request["model"], post, explain(status, body))
         if status != _OK:
             raise explain(status, body)
         if body.lstrip().startswith(b"["):  # SGLang
-            return _list_results(asked, msgspec.json.decode(body, type=list[_Scored]), {})
+            return _list_results(rerank, msgspec.json.decode(body, type=list[_Scored]), {})
     except (ValueError, LookupError):
         raise CallFailed("failed", "the seller's model server sent no valid ranking") from None
     return body
 
 
-async def _rank_by_vectors(asked: _Ranking, model: str, post: Post, refusal: CallFailed) -> bytes:
+async def _rank_by_vectors(rerank: _Ranking, model: str, post: Post, refusal: CallFailed) -> bytes:
     """Rank by the cosine of embeddings, for a server without a reranker, such as Ollama."""
-    texts = [x.get("text") if isinstance(x, dict) else x for x in (asked.query, *asked.documents)]
+    texts = [
+        item.get("text") if isinstance(item, dict) else item
+        for item in (rerank.query, *rerank.documents)
+    ]
     status, body = await post("embeddings", {"model": model, "input": texts})
     if status != _OK:
         detail = "the seller's server neither ranks nor embeds these texts with this model"
         raise CallFailed("rejected", detail, report=refusal.report)
-    found = msgspec.json.decode(body, type=_Vectors)
-    query, *documents = (each.embedding for each in sorted(found.data, key=lambda x: x.index))
-    scores = [_Scored(index, _cosine(query, each)) for index, each in enumerate(documents)]
-    return _list_results(asked, scores, {"method": "embeddings", "usage": found.usage})
+    embeddings = msgspec.json.decode(body, type=_Vectors)
+    query, *documents = (
+        vector.embedding for vector in sorted(embeddings.data, key=lambda item: item.index)
+    )
+    scores = [_Scored(index, _cosine(query, vector)) for index, vector in enumerate(documents)]
+    return _list_results(rerank, scores, {"method": "embeddings", "usage": embeddings.usage})
 
 
 def _cosine(one: list[float], other: list[float]) -> float:
@@ -78,15 +83,15 @@ def _cosine(one: list[float], other: list[float]) -> float:
     return 0.0
 
 
-def _list_results(asked: _Ranking, scores: list[_Scored], more: Json) -> bytes:
+def _list_results(rerank: _Ranking, scores: list[_Scored], extra_fields: Json) -> bytes:
     results = []
-    for each in sorted(scores, key=lambda x: -x.score)[: asked.top_n or None]:
-        result: Json = {"index": each.index, "relevance_score": each.score}
-        if asked.return_documents:
-            document = asked.documents[each.index]
+    for scored in sorted(scores, key=lambda item: -item.score)[: rerank.top_n or None]:
+        result: Json = {"index": scored.index, "relevance_score": scored.score}
+        if rerank.return_documents:
+            document = rerank.documents[scored.index]
             result["document"] = document if isinstance(document, dict) else {"text": document}
         results.append(result)
-    return msgspec.json.encode({"object": "list", "results": results} | more)
+    return msgspec.json.encode({"object": "list", "results": results} | extra_fields)
 
 
 async def count_tokens(request: Json, post: Post) -> bytes:
@@ -98,7 +103,8 @@ async def count_tokens(request: Json, post: Post) -> bytes:
         request = {"model": request["model"], "content": prompt, "add_special": True}
     status, body = await post("../tokenize", request)
     tokens = _read_field(body, "tokens") if status == _OK else None
-    return msgspec.json.encode({"count": len(tokens) or None if isinstance(tokens, list) else None})
+    count = len(tokens) if isinstance(tokens, list) else 0
+    return msgspec.json.encode({"count": count or None})
 
 
 def _read_field(body: bytes, key: str) -> Any:

@@ -96,7 +96,9 @@ class Discovery:
         """
         listed = self._fetch_list()
         tags = self._fetch_tags(listed)
-        in_cloud = [] if self._chosen else [x for x in listed if is_in_cloud(x, tags.get(x))]
+        in_cloud = (
+            [] if self._chosen else [id_ for id_ in listed if is_in_cloud(id_, tags.get(id_))]
+        )
         listed = {id_: model for id_, model in listed.items() if id_ not in in_cloud}
         names, left_out = self._name_models(self._choose(listed, is_strict))
         left_out += [
@@ -104,31 +106,34 @@ class Discovery:
             for id_ in in_cloud
         ]
         known = {*listed, *map(_name_model, listed)}
-        left_out += [f"the server has no model {x!r}" for x in self._chosen if x not in known]
+        left_out += [f"the server has no model {id_!r}" for id_ in self._chosen if id_ not in known]
         if not names:
             detail = left_out[0] if left_out else "the server has no models"
             raise Problem("cannot-serve", detail, remedy="load a model first")
         self._offered = set(names.values())
-        owners = {str(each.get("owned_by")) for each in listed.values()}
+        owners = {str(entry.get("owned_by")) for entry in listed.values()}
         properties = self._fetch("GET", "props") if "llamacpp" in owners else None
         self._find_contexts({id_: listed[id_] for id_ in self._offered}, properties)
-        plain = (ServedModel(name, x, self._contexts[x]) for name, x in sorted(names.items()))
-        models = [self._describe(x, listed[x.id], tags.get(x.id), properties) for x in plain]
-        usual = _JOBS_BY_ENGINE.get(models[0].engine, JOBS_USUAL)
-        jobs = min(_read_number(properties, "total_slots") or usual, JOBS_MAX)
+        plain = (ServedModel(name, id_, self._contexts[id_]) for name, id_ in sorted(names.items()))
+        models = [
+            self._describe(model, listed[model.id], tags.get(model.id), properties)
+            for model in plain
+        ]
+        default_jobs = _JOBS_BY_ENGINE.get(models[0].engine, JOBS_USUAL)
+        jobs = min(_read_number(properties, "total_slots") or default_jobs, JOBS_MAX)
         return Stock(tuple(models), tuple(left_out), jobs)
 
     def _fetch_tags(self, listed: dict[str, Any]) -> dict[str, Any]:
         """Ollama's own descriptions of its models, by id; empty for other servers."""
-        owners = {str(each.get("owned_by")) for each in listed.values()}
+        owners = {str(entry.get("owned_by")) for entry in listed.values()}
         if not self._may_be_ollama or owners <= {"llamacpp", "vllm", "sglang"}:
             return {}
-        found = self._fetch("GET", "api/tags")
-        models = found.get("models") if isinstance(found, dict) else None
+        response = self._fetch("GET", "api/tags")
+        models = response.get("models") if isinstance(response, dict) else None
         if isinstance(models, list):
             self._has_tags = True
-            return {str(each.get("name")): each for each in models if isinstance(each, dict)}
-        if self._has_tags or (found is None and "library" in owners):
+            return {str(entry.get("name")): entry for entry in models if isinstance(entry, dict)}
+        if self._has_tags or (response is None and "library" in owners):
             detail = "the server does not say which of its models run in a cloud"
             raise Problem("cannot-serve", detail, where=f"{self._root}/api/tags")
         return {}
@@ -137,9 +142,9 @@ class Discovery:
         if tag is not None:
             digest = str(tag.get("digest"))
             if self._capabilities.get(digest) is None:
-                shown = self._fetch("POST", "api/show", {"model": model.id})
-                if isinstance(shown, dict):
-                    self._capabilities[digest] = shown.get("capabilities", False)
+                details = self._fetch("POST", "api/show", {"model": model.id})
+                if isinstance(details, dict):
+                    self._capabilities[digest] = details.get("capabilities", False)
             return describe_at_ollama(model, tag, self._capabilities.get(digest))
         if (owner := entry.get("owned_by")) == "llamacpp":
             return describe_at_llamacpp(model, properties)
@@ -183,36 +188,40 @@ class Discovery:
         return names, left_out
 
     def _find_contexts(self, listed: dict[str, Any], properties: Any) -> None:
-        before = self._contexts
+        previous = self._contexts
         self._contexts = {}
         loaded = None
         for id_, model in listed.items():
-            told = [_read_number(model, key) for key in _CONTEXT_KEYS]
-            told.append(_read_number(properties, "default_generation_settings", "n_ctx"))
-            context = next(filter(None, [*told, _read_number(model, "meta", "n_ctx")]), 0)
+            reported = [_read_number(model, key) for key in _CONTEXT_KEYS]
+            reported.append(_read_number(properties, "default_generation_settings", "n_ctx"))
+            reported.append(_read_number(model, "meta", "n_ctx"))
+            context = next(filter(None, reported), 0)
             if not context and properties is None and self._may_be_ollama:
-                loaded = self._list_loaded() if loaded is None else loaded
+                if loaded is None:
+                    loaded = self._list_loaded()
                 context = loaded.get(id_, 0)
-                if not context and id_ not in before and self._may_be_ollama:
+                if not context and id_ not in previous and self._may_be_ollama:
                     context = self._fetch_num_ctx(id_)
-            self._contexts[id_] = context or before.get(id_, 0)
+            self._contexts[id_] = context or previous.get(id_, 0)
 
     def _list_loaded(self) -> dict[str, int]:
         """The context length of each model that Ollama has loaded, by the model's name."""
-        found = self._fetch("GET", "api/ps")
-        if not isinstance(found, dict) or not isinstance(models := found.get("models"), list):
-            self._may_be_ollama = found is None
+        response = self._fetch("GET", "api/ps")
+        if not isinstance(response, dict) or not isinstance(models := response.get("models"), list):
+            self._may_be_ollama = response is None
             return {}
-        models = [each for each in models if isinstance(each, dict)]
-        return {str(each.get("name")): _read_number(each, "context_length") for each in models}
+        models = [entry for entry in models if isinstance(entry, dict)]
+        return {str(entry.get("name")): _read_number(entry, "context_length") for entry in models}
 
     def _fetch_num_ctx(self, id_: str) -> int:
         """The context length that a model's Modelfile sets in Ollama, or 0. The length that the
         model was trained with is not used, because Ollama loads models with a shorter context.
         """
-        shown = self._fetch("POST", "api/show", {"model": id_})
-        found = _NUM_CTX.search(str(shown.get("parameters"))) if isinstance(shown, dict) else None
-        return min(int(found[1]), CONTEXT_MAX) if found else 0
+        details = self._fetch("POST", "api/show", {"model": id_})
+        match = (
+            _NUM_CTX.search(str(details.get("parameters"))) if isinstance(details, dict) else None
+        )
+        return min(int(match[1]), CONTEXT_MAX) if match else 0
 
     def _fetch(self, method: str, path: str, body: object = None) -> Any:
         """Request the JSON at a path that only some kinds of server have. Returns {} if this server
@@ -232,8 +241,8 @@ class Discovery:
         try:
             response = self._client.get(where)
             if response.is_success:
-                found = msgspec.json.decode(response.content, type=_List).data or ()
-                return {each["id"]: each for each in found if _has_id(each)}
+                entries = msgspec.json.decode(response.content, type=_List).data or ()
+                return {entry["id"]: entry for entry in entries if _has_id(entry)}
             detail = f"expected a list of models, got status {response.status_code}"
             if response.status_code in (401, 403):
                 remedy = f"put the server's API key into {KEY_VARIABLE}, and repeat `econode serve`"
@@ -275,8 +284,8 @@ def _name_model(id_: str) -> str:
     return "-".join(words).lstrip("._:/@+-")[:NAME_CHARS_MAX]
 
 
-def _read_number(found: Any, *keys: str) -> int:
+def _read_number(value: Any, *keys: str) -> int:
     """The count under these nested keys; 0 if there is none."""
     for key in keys:
-        found = found.get(key) if isinstance(found, dict) else None
-    return found if type(found) is int and 0 < found <= CONTEXT_MAX else 0
+        value = value.get(key) if isinstance(value, dict) else None
+    return value if type(value) is int and 0 < value <= CONTEXT_MAX else 0

@@ -22,11 +22,11 @@ def describe_error(problem: Problem) -> tuple[int, Json]:
     if isinstance(problem, ServerRejection):
         return problem.status, problem.error
     status = _STATUSES.get(problem.type, problem.status)
-    usual = "server_error" if status >= 500 else "invalid_request_error"
+    default_type = "server_error" if status >= 500 else "invalid_request_error"
     return status, {
         "message": "; ".join(filter(None, (problem.detail.rstrip("."), problem.remedy))),
-        "type": _TYPES.get(status, usual),
-        "param": problem.where or None if problem.status in (400, 404) else None,
+        "type": _TYPES.get(status, default_type),
+        "param": problem.where if problem.where and problem.status in (400, 404) else None,
         "code": _CODES.get(problem.type, problem.type.replace("-", "_")),
     }
 
@@ -41,9 +41,9 @@ def wrap_error(path: str, status: int, error: Json) -> Json:
 def wrap_for_anthropic(status: int, error: Json) -> Json:
     """An error in Anthropic's form. That API has no error codes: its clients recognise a prompt
     that is too long by the message's first words."""
-    usual = "api_error" if status >= 500 else "invalid_request_error"
+    default_type = "api_error" if status >= 500 else "invalid_request_error"
     message = ("prompt is too long: " if is_overflow(error) else "") + error["message"]
     return {
         "type": "error",
-        "error": {"type": _ANTHROPIC_TYPES.get(status, usual), "message": message},
+        "error": {"type": _ANTHROPIC_TYPES.get(status, default_type), "message": message},
     }

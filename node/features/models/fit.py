@@ -34,32 +34,36 @@ class Source:
     traits: ModelTraits | None
 
 
-def strip_requirements(asked: str) -> str:
-    return asked.partition("?")[0]
+def strip_requirements(requested: str) -> str:
+    return requested.partition("?")[0]
 
 
 def list_fitting(meter: TokenMeter, sources: Mapping[bytes, Source]) -> dict[bytes, Source]:
     """The sources that may get the request. Raises Problem if it rules them all out."""
-    wanted = list_required(meter.asked.model, sources)
+    eligible = list_required(meter.asked.model, sources)
     tokens = estimate_prompt(meter)
-    fitting = {key: each for key, each in wanted.items() if may_fit(tokens, each.context)}
+    fitting = {key: source for key, source in eligible.items() if may_fit(tokens, source.context)}
     # A seller that never cuts a prompt knows better than our estimate.
-    fitting = fitting or {key: each for key, each in wanted.items() if each.traits}
-    if wanted and not fitting:
-        raise ServerRejection(400, describe_overflow(max(x.context for x in wanted.values())))
+    fitting = fitting or {key: source for key, source in eligible.items() if source.traits}
+    if eligible and not fitting:
+        raise ServerRejection(
+            400, describe_overflow(max(source.context for source in eligible.values()))
+        )
     return fitting
 
 
-def list_required(asked: str, sources: Mapping[bytes, Source]) -> dict[bytes, Source]:
+def list_required(requested: str, sources: Mapping[bytes, Source]) -> dict[bytes, Source]:
     """The sources that meet the requirements after a model's name. Raises Problem."""
-    name, _, query = asked.partition("?")
-    left = dict(sources)
+    name, _, query = requested.partition("?")
+    remaining = dict(sources)
     for text in filter(None, query.split("&")):
         if (requirement := _REQUIREMENT.fullmatch(text.lower())) is None:
             detail = f"expected quantization=NAME, context=TOKENS or digest=HEX, got {text[:80]!r}"
             raise Problem("invalid-request", detail, where="model")
-        left = {key: each for key, each in left.items() if _meets(each, requirement)}
-        if not left:
+        remaining = {
+            key: source for key, source in remaining.items() if _meets(source, requirement)
+        }
+        if not remaining:
             raise Problem(
                 "model-not-found",
                 f"no seller offers {name} with {query[:200]}",
@@ -67,25 +71,25 @@ def list_required(asked: str, sources: Mapping[bytes, Source]) -> dict[bytes, So
                 remedy="the list of models shows what each has, under `sources`",
                 status=404,
             )
-    return left
+    return remaining
 
 
 def grade_sources(
     meter: TokenMeter, sources: Mapping[bytes, Source]
 ) -> dict[bytes, tuple[int, int]]:
-    """How badly each source suits: the abilities that it lacks, and then the room."""
+    """Grade each source by the abilities, then the tokens of context, that it lacks; 0 is best."""
     if len(sources) < 2:
         return dict.fromkeys(sources, (0, 0))
     needed = {name for name, pattern in _NEEDED_BY.items() if pattern.search(meter.body)}
     tokens = estimate_prompt(meter)
-    ample = tokens + min(meter.outputs_max, _ANSWER_TOKENS)
+    needed_context = tokens + min(meter.outputs_max, _ANSWER_TOKENS)
     grades = {}
     for key, source in sources.items():
         abilities = source.traits.abilities if source.traits else None
         lacking = 0 if abilities is None else len(needed.difference(abilities))
         # An unknown context goes after those that hold a long prompt, and before those that do not.
         context = source.context or max(tokens, 4 * _ANSWER_TOKENS)
-        grades[key] = lacking, max(0, ample - context)
+        grades[key] = lacking, max(0, needed_context - context)
     return grades
 
 

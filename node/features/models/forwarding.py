@@ -86,11 +86,11 @@ def make_request(meter: TokenMeter, model: str, translation: bytes | None = None
     server.
     """
     try:
-        given = decode_object(translation or meter.body)
+        fields = decode_object(translation or meter.body)
     except ValueError as error:
         raise CallFailed("rejected", f"the request is not valid JSON: {error}") from None
-    _check_loading(given)
-    request = {key: value for key, value in given.items() if key in _HARMLESS}
+    _check_loading(fields)
+    request = {key: value for key, value in fields.items() if key in _HARMLESS}
     _check_addresses(request)
     _apply_limit(request, meter)
     request.pop("stream_options", None)
@@ -108,49 +108,49 @@ def ask_for_stream(request: Json) -> None:
     request |= {"stream": True, "stream_options": {"include_usage": True}}
 
 
-def _check_loading(given: Mapping[str, Any]) -> None:
-    found = sorted(key for key in _LOADING if given.get(key))
-    if isinstance(variables := given.get("chat_template_kwargs"), dict):
-        found += sorted(variables.keys() & {"chat_template", "tokenize"})
-    if found:
-        detail = f"the field {found[0]!r} would load files or code at the seller; leave it out"
+def _check_loading(fields: Mapping[str, Any]) -> None:
+    forbidden = sorted(key for key in _LOADING if fields.get(key))
+    if isinstance(variables := fields.get("chat_template_kwargs"), dict):
+        forbidden += sorted(variables.keys() & {"chat_template", "tokenize"})
+    if forbidden:
+        detail = f"the field {forbidden[0]!r} would load files or code at the seller; leave it out"
         raise CallFailed("rejected", detail)
 
 
 def _apply_limit(request: Json, meter: TokenMeter) -> None:
     """Lower the request's output limit to the tokens that are paid for. A request without a limit
     gets none, because any limit would override the server owner's default."""
-    named = meter.asked.get_limit()
+    requested_limit = meter.asked.get_limit()
     for key in _OTHER_LIMITS:
         value = request.get(key)
-        is_within = type(value) is int and value <= (named or 0)
+        is_within = type(value) is int and value <= (requested_limit or 0)
         if value is not None and not is_within:
             detail = f"the field {key!r} would lift the limit on output; use max_tokens"
             raise CallFailed("rejected", detail)
-    paid = meter.outputs_max // meter.asked.count_choices()
+    paid_limit = meter.outputs_max // meter.asked.count_choices()
     for key in (*_LIMITS, *_OTHER_LIMITS):
         if (value := request.get(key)) is None:
             continue
-        if named is None or not paid:  # a value of -1 would lift the limit
+        if requested_limit is None or not paid_limit:  # a value of -1 would lift the limit
             del request[key]
         else:
-            request[key] = min(value if value > 0 else named, paid)
+            request[key] = min(value if value > 0 else requested_limit, paid_limit)
 
 
 def _check_addresses(request: Json) -> None:
     """Raise CallFailed if the request names a URL to fetch: the server could reach the seller's
     private network."""
-    waiting = [request.get(key) for key in ("messages", "input", "prompt", "query", "documents")]
-    while waiting:
-        found = waiting.pop()
-        if isinstance(found, list):
-            waiting += [each for each in found if isinstance(each, list | dict)]
-        elif isinstance(found, dict):
-            for key, value in found.items():
+    stack = [request.get(key) for key in ("messages", "input", "prompt", "query", "documents")]
+    while stack:
+        element = stack.pop()
+        if isinstance(element, list):
+            stack += [child for child in element if isinstance(child, list | dict)]
+        elif isinstance(element, dict):
+            for key, value in element.items():
                 if isinstance(value, str) and _is_address(key.casefold(), value):
                     detail = f"expected a data: URL in `{key}`; a seller fetches no addresses"
                     raise CallFailed("rejected", detail)
-                waiting.append(value)
+                stack.append(value)
 
 
 def _is_address(key: str, value: str) -> bool:

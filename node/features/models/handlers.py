@@ -84,12 +84,12 @@ class ModelHandlers(Handlers):
 
         The seller gets it as a chat. Tools that only OpenAI runs are skipped.
         """
-        asked = await _read_object(request)
-        kept = self._node.services[KeptItems]
-        chat, tools = translate_request(asked, kept.find)
+        fields = await _read_object(request)
+        item_cache = self._node.services[KeptItems]
+        chat, tools = translate_request(fields, item_cache.find)
         meter, headers = await self._read("chat/completions", *chat)
-        keep = (lambda _: None) if asked.get("store") is False else kept.keep
-        return self._make_relay(request, meter, ResponseEvents(asked, tools, keep), headers)
+        store_items = (lambda _: None) if fields.get("store") is False else item_cache.keep
+        return self._make_relay(request, meter, ResponseEvents(fields, tools, store_items), headers)
 
     @handles(routes.MESSAGE)
     async def _message(self, request: Request) -> Response:
@@ -97,11 +97,13 @@ class ModelHandlers(Handlers):
 
         A server without that API gets a chat. The token may also stand in the header `x-api-key`.
         """
-        asked = await _read_object(request)
-        dropped = translate_message(asked).dropped
-        body = msgspec.json.encode({k: v for k, v in asked.items() if k not in IGNORED_FIELDS})
+        fields = await _read_object(request)
+        dropped = translate_message(fields).dropped
+        body = msgspec.json.encode(
+            {key: value for key, value in fields.items() if key not in IGNORED_FIELDS}
+        )
         meter, headers = await self._read("messages", body, dropped)
-        return self._make_relay(request, meter, MessageEvents(asked), headers)
+        return self._make_relay(request, meter, MessageEvents(fields), headers)
 
     @handles(routes.COUNT)
     async def _count(self, request: Request) -> Response:
@@ -137,14 +139,16 @@ class ModelHandlers(Handlers):
             raise explain_invalid(error) from None
         meter = await self._node.services[ModelService].read(path, body)
         names = list(dict.fromkeys([*unknown, *dropped]))[:_DROPPED_MAX]
-        told = ", ".join(re.sub(r"[^A-Za-z0-9_.-]", "?", x[:_NAME_CHARS_MAX]) or "?" for x in names)
-        return meter, {DROPPED_HEADER: told} if told else {}
+        header_value = ", ".join(
+            re.sub(r"[^A-Za-z0-9_.-]", "?", name[:_NAME_CHARS_MAX]) or "?" for name in names
+        )
+        return meter, {DROPPED_HEADER: header_value} if header_value else {}
 
     def _make_relay(
         self, request: Request, meter: TokenMeter, form: Form, headers: dict[str, str]
     ) -> Response:
-        make = partial(self._carry, request.scope["path"], meter, form)
-        return Relay(make, EVENTS if meter.is_streamed else _JSON, headers)
+        respond = partial(self._carry, request.scope["path"], meter, form)
+        return Relay(respond, EVENTS if meter.is_streamed else _JSON, headers)
 
     async def _carry(self, path: str, meter: TokenMeter, form: Form, outlet: Outlet) -> None:
         try:
@@ -182,10 +186,10 @@ class ModelHandlers(Handlers):
     async def _list_for_anthropic(self) -> Response:
         """List the models that this node can call, as in Anthropic's API."""
         models = []
-        for each in self._node.services[ModelService].list_models():
-            created = datetime.fromtimestamp(each.created, UTC).isoformat()
+        for model in self._node.services[ModelService].list_models():
+            created = datetime.fromtimestamp(model.created, UTC).isoformat()
             models.append(
-                schemas.AnthropicModel(each.id, "model", each.id, created, each.context_length)
+                schemas.AnthropicModel(model.id, "model", model.id, created, model.context_length)
             )
         first, last = (models[0].id, models[-1].id) if models else (None, None)
         return answer(schemas.AnthropicModels(tuple(models), False, first, last))
@@ -205,14 +209,14 @@ class ModelHandlers(Handlers):
     @handles(routes.OFFER)
     async def _offer(self, request: Request) -> Response:
         """Sell the models of an OpenAI-compatible server. Repeat the request each second."""
-        wanted = parse(await request.body(), schemas.ModelOfferRequest)
-        return answer(self._node.services[Shelf].offer(wanted))
+        offer = parse(await request.body(), schemas.ModelOfferRequest)
+        return answer(self._node.services[Shelf].offer(offer))
 
 
 async def _read_object(request: Request) -> Json:
     try:
-        asked: Json = decode_request(_OBJECT, await request.body())
-        check_depth(asked)
+        fields: Json = decode_request(_OBJECT, await request.body())
+        check_depth(fields)
     except (InvalidBytes, ValueError) as error:
         raise explain_invalid(error) from None
-    return asked
+    return fields

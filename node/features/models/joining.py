@@ -38,7 +38,10 @@ class Joiner:
                 _merge(message, delta)
 
     def finish(self) -> Json:
-        choices = [self._choices[key] for key in sorted(self._choices, key=lambda x: (len(x), x))]
+        choices = [
+            self._choices[key]
+            for key in sorted(self._choices, key=lambda index: (len(index), index))
+        ]
         kind = str(self._head.get("object", "")).removesuffix(".chunk")
         return self._head | {"object": kind, "choices": _join(choices)}
 
@@ -74,7 +77,9 @@ class MessageJoiner:
 def _add_call(calls: list[Json], call: Json) -> None:
     """Merge a piece of a tool call into `calls`. Some servers give all calls the same index, or
     none, so a new id also begins a new call."""
-    known = next((x for x in reversed(calls) if x.get("index") == call.get("index")), None)
+    known = next(
+        (earlier for earlier in reversed(calls) if earlier.get("index") == call.get("index")), None
+    )
     if known is None or call.get("id") not in (None, "", known.get("id")):
         calls.append(known := {})
     _merge(known, call)
@@ -82,18 +87,18 @@ def _add_call(calls: list[Json], call: Json) -> None:
 
 def _merge(joined: Json, piece: Json) -> None:
     for key, value in piece.items():
-        before = joined.get(key)
+        existing = joined.get(key)
         if isinstance(value, str) and key in _TEXTS:
-            if not isinstance(before, _Pieces):
-                before = joined[key] = _Pieces()
-            before.append(value)
+            if not isinstance(existing, _Pieces):
+                existing = joined[key] = _Pieces()
+            existing.append(value)
         elif isinstance(value, dict):
-            if not isinstance(before, dict):
-                before = joined[key] = {}
-            _merge(before, value)
-        elif isinstance(value, list) and type(before) is list:
-            before += value
-        elif value or before is None:
+            if not isinstance(existing, dict):
+                existing = joined[key] = {}
+            _merge(existing, value)
+        elif isinstance(value, list) and type(existing) is list:
+            existing += value
+        elif value or existing is None:
             joined[key] = value
 
 
@@ -101,7 +106,7 @@ def _join(value: Any) -> Any:
     if isinstance(value, _Pieces):
         return "".join(value)
     if isinstance(value, dict):
-        return {key: _join(each) for key, each in value.items()}
+        return {key: _join(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [_join(each) for each in value]
+        return [_join(item) for item in value]
     return value

@@ -19,13 +19,13 @@ class _Keys(msgspec.Struct, frozen=True):
 def read_keys(home: Path) -> dict[str, str]:
     """The keys by the servers' addresses. Raises Problem."""
     loss = "each server that has a key then needs `econode serve --openai URL --permanent` again"
-    found = read_json(home / FILE, _Keys, FILE_BYTES_MAX, loss)
-    return {} if found is None else found.keys
+    stored = read_json(home / FILE, _Keys, FILE_BYTES_MAX, loss)
+    return {} if stored is None else stored.keys
 
 
 def set_key(home: Path, url: str, key: str) -> None:
     """Store a server's key; an empty one removes it. Raises Problem."""
     before = read_keys(home)
-    after = {each: value for each, value in (before | {url: key}).items() if value}
+    after = {address: value for address, value in (before | {url: key}).items() if value}
     if after != before:
         write_json(home / FILE, _Keys(after))

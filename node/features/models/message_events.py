@@ -26,16 +26,16 @@ _DELTAS = {
 
 
 class MessageEvents:
-    """Converts one answer into Anthropic's format; `asked` is the client's request. Anthropic
+    """Converts one answer into Anthropic's format; `request` is the client's request. Anthropic
     reports input tokens in a stream's first event, but a chat counts them only at the end.
     So its first event reports 0, and the last one has the real counts.
     """
 
-    def __init__(self, asked: Json) -> None:
+    def __init__(self, request: Json) -> None:
         self._head = {"id": make_id("msg"), "type": "message", "role": "assistant"}
-        self._head["model"] = asked.get("model", "")
+        self._head["model"] = request.get("model", "")
         self._parts = Parts()
-        self._stops = asked.get("stop_sequences") or ()
+        self._stops = request.get("stop_sequences") or ()
         empty: Json = {"content": [], "stop_reason": None, "stop_sequence": None}
         message = self._head | empty | {"usage": {"input_tokens": 0, "output_tokens": 0}}
         self._start = frame_named({"type": "message_start", "message": message})

@@ -60,8 +60,8 @@ def make_chat(meter: TokenMeter, model: ServedModel) -> Json:
     if model.abilities is not None and "vision" not in model.abilities:
         unreadable.append("image_url")
     try:
-        given = decode_object(meter.body)
-        chat = make_request(meter, model.id, translate_message(given, unreadable).body)
+        fields = decode_object(meter.body)
+        chat = make_request(meter, model.id, translate_message(fields, unreadable).body)
     except ValueError as error:
         raise CallFailed("rejected", f"the request is not valid JSON: {error}") from None
     except Problem as problem:
@@ -70,7 +70,7 @@ def make_chat(meter: TokenMeter, model: ServedModel) -> Json:
         for message in chat["messages"]:
             if "reasoning_content" in message:
                 message["reasoning"] = message["reasoning_content"]
-    if model.engine == "ollama" and _disables_thinking(given):
+    if model.engine == "ollama" and _disables_thinking(fields):
         chat.setdefault("reasoning_effort", "none")
     return chat
 
@@ -81,23 +81,27 @@ def make_message(meter: TokenMeter, model: ServedModel, chat: Json) -> Json | No
     # Another server may be a proxy, which would answer the probe without having the route.
     if model.engine not in ("llamacpp", "ollama"):
         return None
-    given = {key: x for key, x in msgspec.json.decode(meter.body).items() if x is not None}
-    if given.keys() - _PASSED or "max_tokens" not in chat or "response_format" in chat:
+    fields = {
+        key: value for key, value in msgspec.json.decode(meter.body).items() if value is not None
+    }
+    if fields.keys() - _PASSED or "max_tokens" not in chat or "response_format" in chat:
         return None
-    messages = [_simplify_message(each) for each in given["messages"]]
-    if any(each["role"] == "system" for each in messages):  # many templates reject a later one
+    messages = [_simplify_message(message) for message in fields["messages"]]
+    if any(
+        message["role"] == "system" for message in messages
+    ):  # many templates reject a later one
         return None
     if model.engine == "llamacpp" and _needs_chat_at_llamacpp(model, messages, chat):
         return None
     request = {key: chat.get(key) for key in _SHARED}
     request["messages"] = messages
-    request["system"] = simplify_system(given)
+    request["system"] = simplify_system(fields)
     request["stop_sequences"] = chat.get("stop")
-    request["thinking"] = _keep(given.get("thinking"), "type", "budget_tokens")
+    request["thinking"] = _keep(fields.get("thinking"), "type", "budget_tokens")
     if "tools" in chat:
         # A tool never has a `type`: Ollama would run a web search on its owner's account.
-        request["tools"] = [_make_tool(each["function"]) for each in chat["tools"]]
-        choice = given.get("tool_choice")
+        request["tools"] = [_make_tool(tool["function"]) for tool in chat["tools"]]
+        choice = fields.get("tool_choice")
         request["tool_choice"] = _keep(choice, "type", "name", "disable_parallel_tool_use")
     return {key: value for key, value in request.items() if value is not None}
 
@@ -108,8 +112,15 @@ def _needs_chat_at_llamacpp(model: ServedModel, messages: list[Json], chat: Json
     thinks = chat.get("chat_template_kwargs", {}).get("enable_thinking", True)
     if not thinks or chat.get("tool_choice") == "none" or "parallel_tool_calls" in chat:
         return True
-    results = (x for each in messages for block in _list_blocks(each) for x in _list_blocks(block))
-    return "vision" in (model.abilities or ()) and any(x["type"] == "image" for x in results)
+    results = (
+        result
+        for message in messages
+        for block in _list_blocks(message)
+        for result in _list_blocks(block)
+    )
+    return "vision" in (model.abilities or ()) and any(
+        result["type"] == "image" for result in results
+    )
 
 
 def _list_blocks(holder: Json) -> list[Json]:
@@ -117,8 +128,8 @@ def _list_blocks(holder: Json) -> list[Json]:
     return content if isinstance(content, list) else []
 
 
-def _disables_thinking(given: Json) -> bool:
-    return bool((given.get("thinking") or {}).get("type") == "disabled")
+def _disables_thinking(fields: Json) -> bool:
+    return bool((fields.get("thinking") or {}).get("type") == "disabled")
 
 
 def _simplify_message(message: Json) -> Json:
@@ -135,5 +146,5 @@ def _make_tool(function: Json) -> Json:
     }
 
 
-def _keep(found: Json | None, *keys: str) -> Json | None:
-    return found and {key: found[key] for key in keys if key in found}
+def _keep(fields: Json | None, *keys: str) -> Json | None:
+    return fields and {key: fields[key] for key in keys if key in fields}

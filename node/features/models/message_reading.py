@@ -31,7 +31,7 @@ class MessageReader(Reader):
         delta = {"stop_reason": "max_tokens", "stop_sequence": None}
         events.append({"type": "message_delta", "delta": delta})
         self._finished = self._meter.asked.count_choices()
-        await self._pass_on([msgspec.json.encode(each) + b"\n" for each in events])
+        await self._pass_on([msgspec.json.encode(event) + b"\n" for event in events])
 
     def _convert(self, event: bytes) -> bytes:
         try:
@@ -64,5 +64,6 @@ class MessageReader(Reader):
             self._open_blocks.discard(line.index)
         elif line.is_last:
             self._finished = self._meter.asked.count_choices()
-        self._texts += bool(measure_message_line(line))
+        if measure_message_line(line):
+            self._texts += 1
         self._usage.guess_outputs(self._texts)

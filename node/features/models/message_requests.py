@@ -98,26 +98,28 @@ class _Request(msgspec.Struct, frozen=True):
     output_format: _Format | None = None
 
 
-def translate_message(given: Json, unreadable: Collection[str] = ()) -> Translation:
+def translate_message(fields: Json, unreadable: Collection[str] = ()) -> Translation:
     """Translate a Messages request. Fields unknown to that API pass unchanged. Raises Problem.
 
     `unreadable` are the types of a chat's parts that the model cannot take. A note replaces them,
     since an error would end the conversation. Only a picture from the user stays, and fails.
     """
-    asked = convert(given, _Request)
+    request = convert(fields, _Request)
     dropped = list[str]()
     chat = {
-        key: value for key, value in given.items() if key not in (*MESSAGE_FIELDS, *IGNORED_FIELDS)
+        key: value for key, value in fields.items() if key not in (*MESSAGE_FIELDS, *IGNORED_FIELDS)
     }
     chat |= {
-        "messages": _make_messages(asked, dropped, unreadable),
-        "stop": asked.stop_sequences or None,
+        "messages": _make_messages(request, dropped, unreadable),
+        "stop": request.stop_sequences or None,
     }
-    chat |= _choose_tools(asked, dropped)
-    if asked.thinking is not None and "chat_template_kwargs" not in chat:
-        chat["chat_template_kwargs"] = {"enable_thinking": asked.thinking.get("type") != "disabled"}
-    output = asked.output_config or _Output(asked.output_format)
-    if form := output.format or asked.output_format:
+    chat |= _choose_tools(request, dropped)
+    if request.thinking is not None and "chat_template_kwargs" not in chat:
+        chat["chat_template_kwargs"] = {
+            "enable_thinking": request.thinking.get("type") != "disabled"
+        }
+    output = request.output_config or _Output(request.output_format)
+    if form := output.format or request.output_format:
         schema = {"name": "answer", "schema": form.schema}
         chat["response_format"] = {"type": "json_schema", "json_schema": schema}
     if output.effort:  # Ollama rejects an effort for a model that does not reason
@@ -125,13 +127,13 @@ def translate_message(given: Json, unreadable: Collection[str] = ()) -> Translat
     return Translation(encode_chat(chat), dropped)
 
 
-def simplify_system(given: Json) -> str | list[Json] | None:
+def simplify_system(fields: Json) -> str | list[Json] | None:
     """The system prompt of a valid request, without the block that would defeat a cache."""
-    system: str | list[Json] | None = given.get("system")
+    system: str | list[Json] | None = fields.get("system")
     if not isinstance(system, list):
         return system
     blocks = map(_make_block, _make_content(system, []))
-    return [x for x in blocks if not x.get("text", "").startswith(_BILLING_LINE)]
+    return [part for part in blocks if not part.get("text", "").startswith(_BILLING_LINE)]
 
 
 def simplify_blocks(content: list[Json]) -> list[Json]:
@@ -171,18 +173,20 @@ def _make_block(part: Json) -> Json:
     return {"type": "image" if is_picture else "document", "source": source}
 
 
-def _choose_tools(asked: _Request, dropped: list[str]) -> Json:
+def _choose_tools(request: _Request, dropped: list[str]) -> Json:
     """Translate the tools and the tool choice. Anthropic's built-in tools, which have no schema,
     are dropped because other models do not know them."""
-    declared = asked.tools or []
-    choice = asked.tool_choice
-    known = [x for x in declared if x.input_schema is not None or x.type in (None, "custom")]
-    dropped += [
-        f"tools.{x.type}"
-        for x in declared
-        if x.input_schema is None and x.type not in (None, "custom")
+    declared = request.tools or []
+    choice = request.tool_choice
+    known = [
+        tool for tool in declared if tool.input_schema is not None or tool.type in (None, "custom")
     ]
-    tools = [make_tool(each.name, each.description, each.input_schema) for each in known]
+    dropped += [
+        f"tools.{tool.type}"
+        for tool in declared
+        if tool.input_schema is None and tool.type not in (None, "custom")
+    ]
+    tools = [make_tool(tool.name, tool.description, tool.input_schema) for tool in known]
     if choice is None:
         return {"tools": tools}
     if choice.type == "tool":
@@ -193,20 +197,24 @@ def _choose_tools(asked: _Request, dropped: list[str]) -> Json:
     return {"tools": tools, "tool_choice": chosen, "parallel_tool_calls": is_parallel}
 
 
-def _make_messages(asked: _Request, dropped: list[str], unreadable: Collection[str]) -> list[Json]:
+def _make_messages(
+    request: _Request, dropped: list[str], unreadable: Collection[str]
+) -> list[Json]:
     chat = Chat()
-    system = _make_content(asked.system, dropped)
-    chat.add("system", [x for x in system if not x.get("text", "").startswith(_BILLING_LINE)])
-    for message in asked.messages:
+    system = _make_content(request.system, dropped)
+    chat.add(
+        "system", [part for part in system if not part.get("text", "").startswith(_BILLING_LINE)]
+    )
+    for message in request.messages:
         for block in _read_blocks(message.content, dropped):
             if block.type == "thinking":
                 chat.add_reasoning(block.thinking)
             elif block.type == "tool_use":
                 chat.add_call(block.id, block.name, msgspec.json.encode(block.input or {}).decode())
             elif block.type == "tool_result":
-                mark = [make_text("Error:")] if block.is_error else []
+                error_prefix = [make_text("Error:")] if block.is_error else []
                 parts = _replace_unreadable(_make_content(block.content, dropped), unreadable)
-                chat.add_result(block.tool_use_id, mark + parts)
+                chat.add_result(block.tool_use_id, error_prefix + parts)
             elif block.type == "document":
                 chat.add(message.role, _replace_unreadable(_make_parts(block, dropped), unreadable))
             else:
@@ -224,8 +232,10 @@ def _read_blocks(content: str | list[Json] | None, dropped: list[str]) -> list[_
     own tools, or are encrypted for its models."""
     if not isinstance(content, list):
         return [] if content is None else [_Block("text", content)]
-    dropped += [f"content.{each.get('type')}" for each in content if each.get("type") not in _READ]
-    return [convert(each, _Block, "messages") for each in content if each.get("type") in _READ]
+    dropped += [
+        f"content.{block.get('type')}" for block in content if block.get("type") not in _READ
+    ]
+    return [convert(block, _Block, "messages") for block in content if block.get("type") in _READ]
 
 
 def _make_content(

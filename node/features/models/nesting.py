@@ -16,19 +16,26 @@ _OBJECT = msgspec.json.Decoder(Json)
 def decode_object(data: bytes | str | msgspec.Raw) -> Json:
     """Decode a JSON object. Raises ValueError if it is invalid or nested too deeply."""
     try:
-        found: Json = _OBJECT.decode(data)
+        document: Json = _OBJECT.decode(data)
     except RecursionError:
         raise _explain_depth() from None
-    check_depth(found)
-    return found
+    check_depth(document)
+    return document
 
 
-def check_depth(found: Json) -> None:
+def check_depth(document: Json) -> None:
     """Raise ValueError if the object is nested deeper than DEPTH_MAX."""
-    level: list[Any] = [found]
+    level: list[Any] = [document]
     for _ in range(DEPTH_MAX):
-        values = (each.values() if type(each) is dict else each for each in level)
-        level = [x for each in values for x in each if type(x) is dict or type(x) is list]
+        values = (
+            container.values() if type(container) is dict else container for container in level
+        )
+        level = [
+            child
+            for container in values
+            for child in container
+            if type(child) is dict or type(child) is list
+        ]
         if not level:
             return
     raise _explain_depth()

@@ -54,7 +54,9 @@ async def check_length(model: ServedModel, meter: TokenMeter, request: Json, pos
             fits = False
     elif model.engine != "unknown":
         fits = True
-    if not (may_fit(tokens, model.context) if fits is None else fits):
+    if fits is None:
+        fits = may_fit(tokens, model.context)
+    if not fits:
         raise explain_error(
             400, msgspec.json.encode({"error": describe_overflow(model.context)}), {}
         )

@@ -61,15 +61,16 @@ class Parts:
 
     def take(self, lines: list[bytes]) -> list[Step]:
         """Add the seller's JSON lines, and return the steps to stream now. Raises Problem."""
-        for choice in (each for line in lines for each in read_choices(line)):
-            self.finish = choice.finish_reason or self.finish
-            for stop in (choice.stop_reason, choice.matched_stop) if choice.finish_reason else ():
-                with suppress(ValueError):  # null, or the number of a token
-                    self.stop = msgspec.json.decode(stop, type=str)
-            if said := choice.delta or choice.message:
-                self._add_text("reasoning", said.reasoning_content or said.reasoning)
-                self._add_text("text", said.content or said.refusal)
-                for call in said.tool_calls or ():
+        for choice in (parsed for line in lines for parsed in read_choices(line)):
+            if choice.finish_reason:
+                self.finish = choice.finish_reason
+                for stop in (choice.stop_reason, choice.matched_stop):
+                    with suppress(ValueError):  # null, or the number of a token
+                        self.stop = msgspec.json.decode(stop, type=str)
+            if message := choice.delta or choice.message:
+                self._add_text("reasoning", message.reasoning_content or message.reasoning)
+                self._add_text("text", message.content or message.refusal)
+                for call in message.tool_calls or ():
                     self._add_call(call, is_whole=choice.delta is None)
         return self._advance()
 
@@ -80,8 +81,9 @@ class Parts:
 
     def _add_text(self, kind: Kind, text: str | None) -> None:
         if text:
-            goes_on = self.all and self.all[-1].kind == kind
-            (self.all[-1] if goes_on else self._begin(kind)).pieces.append(text)
+            continues_last = self.all and self.all[-1].kind == kind
+            part = self.all[-1] if continues_last else self._begin(kind)
+            part.pieces.append(text)
 
     def _add_call(self, call: ToolCall, *, is_whole: bool) -> None:
         """Add a piece of a tool call. Some servers give all calls the same index, or none, so a new
@@ -92,7 +94,8 @@ class Parts:
         name = call.function.name
         if part is None or is_whole or (name and call.id and call.id != part.call_id):
             part = self._calls[call.index or 0] = self._begin("call")
-            part.name, part.call_id = name or "", call.id or make_id("call")
+            part.name = name or ""
+            part.call_id = call.id or make_id("call")
         elif name and name != part.name:
             part.name += name
         if len(part.name) > _NAME_CHARS_MAX:

@@ -40,9 +40,9 @@ class PermanentOffers:
         self._scopes.clear()
         async with trio.open_nursery() as nursery:
             while True:
-                found = [_stamp(path) for path in (home.config_path, home.path / FILE)]
-                if found != stamps:
-                    stamps = found
+                current_stamps = [_stamp(path) for path in (home.config_path, home.path / FILE)]
+                if current_stamps != stamps:
+                    stamps = current_stamps
                     await self._reload(nursery)
                 await await_beat(_RENEW_SECONDS)
 
@@ -90,20 +90,20 @@ class PermanentOffers:
             except Problem as problem:
                 self._notes[entry] = (_explain(problem),)
                 return
-            watch = _Watch(discovery)
+            poller = _Watch(discovery)
             with closing(discovery):
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(watch.run)
+                    nursery.start_soon(poller.run)
                     while True:
                         await await_beat(_RENEW_SECONDS)
-                        self._notes[entry] = self._renew(entry, watch.stock)
+                        self._notes[entry] = self._renew(entry, poller.stock)
 
     def _renew(self, entry: _Entry, stock: Stock) -> tuple[str, ...]:
         """Renew the offer of a server's models. Returns the reasons why any of them is not
         offered."""
-        wanted = make_offer(*entry, stock)
+        offer = make_offer(*entry, stock)
         try:
-            return (*stock.left_out, *self._shelf.offer(wanted, is_permanent=True).left_out)
+            return (*stock.left_out, *self._shelf.offer(offer, is_permanent=True).left_out)
         except Problem as problem:
             return (_explain(problem),)
 
@@ -119,8 +119,8 @@ class _Watch:
     async def run(self) -> None:
         while True:
             try:
-                take = self._discovery.take_stock
-                self.stock = await trio.to_thread.run_sync(take, abandon_on_cancel=True)
+                fetch = self._discovery.take_stock
+                self.stock = await trio.to_thread.run_sync(fetch, abandon_on_cancel=True)
             except Problem as problem:
                 self.stock = Stock((), (_explain(problem),), self.stock.jobs)
             await await_beat(LIST_SECONDS if self.stock.models else _RENEW_SECONDS)
@@ -132,7 +132,7 @@ def _explain(problem: Problem) -> str:
 
 def _stamp(path: Path) -> tuple[int, int, int] | None:
     try:
-        found = path.stat()
+        status = path.stat()
     except OSError:
         return None
-    return found.st_ino, found.st_mtime_ns, found.st_size
+    return status.st_ino, status.st_mtime_ns, status.st_size

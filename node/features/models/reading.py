@@ -106,16 +106,16 @@ class Reader:
     async def _read_stream(self, response: httpx.Response) -> None:
         if self._meter.is_streamed and self._work.announce is not None:
             await self._work.announce()
-        held = bytearray()
+        buffer = bytearray()
         # A `break` would leave httpx's inner generators unclosed; cancelling unwinds them.
-        with trio.CancelScope() as enough:
+        with trio.CancelScope() as reading:
             async for chunk in response.aiter_raw():
-                held += chunk
-                if b"\n" in chunk and not enough.cancel_called:
-                    *lines, held = held.split(b"\n")
+                buffer += chunk
+                if b"\n" in chunk and not reading.cancel_called:
+                    *lines, buffer = buffer.split(b"\n")
                     await self._take_events(lines)
-                if len(held) > BODY_BYTES_MAX or self._failed or self._is_cut:
-                    enough.cancel()
+                if len(buffer) > BODY_BYTES_MAX or self._failed or self._is_cut:
+                    reading.cancel()
         if self._failed is not None:
             return
         if self._is_cut:
@@ -127,7 +127,7 @@ class Reader:
     async def _take_events(self, lines: list[bytearray]) -> None:
         ready = []
         for line in lines:
-            field, _, data = (bytes(each.strip()) for each in line.partition(b":"))
+            field, _, data = (bytes(part.strip()) for part in line.partition(b":"))
             if field == b"error":  # llama.cpp's earlier form
                 self._failed = explain_error(None, data, self._secrets)
             elif field == b"data" and data == b"[DONE]":
@@ -155,9 +155,11 @@ class Reader:
     async def _cut(self) -> None:
         """End each choice with the finish reason "length", as the server would at a limit."""
         is_chat = self._meter.path != "completions"
-        rest: Json = {"delta": {}} if is_chat else {"text": ""}
+        empty_content: Json = {"delta": {}} if is_chat else {"text": ""}
         self._finished = count = self._meter.asked.count_choices()
-        ends = [{"index": each, **rest, "finish_reason": "length"} for each in range(count)]
+        ends = [
+            {"index": index, **empty_content, "finish_reason": "length"} for index in range(count)
+        ]
         await self._pass_on([msgspec.json.encode({**self._last, "choices": ends}) + b"\n"])
 
     def _convert(self, event: bytes) -> bytes:
@@ -171,8 +173,9 @@ class Reader:
                 return b""
             if self._is_stream:
                 choices = read_choices(event)
-                self._texts += any(map(measure_choice, choices))
-                self._finished += sum(bool(each.finish_reason) for each in choices)
+                if any(map(measure_choice, choices)):
+                    self._texts += 1
+                self._finished += sum(bool(choice.finish_reason) for choice in choices)
                 self._usage.guess_outputs(self._texts)
             self._usage.take(fields, is_whole=not self._is_stream)
             if self._is_stream:
@@ -195,11 +198,11 @@ async def read_body(response: httpx.Response, size_max: int) -> bytes:
     """A response's body. Reading stops once it has more than `size_max` bytes."""
     body = bytearray()
     # A `break` would leave httpx's inner generators unclosed; cancelling unwinds them.
-    with trio.CancelScope() as enough:
+    with trio.CancelScope() as reading:
         async for chunk in response.aiter_raw():
             body += chunk
             if len(body) > size_max:
-                enough.cancel()
+                reading.cancel()
     return bytes(body)
 
 

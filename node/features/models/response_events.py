@@ -32,16 +32,18 @@ _ECHOED: Json = {
 
 
 class ResponseEvents:
-    """Converts one answer into the Responses format. `asked` is the client's request. `keep` is
-    called with the output items at the end, to store them for later requests.
+    """Converts one answer into the Responses format. `request` is the client's request.
+    `store_items` is called with the output items at the end, to store them for later requests.
     """
 
-    def __init__(self, asked: Json, tools: Tools, keep: Callable[[list[Json]], None]) -> None:
-        self._head: Json = {key: asked.get(key, usual) for key, usual in _ECHOED.items()}
+    def __init__(
+        self, request: Json, tools: Tools, store_items: Callable[[list[Json]], None]
+    ) -> None:
+        self._head: Json = {key: request.get(key, default) for key, default in _ECHOED.items()}
         self._head |= {"id": make_id("resp"), "object": "response", "store": False, "error": None}
         self._head |= {"created_at": read_clock_ms() // 1000, "incomplete_details": None}
         self._tools = tools
-        self._keep = keep
+        self._keep = store_items
         self._parts = Parts()
         self._items: list[Json] = []
         self._events: list[bytes] = []
@@ -67,8 +69,8 @@ class ResponseEvents:
         limit ends with `response.completed`, and only its status says that it is incomplete.
         """
         response = self._finish(receipt)
-        is_named = self._head["max_output_tokens"] is not None
-        self._emit(response["status"] if is_named else "completed", response=response)
+        has_client_limit = self._head["max_output_tokens"] is not None
+        self._emit(response["status"] if has_client_limit else "completed", response=response)
         return self._flush()
 
     def fail(self, status: int, error: Json) -> bytes:
@@ -84,9 +86,9 @@ class ResponseEvents:
         event = {**error, "error": error, "type": "error", "sequence_number": self._count}
         self._events.append(frame_named(event))
         self._count += 1
-        told = {"code": error["code"], "message": error["message"]}
+        summary = {"code": error["code"], "message": error["message"]}
         self._emit(
-            "failed", response=self._head | {"status": "failed", "output": [], "error": told}
+            "failed", response=self._head | {"status": "failed", "output": [], "error": summary}
         )
         events = self._flush()
         # Keep the items so far, since the client may refer to them. Their closing events are not
@@ -102,18 +104,18 @@ class ResponseEvents:
     def _finish(self, receipt: Receipt) -> Json:
         self._apply(self._parts.end())
         self._keep(self._items)
-        cut_by = _CUT_BY.get(self._parts.finish)
+        incomplete_reason = _CUT_BY.get(self._parts.finish)
         usage = read_report(receipt)["usage"]
-        reasoned = read_count(usage.get("completion_tokens_details"), "reasoning_tokens")
+        reasoning_tokens = read_count(usage.get("completion_tokens_details"), "reasoning_tokens")
         counts = {
             "input_tokens": usage["prompt_tokens"],
             "input_tokens_details": {"cached_tokens": read_cached(usage), "cache_write_tokens": 0},
             "output_tokens": usage["completion_tokens"],
-            "output_tokens_details": {"reasoning_tokens": reasoned},
+            "output_tokens_details": {"reasoning_tokens": reasoning_tokens},
         }
         return self._head | {
-            "status": "incomplete" if cut_by else "completed",
-            "incomplete_details": cut_by and {"reason": cut_by},
+            "status": "incomplete" if incomplete_reason else "completed",
+            "incomplete_details": incomplete_reason and {"reason": incomplete_reason},
             "output": self._items,
             "usage": counts | {"total_tokens": usage["total_tokens"]} | read_additions(usage),
         }
@@ -140,36 +142,38 @@ class ResponseEvents:
             else:
                 item = {"id": make_id("fc"), "type": "function_call", "arguments": ""}
             item |= {"name": origin.name, "call_id": part.call_id}
-            item |= {"namespace": origin.namespace} if origin.namespace else {}
-        self._items.append(item := item | {"status": "in_progress"})
+            if origin.namespace:
+                item["namespace"] = origin.namespace
+        item["status"] = "in_progress"
+        self._items.append(item)
         self._emit("output_item.added", output_index=part.index, item=item)
         if part.kind != "call":
             self._emit("content_part.added", **self._locate(part), part=_make_content(part, ""))
 
     def _close(self, part: Part) -> None:
         item = self._items[-1]
-        place = self._locate(part)
+        location = self._locate(part)
         text = part.text
         stem = _STEMS[item["type"]]
         if item["type"] == "function_call":
             item["arguments"] = text or "{}"
-            self._emit(f"{stem}.done", **place, name=item["name"], arguments=item["arguments"])
+            self._emit(f"{stem}.done", **location, name=item["name"], arguments=item["arguments"])
         elif item["type"] == "custom_tool_call":
-            found = (part.read_arguments() or {}).get("input")
-            item["input"] = found if isinstance(found, str) else text
-            self._emit(f"{stem}.delta", **place, delta=item["input"])
-            self._emit(f"{stem}.done", **place, input=item["input"])
+            tool_input = (part.read_arguments() or {}).get("input")
+            item["input"] = tool_input if isinstance(tool_input, str) else text
+            self._emit(f"{stem}.delta", **location, delta=item["input"])
+            self._emit(f"{stem}.done", **location, input=item["input"])
         else:
             item["content"] = [_make_content(part, text)]
-            self._emit(f"{stem}.done", **place, text=text)
-            self._emit("content_part.done", **place, part=item["content"][0])
+            self._emit(f"{stem}.done", **location, text=text)
+            self._emit("content_part.done", **location, part=item["content"][0])
         is_cut = self._parts.finish in _CUT_BY and part is self._parts.all[-1]
         item["status"] = "incomplete" if is_cut else "completed"
         self._emit("output_item.done", output_index=part.index, item=item)
 
     def _locate(self, part: Part) -> Json:
-        place = {"item_id": self._items[-1]["id"], "output_index": part.index}
-        return place if part.kind == "call" else place | {"content_index": 0}
+        location = {"item_id": self._items[-1]["id"], "output_index": part.index}
+        return location if part.kind == "call" else location | {"content_index": 0}
 
     def _emit(self, kind: str, **fields: Any) -> None:
         event = {"type": f"response.{kind}", "sequence_number": self._count, **fields}

@@ -25,7 +25,8 @@ class KeptItems:
             self._items[_make_key(item["id"])] = encoded = msgspec.json.encode(item)
             self._size += len(encoded) + _ENTRY_BYTES
         while self._size > BYTES_MAX:
-            self._size -= len(self._items.pop(next(iter(self._items)))) + _ENTRY_BYTES
+            oldest = self._items.pop(next(iter(self._items)))
+            self._size -= len(oldest) + _ENTRY_BYTES
 
     def find(self, id_: str) -> Json | None:
         key = _make_key(id_)

@@ -61,24 +61,24 @@ class _Request(msgspec.Struct, frozen=True):
     tool_choice: str | Json | None = None
 
 
-def translate_request(given: Json, find_item: FindItem) -> tuple[Translation, Tools]:
+def translate_request(fields: Json, find_item: FindItem) -> tuple[Translation, Tools]:
     """Translate a Responses request. Fields unknown to that API pass unchanged. Raises Problem."""
     for key in _NEEDS_STORAGE:
-        if given.get(key):
+        if fields.get(key):
             remedy = "send the whole conversation as `input`"
             raise Problem("invalid-request", "no responses are stored", where=key, remedy=remedy)
-    asked = convert(given, _Request)
-    tools = Tools(asked.tools or [])
-    taken = {*_NEEDS_STORAGE, *_TRANSLATED, *_IGNORED}
-    chat = {key: value for key, value in given.items() if key not in taken}
-    chat["messages"], skipped = _make_messages(asked, tools, find_item)
-    chat["max_tokens"] = asked.max_output_tokens
-    chat["reasoning_effort"] = (asked.reasoning or {}).get("effort")
-    chat["tools"], chat["tool_choice"] = tools.choose(asked.tool_choice)
-    if asked.text is not None:
+    request = convert(fields, _Request)
+    tools = Tools(request.tools or [])
+    handled_keys = {*_NEEDS_STORAGE, *_TRANSLATED, *_IGNORED}
+    chat = {key: value for key, value in fields.items() if key not in handled_keys}
+    chat["messages"], skipped = _make_messages(request, tools, find_item)
+    chat["max_tokens"] = request.max_output_tokens
+    chat["reasoning_effort"] = (request.reasoning or {}).get("effort")
+    chat["tools"], chat["tool_choice"] = tools.choose(request.tool_choice)
+    if request.text is not None:
         chat |= {
-            "response_format": _make_format(asked.text.format),
-            "verbosity": asked.text.verbosity,
+            "response_format": _make_format(request.text.format),
+            "verbosity": request.text.verbosity,
         }
     return Translation(encode_chat(chat), [*tools.skipped, *skipped]), tools
 
@@ -91,24 +91,26 @@ def _make_format(form: Json | None) -> Json | None:
 
 
 def _make_messages(
-    asked: _Request, tools: Tools, find_item: FindItem
+    request: _Request, tools: Tools, find_item: FindItem
 ) -> tuple[list[Json], list[str]]:
     """The chat messages, and the types of the skipped items, which come from OpenAI's own tools."""
-    items = [{"content": asked.input}] if isinstance(asked.input, str) else asked.input
+    items = [{"content": request.input}] if isinstance(request.input, str) else request.input
     chat = Chat()
     skipped = []
-    chat.add("system", _make_content(asked.instructions))
-    for given in _resolve(items, find_item):
-        kind = given.get("type") or "message"
+    chat.add("system", _make_content(request.instructions))
+    for fields in _resolve(items, find_item):
+        kind = fields.get("type") or "message"
         if kind not in ("message", "reasoning", *_CALLS, *_RESULTS):
             skipped.append(f"input.{kind}")
             continue
-        item = convert(given, _Item, "input")
+        item = convert(fields, _Item, "input")
         if kind == "message":
             role = "system" if item.role == "developer" else item.role
             chat.add(role, _make_content(item.content))
         elif kind == "reasoning":
-            chat.add_reasoning("".join(x.get("text", "") for x in _make_content(item.content)))
+            chat.add_reasoning(
+                "".join(part.get("text", "") for part in _make_content(item.content))
+            )
         elif kind in _RESULTS:
             chat.add_result(item.call_id, _make_content(item.output))
         else:
@@ -128,8 +130,8 @@ def _resolve(items: list[Json], find_item: FindItem) -> list[Json]:
             resolved.append(item)
         elif (id_ := str(item.get("id"))) not in seen:  # repeats must not inflate the request
             seen.add(id_)
-            if (found := find_item(id_)) is not None:
-                resolved.append(found)
+            if (stored := find_item(id_)) is not None:
+                resolved.append(stored)
             elif not id_.startswith("rs_"):  # a conversation can do without earlier reasoning
                 detail = f"the item {id_[:64]!r} is not stored: the node keeps items until it stops"
                 remedy = "set `store` to false, so that your client sends whole items"

@@ -46,38 +46,39 @@ class Tools:
 
     def __init__(self, declared: list[Json]) -> None:
         self.skipped: list[str] = []
-        found = self._flatten(declared, None)
-        uses = Counter(origin.name for origin, _, _ in found)
+        flattened = self._flatten(declared, None)
+        name_counts = Counter(origin.name for origin, _, _ in flattened)
         self.functions: list[Json] = []
         self._origins: dict[str, Origin] = {}
         self._names: dict[tuple[str | None, str], str] = {}
-        for origin, tool, description in found:
-            needs_prefix = origin.namespace is not None and uses[origin.name] > 1
+        for origin, tool, description in flattened:
+            needs_prefix = origin.namespace is not None and name_counts[origin.name] > 1
             name = f"{origin.namespace}__{origin.name}" if needs_prefix else origin.name
-            self._origins[name], self._names[origin.namespace, origin.name] = origin, name
-            made = make_tool(
+            self._origins[name] = origin
+            self._names[origin.namespace, origin.name] = name
+            function = make_tool(
                 name, description, _TEXT_INPUT if origin.is_custom else tool.parameters
             )
             if tool.strict is not None:
-                made["function"]["strict"] = tool.strict
-            self.functions.append(made)
+                function["function"]["strict"] = tool.strict
+            self.functions.append(function)
 
     def _flatten(
         self, declared: list[Json], namespace: str | None
     ) -> list[tuple[Origin, _Tool, str]]:
-        found = []
-        for each in declared:
-            kind = each.get("type")
+        flattened = []
+        for entry in declared:
+            kind = entry.get("type")
             if kind == "namespace" and namespace is None:
-                group = convert(each, _Tool, "tools")
-                found += self._flatten(group.tools, group.name)
+                group = convert(entry, _Tool, "tools")
+                flattened += self._flatten(group.tools, group.name)
             elif kind in _RUN_BY_CLIENT:
-                tool = convert(each, _Tool, "tools")
+                tool = convert(entry, _Tool, "tools")
                 origin = Origin(namespace, tool.name, kind == "custom")
-                found.append((origin, tool, _describe(tool, namespace)))
+                flattened.append((origin, tool, _describe(tool, namespace)))
             else:
                 self.skipped.append(f"tools.{kind}")
-        return found
+        return flattened
 
     def get_name(self, namespace: str | None, name: str) -> str:
         """The name of the function that stands for a tool."""
@@ -95,8 +96,10 @@ class Tools:
             return self.functions, choice
         if choice.get("type") == "allowed_tools":
             allowed = convert(choice.get("tools"), list[Json], "tool_choice")
-            names = {self._name_chosen(each) for each in allowed}
-            return [x for x in self.functions if x["function"]["name"] in names], choice.get("mode")
+            names = {self._name_chosen(entry) for entry in allowed}
+            return [
+                tool for tool in self.functions if tool["function"]["name"] in names
+            ], choice.get("mode")
         if choice.get("type") not in _RUN_BY_CLIENT:
             raise refuse("function", choice.get("type"), "tool_choice")
         return force_tool(self.functions, self._name_chosen(choice))

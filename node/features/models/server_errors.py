@@ -58,8 +58,8 @@ class ServerRejection(Problem):
     def __init__(self, status: int, error: Mapping[str, Any]) -> None:
         message = str(error.get("message") or "the model's server rejected the request")
         super().__init__("input-rejected", message, status=status)
-        usual = {"type": "invalid_request_error", "param": None, "code": None}
-        self.error = usual | dict(error) | {"message": message}
+        defaults = {"type": "invalid_request_error", "param": None, "code": None}
+        self.error = defaults | dict(error) | {"message": message}
 
 
 def is_overflow(error: Mapping[str, Any]) -> bool:
@@ -74,27 +74,34 @@ def explain_error(status: int | None, body: bytes, secrets: Mapping[str, str]) -
     error = _read_error(body)
     message = str(error.get("message", ""))[: 4 * DETAIL_CHARS_MAX]
     code = error.get("code")
-    told = status or (code if type(code) is int else 500)
-    is_mistake = (
-        told == 500 and _ABOUT_REQUEST.search(message) and not _ABOUT_SERVER.search(message)
+    effective_status = status or (code if type(code) is int else 500)
+    is_buyer_mistake = (
+        effective_status == 500
+        and _ABOUT_REQUEST.search(message)
+        and not _ABOUT_SERVER.search(message)
     )
-    if told not in (*REJECTING_STATUSES, _NOT_IMPLEMENTED) and not is_mistake:
-        what = f"answered {status}" if status else "sent an error"
-        failed = CallFailed("failed", f"the seller's model server {what}")
+    if effective_status not in (*REJECTING_STATUSES, _NOT_IMPLEMENTED) and not is_buyer_mistake:
+        summary = f"answered {status}" if status else "sent an error"
+        failed = CallFailed("failed", f"the seller's model server {summary}")
         failed.add_note(make_plain(_hide(message, secrets)[:300]))
         return failed
     message = _hide(message, secrets)
-    if is_mistake:
+    if is_buyer_mistake:
         message = _PLACE.sub("[hidden]", message)
-    kept: dict[str, str | int | None] = {"message": message[:DETAIL_CHARS_MAX]}
+    safe_fields: dict[str, str | int | None] = {"message": message[:DETAIL_CHARS_MAX]}
     for key, value in error.items():
         if key in _TEXTS and isinstance(value, str):
-            kept[key] = _hide(value, secrets)[:_TEXT_CHARS_MAX]
+            safe_fields[key] = _hide(value, secrets)[:_TEXT_CHARS_MAX]
         elif key in _NUMBERS and type(value) is int and 0 <= value < 1 << 62:
-            kept[key] = value
-    kept = {key: _drop_controls(x) if isinstance(x, str) else x for key, x in kept.items()}
+            safe_fields[key] = value
+    safe_fields = {
+        key: _drop_controls(value) if isinstance(value, str) else value
+        for key, value in safe_fields.items()
+    }
     return CallFailed(
-        "rejected", message, report=msgspec.json.encode({"status": told, "error": kept})
+        "rejected",
+        message,
+        report=msgspec.json.encode({"status": effective_status, "error": safe_fields}),
     )
 
 
@@ -104,7 +111,10 @@ def read_rejection(end: Unpaid) -> Problem:
         report = msgspec.json.decode(end.report, type=_Report)
     except (ValueError, RecursionError):
         return explain_rejection(end)
-    error = {key: _drop_controls(x) if isinstance(x, str) else x for key, x in report.error.items()}
+    error = {
+        key: _drop_controls(value) if isinstance(value, str) else value
+        for key, value in report.error.items()
+    }
     return ServerRejection(report.status, error)
 
 
@@ -112,14 +122,14 @@ def _read_error(body: bytes) -> dict[str, Any]:
     """Extract the fields of a server's error response. Servers differ: the error may or may not be
     nested under `error`, and may be an object or a plain message.
     """
-    found: Any = body.decode(errors="replace")
+    error: Any = body.decode(errors="replace")
     with suppress(ValueError, RecursionError):
-        found = msgspec.json.decode(body)
-    if isinstance(found, dict):
-        found = found.get("error") or found
-    if not isinstance(found, dict):
-        return {"message": found}
-    return {"message": found.get("detail", "")} | found
+        error = msgspec.json.decode(body)
+    if isinstance(error, dict):
+        error = error.get("error") or error
+    if not isinstance(error, dict):
+        return {"message": error}
+    return {"message": error.get("detail", "")} | error
 
 
 def _hide(text: str, secrets: Mapping[str, str]) -> str:

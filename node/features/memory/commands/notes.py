@@ -100,18 +100,23 @@ def _add(
     from node.features.memory import routes
     from node.machine.clock import read_clock_ms
 
-    links = [each.partition("=") for each in link or ()]
-    lasts_ms = None if expires is None else parse_duration(expires, most_ms=_YEARS_MS)
+    links = [argument.partition("=") for argument in link or ()]
+    lifetime_ms = None if expires is None else parse_duration(expires, most_ms=_YEARS_MS)
     draft: dict[str, Any] = {"text": _read_text(text), "key": key, "thread": thread}
     draft |= {"speaker": speaker, "tags": tags or [], "replaces": replaces or [], "source": source}
-    draft |= {"links": [{"kind": x, "to": y} if sign else {"to": x} for x, sign, y in links]}
+    draft |= {
+        "links": [
+            {"kind": head, "to": tail} if equals else {"to": head} for head, equals, tail in links
+        ]
+    }
     draft |= {"valid_from_ms": _read_date(since), "valid_until_ms": _read_date(until), "task": task}
-    draft |= {"expires_ms": lasts_ms and read_clock_ms() + lasts_ms}
-    draft |= {} if agent is None else {"agent": agent}
+    draft |= {"expires_ms": lifetime_ms and read_clock_ms() + lifetime_ms}
+    if agent is not None:
+        draft["agent"] = agent
     with open_client(home) as client:
-        done = client.call(routes.ADD, {"notes": [draft], "copies": copies}, space=space)
-    check_copies(done, copies)
-    show(done, json, lambda: done.ids)
+        written = client.call(routes.ADD, {"notes": [draft], "copies": copies}, space=space)
+    check_copies(written, copies)
+    show(written, json, lambda: written.ids)
 
 
 @app.command("search")
@@ -136,19 +141,26 @@ def _search(
     from econode.client.notes import is_long
     from node.features.memory import routes
 
-    given = {"space": space, "tag": tags, "at_ms": _read_date(at), "after": after, "limit": limit}
-    given |= {"since_ms": _read_date(since), "before_ms": _read_date(before)}
+    query = {"space": space, "tag": tags, "at_ms": _read_date(at), "after": after, "limit": limit}
+    query |= {"since_ms": _read_date(since), "before_ms": _read_date(before)}
     with open_client(home) as client:
         if is_long(question := " ".join(words)):
-            found = client.call(routes.SEARCH_LONG, {"q": question}, **given)
+            page = client.call(routes.SEARCH_LONG, {"q": question}, **query)
         else:
-            found = client.call(routes.SEARCH, q=question, **given)
-        held = None if found.notes else client.call(routes.SPACE, space=space)
-    _show_notes(found, json)
-    if held and space == _PRIVATE:
+            page = client.call(routes.SEARCH, q=question, **query)
+        searched_space = None if page.notes else client.call(routes.SPACE, space=space)
+    _show_notes(page, json)
+    if searched_space and space == _PRIVATE:
         hint("only your private notes were searched; --space NAME searches a shared space", json)
-    if held and held.kind == "group" and held.role in (None, "removed", "closed"):
-        hint(f"this node is not on the roster of {space}: ask its keeper, {held.keeper}", json)
+    if (
+        searched_space
+        and searched_space.kind == "group"
+        and searched_space.role in (None, "removed", "closed")
+    ):
+        hint(
+            f"this node is not on the roster of {space}: ask its keeper, {searched_space.keeper}",
+            json,
+        )
 
 
 @app.command("list")
@@ -175,13 +187,13 @@ def _list(
     """
     from node.features.memory import routes
 
-    given = {"space": space, "key": key, "thread": thread, "tag": tags, "at_ms": _read_date(at)}
-    given |= {"since_ms": _read_date(since), "before_ms": _read_date(before), "newest": newest}
+    query = {"space": space, "key": key, "thread": thread, "tag": tags, "at_ms": _read_date(at)}
+    query |= {"since_ms": _read_date(since), "before_ms": _read_date(before), "newest": newest}
     with open_client(home) as client:
-        found = client.call(routes.LIST, conflicts=conflicts, limit=limit, cursor=cursor, **given)
-    _show_notes(found, json)
-    if found.next is not None:
-        hint_next("--cursor", found.next, json)
+        page = client.call(routes.LIST, conflicts=conflicts, limit=limit, cursor=cursor, **query)
+    _show_notes(page, json)
+    if page.next is not None:
+        hint_next("--cursor", page.next, json)
 
 
 @app.command("show")
@@ -197,8 +209,8 @@ def _show(
     from node.features.memory import routes
 
     with open_client(home) as client:
-        found = client.call(routes.SHOW, id=note.lower(), space=space)
-    show(found, json, lambda: [*render_pairs(_list_parts(found)), *_quote(found.text)])
+        details = client.call(routes.SHOW, id=note.lower(), space=space)
+    show(details, json, lambda: [*render_pairs(_list_parts(details)), *_quote(details.text)])
 
 
 @app.command("history")
@@ -235,8 +247,8 @@ def _links(
     from node.features.memory import routes
 
     with open_client(home) as client:
-        found = client.call(routes.RELATED, start=start, space=space, steps=steps, kind=kind)
-    _show_notes(found, json)
+        page = client.call(routes.RELATED, start=start, space=space, steps=steps, kind=kind)
+    _show_notes(page, json)
 
 
 @app.command("forget")
@@ -259,12 +271,17 @@ def _forget(
     """
     from node.features.memory import routes
 
-    chosen = {} if history and not notes and key is None else _choose(notes, key)
-    chosen |= {"history": True} if history else {}
+    selection = {} if history and not notes and key is None else _choose(notes, key)
+    if history:
+        selection["history"] = True
     with open_client(home) as client:
-        done = client.call(routes.FORGET, chosen | {"copies": copies}, space=space)
-    check_copies(done, copies)
-    show(done, json, lambda: [f"forgotten: {x}" for x in done.ids] or ["nothing left to forget"])
+        written = client.call(routes.FORGET, selection | {"copies": copies}, space=space)
+    check_copies(written, copies)
+    show(
+        written,
+        json,
+        lambda: [f"forgotten: {id_}" for id_ in written.ids] or ["nothing left to forget"],
+    )
 
 
 @app.command("useful")
@@ -284,16 +301,19 @@ def _useful(
     from node.features.memory import routes
 
     with open_client(home) as client:
-        done = client.call(routes.MARK, _choose(notes, key), space=space)
-    show(done, json, lambda: [f"useful: {x}" for x in done.ids] or ["no note has this key"])
+        written = client.call(routes.MARK, _choose(notes, key), space=space)
+    show(
+        written, json, lambda: [f"useful: {id_}" for id_ in written.ids] or ["no note has this key"]
+    )
 
 
-def check_copies(done: "NotesWritten", wanted: int) -> None:
-    if done.copies < wanted:
+def check_copies(written: "NotesWritten", wanted: int) -> None:
+    if written.copies < wanted:
         raise Problem(
             "too-few-copies",
-            f"expected {wanted} of the other members to hold the write in time, got {done.copies}",
-            where=", ".join(done.ids[:3]),
+            f"expected {wanted} of the other members to hold the write in time,"
+            f" got {written.copies}",
+            where=", ".join(written.ids[:3]),
             remedy="do not repeat it: it is stored, and spreads when members connect",
             status=504,
         )
@@ -302,7 +322,7 @@ def check_copies(done: "NotesWritten", wanted: int) -> None:
 def _choose(notes: list[str] | None, key: str | None) -> dict[str, Any]:
     if not notes and key is None:
         raise typer.BadParameter("expected a note's ID or --key, got neither")
-    return {"ids": [each.lower() for each in notes or ()], "keys": [] if key is None else [key]}
+    return {"ids": [id_.lower() for id_ in notes or ()], "keys": [] if key is None else [key]}
 
 
 def _read_text(text: str) -> str:
@@ -336,19 +356,22 @@ def _list_flags(note: "NoteShown") -> Iterator[str]:
         yield f"{'proven by' if note.proven else 'cites'} task {shorten(note.task.id)}"
     if note.conflicts:
         yield f"in conflict with {', '.join(map(shorten, note.conflicts))}"
-    yield from ["replaced"] * note.replaced + ["cites a closed author"] * note.cites_closed
+    if note.replaced:
+        yield "replaced"
+    if note.cites_closed:
+        yield "cites a closed author"
 
 
-def _show_notes(found: "Notes", as_json: bool) -> None:
+def _show_notes(page: "Notes", as_json: bool) -> None:
     def render() -> Iterator[str]:
-        for note in found.notes:
+        for note in page.notes:
             head = (shorten(note.id), note.author, tell_day(note.written_ms))
             key = [f"key {note.key!r}"] if note.key and note.text else []
             yield "  ".join((*head, ", ".join([*_list_flags(note), *key])))
             yield from _quote(note.text or f"(a value under the key {note.key})")
 
-    show(found, as_json, render)
-    if not found.notes:
+    show(page, as_json, render)
+    if not page.notes:
         hint("no notes", as_json)
 
 
@@ -369,7 +392,7 @@ def _list_parts(note: "NoteShown") -> list[tuple[str, Any]]:
         ("source", note.source),
         ("useful to", note.useful),
         *(("link", f"{link.kind}={link.to}") for link in note.links),
-        *(("replaces", each) for each in note.replaces),
+        *(("replaces", id_) for id_ in note.replaces),
         ("value", note.value is not None and json.dumps(note.value, ensure_ascii=False)),
     ]
     if note.task is not None:

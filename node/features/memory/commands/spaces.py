@@ -128,10 +128,13 @@ def _list(home: HomeOption = None, json: JsonOption = False) -> None:
     from node.features.memory import routes
 
     with open_client(home) as client:
-        found = client.call_pages(routes.SPACES, "spaces")
+        listing = client.call_pages(routes.SPACES, "spaces")
     head = ("name", "kind", "role", "notes", "conflicts", "address")
-    rows = [(x.name, x.kind, x.role, x.notes, x.conflicts, x.address) for x in found.spaces]
-    show(found, json, lambda: render_table(head, rows))
+    rows = [
+        (space.name, space.kind, space.role, space.notes, space.conflicts, space.address)
+        for space in listing.spaces
+    ]
+    show(listing, json, lambda: render_table(head, rows))
 
 
 @app.command("show")
@@ -164,8 +167,8 @@ def _allow(
     Example:
       econode space allow lab PEERID --as editor
     """
-    wanted = {"account": account, "role": role or _find_role(home, name, account)}
-    _ask("SET_ROLE", home, json, wanted, space=name)
+    body = {"account": account, "role": role or _find_role(home, name, account)}
+    _ask("SET_ROLE", home, json, body, space=name)
     if _has_no_credits(home, account):
         hint(
             f"warning: account {account} has no credits in this network. If the id is mistyped,"
@@ -181,10 +184,10 @@ def _has_no_credits(home: Path | None, account: str) -> bool:
 
     try:
         with open_client(home) as client:
-            found = client.stake(account).accounts
+            stakes = client.stake(account).accounts
     except Problem:
         return False
-    return not any(x.free or x.bonded or x.locked or x.escrow for x in found)
+    return not any(stake.free or stake.bonded or stake.locked or stake.escrow for stake in stakes)
 
 
 def _find_role(home: Path | None, name: str, account: str) -> str:
@@ -193,7 +196,7 @@ def _find_role(home: Path | None, name: str, account: str) -> str:
 
     with open_client(home) as client:
         members = client.call(routes.SPACE, space=name).members
-    roles = (x.role for x in members if x.account == account)
+    roles = (member.role for member in members if member.account == account)
     return next((role for role in roles if role not in ("removed", "closed")), "writer")
 
 
@@ -218,8 +221,8 @@ def _add_regard(verb: str, regard: str, summary: str) -> None:
         home: HomeOption = None,
         json: JsonOption = False,
     ) -> None:
-        wanted = {"account": account, "regard": "neutral" if undo else regard}
-        _ask("SET_REGARD", home, json, wanted, space=name)
+        body = {"account": account, "regard": "neutral" if undo else regard}
+        _ask("SET_REGARD", home, json, body, space=name)
 
 
 _add_removal("remove", "removed", "keep what it wrote so far")
@@ -259,15 +262,24 @@ def _render(space: "Space") -> list[str]:
     if not space.members:
         return render_pairs(pairs)
     pairs += [("quota", f"{space.notes_max} notes and {space.bytes_max} bytes for each account")]
-    pairs += [("kept for", f"{space.keep_ms // 1000} s")] if space.keep_ms else []
+    if space.keep_ms:
+        pairs.append(("kept for", f"{space.keep_ms // 1000} s"))
     pairs += [
-        ("left out", f"the newest notes of {x.account}, which is beyond the quota")
-        for x in space.members
-        if x.role != "closed" and (x.notes > space.notes_max or x.used_bytes > space.bytes_max)
+        ("left out", f"the newest notes of {member.account}, which is beyond the quota")
+        for member in space.members
+        if member.role != "closed"
+        and (member.notes > space.notes_max or member.used_bytes > space.bytes_max)
     ]
     head = ("account", "role", "notes", "bytes", "regard", "connected")
     rows = [
-        (x.account, x.role, x.notes, x.used_bytes, x.regard, "yes" if x.connected else "no")
-        for x in space.members
+        (
+            member.account,
+            member.role,
+            member.notes,
+            member.used_bytes,
+            member.regard,
+            "yes" if member.connected else "no",
+        )
+        for member in space.members
     ]
     return [*render_pairs(pairs), "", *render_table(head, rows)]

@@ -57,20 +57,25 @@ def _import(
     from econode.client.memory_files import import_notes, read_source
     from node.machine.clock import read_clock_ms
 
-    with _open(home, space) as (memory, own):
+    with _open(home, space) as (memory, own_peer_id):
         if not is_archive(path):
             source = read_source(path, name)
-            done = import_notes(memory, source, own, prune, is_named=name is not None)
+            counts = import_notes(memory, source, own_peer_id, prune, is_named=name is not None)
             if source.skipped:
                 more = len(source.skipped) - _NAMED_MAX
-                named = ", ".join(source.skipped[:_NAMED_MAX]) + f" and {more} more" * (more > 0)
-                hint(f"skipped as hidden, backups or trash: {named}", as_json)
+                skipped_names = ", ".join(source.skipped[:_NAMED_MAX])
+                if more > 0:
+                    skipped_names += f" and {more} more"
+                hint(f"skipped as hidden, backups or trash: {skipped_names}", as_json)
         elif prune or name is not None:
             raise typer.BadParameter("--prune and --as do not apply to an export with --lossless")
         else:
-            done = import_archive(memory, path, read_clock_ms(), lambda text: hint(text, False))
-    told = f"notes: {done.written} written, {done.unchanged} unchanged, {done.forgotten} forgotten"
-    show(done, as_json, lambda: [told])
+            counts = import_archive(memory, path, read_clock_ms(), lambda text: hint(text, False))
+    summary = (
+        f"notes: {counts.written} written, {counts.unchanged} unchanged,"
+        f" {counts.forgotten} forgotten"
+    )
+    show(counts, as_json, lambda: [summary])
 
 
 def _export(
@@ -104,13 +109,13 @@ def _export(
     if not is_graph and path.exists() and (not path.is_dir() or any(path.iterdir())):
         detail = "expected a new or empty folder, got a path that holds data"
         raise Problem("exists", detail, where=str(path), remedy="choose another name")
-    with _open(home, space) as (memory, own):
+    with _open(home, space) as (memory, own_peer_id):
         notes = list(memory.notes())
     if is_graph:
         write_output(path, render_graph(notes).encode())
     else:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for name, text in render_markdown(notes, own).items():
+        for name, text in render_markdown(notes, own_peer_id).items():
             (path / name).parent.mkdir(parents=True, exist_ok=True)
             write_output(path / name, text.encode())
     where = f"the {'file' if is_graph else 'folder'} {path}"
