@@ -189,6 +189,7 @@ def _decode(data: bytes) -> AnyRecord:
 
 
 def _encode_head(size: int) -> bytes:
+    """The shortest CBOR head (major type 2, 0x40) of a byte string with `size` bytes."""
     if size < 24:
         return bytes((0x40 | size,))
     if size < 1 << 8:

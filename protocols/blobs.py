@@ -163,10 +163,10 @@ class BlobTransfers:
             return [Send(peer, BlobHave(digest=digest))]
         if answer is Answer.REFUSED:
             return [Send(peer, BlobMissing(digest=digest))]
-        known = self._fetches.get(digest)
-        if known is None and len(self._fetches) >= FETCHES_MAX:
+        existing = self._fetches.get(digest)
+        if existing is None and len(self._fetches) >= FETCHES_MAX:
             return []  # the peer offers again
-        if known is not None and known.size != size:
+        if existing is not None and existing.size != size:
             return []  # one of the two sizes is a lie; the honest peer offers again
         actions = self.fetch(digest, size, [peer], now_ms)
         self._fetches[digest].offered_by.add(peer)
@@ -231,8 +231,8 @@ class BlobTransfers:
             case BlobChunk():
                 return self._on_chunk(peer, message, now_ms)
             case BlobHave():
-                known = self._offers.pop((peer, message.digest), None)
-                return [OfferEnded(peer, message.digest, held=True)] if known else []
+                offer = self._offers.pop((peer, message.digest), None)
+                return [OfferEnded(peer, message.digest, held=True)] if offer else []
             case BlobMissing():
                 if self._offers.pop((peer, message.digest), None):
                     return [OfferEnded(peer, message.digest, held=False)]
@@ -248,8 +248,8 @@ class BlobTransfers:
         """
         actions: list[Action] = []
         for fetch in list(self._fetches.values()):
-            owes = any(who == peer for who, _ in fetch.waiting.values())
-            if owes and peer in fetch.holders and len(fetch.holders) > 1:
+            has_outstanding = any(asked_peer == peer for asked_peer, _ in fetch.waiting.values())
+            if has_outstanding and peer in fetch.holders and len(fetch.holders) > 1:
                 self._take_back(fetch, peer)
                 fetch.holders.remove(peer)
                 fetch.holders.append(peer)
@@ -305,9 +305,9 @@ class BlobTransfers:
         fetch = self._fetches.get(offer.digest)
         if fetch is not None and fetch.size == offer.size and peer in fetch.offered_by:
             return []  # a repeated offer: the blob is being fetched
-        fetched = sum(peer in fetch.offered_by for fetch in self._fetches.values())
-        asked = sum(who == peer for who, _ in self._lookups)
-        if (peer, offer.digest) in self._lookups or fetched + asked >= OFFERS_PEER_MAX:
+        fetch_count = sum(peer in fetch.offered_by for fetch in self._fetches.values())
+        lookup_count = sum(sender == peer for sender, _ in self._lookups)
+        if (peer, offer.digest) in self._lookups or fetch_count + lookup_count >= OFFERS_PEER_MAX:
             return []
         self._lookups[peer, offer.digest] = offer.size
         return [Lookup(peer, offer.digest, offer.size)]
@@ -329,16 +329,19 @@ class BlobTransfers:
 
     def _on_chunk(self, peer: bytes, chunk: BlobChunk, now_ms: int) -> list[Action]:
         fetch = self._fetches.get(chunk.digest)
-        if fetch is None or fetch.waiting.get(chunk.offset, (None, 0))[0] != peer:
-            return []  # late: it was asked of somebody else, or nobody needs it any more
+        if fetch is None or chunk.offset not in fetch.waiting:
+            return []  # late: nobody needs it any more
+        holder, _ = fetch.waiting[chunk.offset]
+        if holder != peer:
+            return []  # late: it was asked of somebody else
         if len(chunk.data) != fetch.chunk_size(chunk.offset):
-            bad = Misbehaved(peer, "a chunk of another size than asked for")
-            return [bad, *self._without(peer, fetch, now_ms)]
+            blame = Misbehaved(peer, "a chunk of another size than asked for")
+            return [blame, *self._without(peer, fetch, now_ms)]
         del fetch.waiting[chunk.offset]
         fetch.sources.add(peer)
         fetch.strikes.pop(peer, None)
-        for offset, (who, _) in fetch.waiting.items():
-            if who == peer:  # the peer delivers, if slowly
+        for offset, (asked_peer, _) in fetch.waiting.items():
+            if asked_peer == peer:  # the peer delivers, if slowly
                 fetch.waiting[offset] = (peer, now_ms + CHUNK_TIMEOUT_MS)
         write = Write(chunk.digest, chunk.offset, chunk.data)
         return [write, *self._ask(fetch, now_ms)]
@@ -403,8 +406,10 @@ class BlobTransfers:
         self._take_back(fetch, peer)
 
     def _take_back(self, fetch: _Fetch, peer: bytes) -> None:
-        owed = [offset for offset, (who, _) in fetch.waiting.items() if who == peer]
-        for offset in sorted(owed, reverse=True):
+        outstanding = [
+            offset for offset, (asked_peer, _) in fetch.waiting.items() if asked_peer == peer
+        ]
+        for offset in sorted(outstanding, reverse=True):
             del fetch.waiting[offset]
             fetch.missing.append(offset)
 

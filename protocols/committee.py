@@ -76,4 +76,6 @@ class Committee:
 def make_epochs(committees: Sequence[Committee]) -> tuple[Voters, ...]:
     """The voters of consecutive epochs, the last of which has not ended."""
     ends = [*(later.start for later in committees[1:]), None]
-    return tuple(each.make_voters(end) for each, end in zip(committees, ends, strict=True))
+    return tuple(
+        committee.make_voters(end) for committee, end in zip(committees, ends, strict=True)
+    )

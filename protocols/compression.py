@@ -14,7 +14,8 @@ _SAVED_PARTS = 32
 def compress_if_smaller(message: bytes) -> bytes:
     """Return the message compressed, or unchanged if that would save next to nothing."""
     packed = zstandard.compress(message, 1)
-    if len(packed) < len(message) - len(message) // _SAVED_PARTS:
+    saving_min = len(message) // _SAVED_PARTS
+    if len(packed) < len(message) - saving_min:
         return packed
     return message
 

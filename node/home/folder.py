@@ -39,6 +39,7 @@ NATIVE_NAME = "native"
 HOME_MODE = 0o700
 TOKEN_BYTES = 32
 SMALL_FILE_BYTES_MAX = 64 * 1024
+_PORT_MAX = 65535
 _OTHERS = stat.S_IRWXG | stat.S_IRWXO
 
 
@@ -200,13 +201,14 @@ class Home:
     def load_key(self, ask: Callable[[], str | None] = ask_passphrase) -> keys.PrivateKey:
         """Load the private key. `ask` is called for the pass phrase if the file is encrypted."""
         text = self._read_private(self.key_path)
-        given = ask() if keys.is_sealed(text) else None
+        entered = ask() if keys.is_sealed(text) else None
         error = InvalidKey("")
-        for passphrase in [given] if given is None else list_spellings(given):
+        candidates = [None] if entered is None else list_spellings(entered)
+        for passphrase in candidates:
             try:
                 return keys.load_private_key(text, passphrase)
-            except InvalidKey as found:
-                error = found
+            except InvalidKey as failure:
+                error = failure
         raise self._bad_key(error)
 
     def load_public_key(self) -> bytes:
@@ -325,7 +327,7 @@ class Home:
             text = read_text(self.port_path, SMALL_FILE_BYTES_MAX).strip()
         except (OSError, Problem):
             return 0
-        if text.isascii() and text.isdigit() and int(text) < 1 << 16:
+        if text.isascii() and text.isdigit() and int(text) <= _PORT_MAX:
             return int(text)
         return 0
 

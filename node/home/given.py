@@ -20,7 +20,9 @@ BYTES_MAX = 4 << 20
 
 def is_given(*names: str) -> bool:
     """Whether a variable is set for any of `names`. The file that it names need not exist."""
-    return any(os.environ.get(f"{PREFIX}{name}{end}") for name in names for end in ("", "_FILE"))
+    return any(
+        os.environ.get(f"{PREFIX}{name}{suffix}") for name in names for suffix in ("", "_FILE")
+    )
 
 
 def read_given(name: str, environment: Mapping[str, str] | None = None) -> str | None:

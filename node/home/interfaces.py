@@ -26,8 +26,12 @@ def list_hosts() -> list[str]:
     with suppress(OSError):  # out of file descriptors, say: the last answer holds until the next
         _adapters[:] = ifaddr.get_adapters()
     for adapter in _adapters:
-        found = [each.ip if isinstance(each.ip, str) else each.ip[0] for each in adapter.ips]
-        useful = [host for host in found if host not in unstable and _is_useful(host, adapter.name)]
+        addresses = [
+            entry.ip if isinstance(entry.ip, str) else entry.ip[0] for entry in adapter.ips
+        ]
+        useful = [
+            host for host in addresses if host not in unstable and _is_useful(host, adapter.name)
+        ]
         useful.sort(key=_rank)
         hosts += [host for host in useful if ":" not in host][:1]
         hosts += [host for host in useful if ":" in host][:1]
@@ -42,17 +46,24 @@ def expand_wildcards(listening: Iterable[str]) -> tuple[str, ...]:
         match address.split("/"):
             case ["", family, _, "tcp", port]:
                 ports.setdefault(family, int(port))
-    others = [
-        write_tcp(host, ports[family])
-        for host in (list_hosts() if ports else ())
-        if (family := "ip6" if ":" in host else "ip4") in ports
-    ]
-    if not others:
+    on_interfaces = []
+    if ports:
+        for host in list_hosts():
+            family = "ip6" if ":" in host else "ip4"
+            if family in ports:
+                on_interfaces.append(write_tcp(host, ports[family]))
+    if not on_interfaces:
         return list_dialable(listening)
     # The main IPv6 route usually begins at a temporary address.
-    main = list_dialable(x for x in listening if x != write_tcp("::", ports.get("ip6", 0)))
-    outward = [x for x in main if x in listening or not x.startswith("/ip4/127.")]
-    return tuple(dict.fromkeys([*outward, *others]))
+    on_main_route = list_dialable(
+        address for address in listening if address != write_tcp("::", ports.get("ip6", 0))
+    )
+    outward = [
+        address
+        for address in on_main_route
+        if address in listening or not address.startswith("/ip4/127.")
+    ]
+    return tuple(dict.fromkeys([*outward, *on_interfaces]))
 
 
 def _rank(host: str) -> tuple[int, bool, str]:

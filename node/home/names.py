@@ -39,12 +39,15 @@ def is_name(text: str) -> bool:
     """Whether `text` is a valid name: a letter of any script, then letters, digits, `-`, `_` and
     `.`, and not a reserved word.
     """
-    kinds = [unicodedata.category(each) for each in text]
+    categories = [unicodedata.category(char) for char in text]
     return (
         0 < len(text) <= NAME_CHARS_MAX
-        and kinds[0][0] == "L"
+        and categories[0].startswith("L")
         and text[-1] != "."
-        and all(x in "-_." or kind[0] in "LMN" for x, kind in zip(text, kinds, strict=True))
+        and all(
+            char in "-_." or category[0] in "LMN"
+            for char, category in zip(text, categories, strict=True)
+        )
         and all(map(can_be_seen, text))
         and fold_name(text) not in _RESERVED
         and not fold_name(text).startswith("12d3")
@@ -55,13 +58,13 @@ def read_names(home: Path, file: str = FILE) -> dict[str, str]:
     """Names by PeerId. Raises Problem."""
     path = home / file
     try:
-        found = json.loads(path.read_bytes())
-        if not isinstance(found, dict):
+        names = json.loads(path.read_bytes())
+        if not isinstance(names, dict):
             raise ValueError("expected an object of names by PeerId")
-        for peer, name in found.items():
+        for peer, name in names.items():
             if not (is_peer_id(peer) and isinstance(name, str) and is_name(name)):
                 raise ValueError(f"expected a PeerId and a name, got {peer[:64]!a}: {name!a:.64}")
-        if file == FILE and len(set(map(fold_name, found.values()))) < len(found):
+        if file == FILE and len(set(map(fold_name, names.values()))) < len(names):
             raise ValueError("two accounts have one name")
     except (FileNotFoundError, NotADirectoryError):
         return {}
@@ -69,12 +72,14 @@ def read_names(home: Path, file: str = FILE) -> dict[str, str]:
         detail = f"cannot read the names: {error}"
         remedy = "correct the file, or delete it"
         raise Problem("invalid-names", detail, where=str(path), remedy=remedy, status=409) from None
-    return found
+    return names
 
 
 def find_named(names: dict[str, str], name: str) -> str | None:
     """The PeerId that has this name, ignoring case; None if there is none."""
-    return next((peer for peer, each in names.items() if fold_name(each) == fold_name(name)), None)
+    return next(
+        (peer for peer, candidate in names.items() if fold_name(candidate) == fold_name(name)), None
+    )
 
 
 def write_names(path: Path, names: dict[str, str]) -> None:
@@ -95,7 +100,9 @@ def set_name(home: Path, peer: str, name: str | None) -> None:
     folder = os.open(home, os.O_RDONLY | os.O_CLOEXEC)
     try:
         fcntl.flock(folder, fcntl.LOCK_EX)  # commands and the node both write
-        names = {key: each for key, each in read_names(home).items() if key != peer}
+        names = {
+            account: nickname for account, nickname in read_names(home).items() if account != peer
+        }
         if name is not None:
             _check_free(names, name)
             names[peer] = name

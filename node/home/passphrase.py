@@ -16,9 +16,9 @@ _SAVED = "\ufeff\r\n\0"
 
 def ask_passphrase() -> str | None:
     """The pass phrase that decrypts the key; None if there is neither a variable nor a terminal."""
-    given = read_given("PASSPHRASE")
-    if given or not sys.stdin.isatty():
-        return _check_text(given) if given else None
+    passphrase = read_given("PASSPHRASE")
+    if passphrase or not sys.stdin.isatty():
+        return _check_text(passphrase) if passphrase else None
     return getpass.getpass("Pass phrase of node.key: ")
 
 
@@ -46,10 +46,10 @@ def list_spellings(given: str) -> list[str]:
     return list(dict.fromkeys((given, given.strip(_SAVED))))
 
 
-def _check_text(given: str) -> str:
-    """Return `given`. Raises Problem if it is not valid UTF-8."""
+def _check_text(passphrase: str) -> str:
+    """Return `passphrase`. Raises Problem if it is not valid UTF-8."""
     try:
-        given.encode()
+        passphrase.encode()
     except UnicodeEncodeError:
         raise Problem(
             "passphrase",
@@ -57,4 +57,4 @@ def _check_text(given: str) -> str:
             where=f"environment variable {PASSPHRASE_VARIABLE}",
             remedy="save the file that it comes from as UTF-8",
         ) from None
-    return given
+    return passphrase

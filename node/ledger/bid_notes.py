@@ -36,7 +36,11 @@ class BidNote(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
         """The note's id. Different bids in one auction get different ids, so that both notes are
         kept: the committee may accept either commitment.
         """
-        content = [self.committee, self.auction, [[b.lots, b.price] for b in self.bundles]]
+        content = [
+            self.committee,
+            self.auction,
+            [[bundle.lots, bundle.price] for bundle in self.bundles],
+        ]
         return hashlib.sha256(b"econode/bid-note" + cbor.encode(content)).digest()
 
 

@@ -51,19 +51,19 @@ async def read_ends(
 
     The result stays within `bytes_max` and `count_max`.
     """
-    found: list[EpochEnd] = []
+    ends: list[EpochEnd] = []
     size = 0
     after = await find_beginning(ledger, committee, epoch)
-    for wanted in count(epoch):
-        end = await _read_end(ledger, committee, wanted, after)
+    for next_epoch in count(epoch):
+        end = await _read_end(ledger, committee, next_epoch, after)
         if end is None:
             break
         size += len(schema.encode(end))
-        if size > bytes_max or len(found) == count_max:
+        if size > bytes_max or len(ends) == count_max:
             break
-        found.append(end)
+        ends.append(end)
         after = end.entry.header.position
-    return found
+    return ends
 
 
 async def _read_end(
@@ -95,8 +95,8 @@ async def seek_ends(
     committee = make_chain().get_committee()
     for end in ends:
         committee = light.follow_end(committee, end)
-    is_last = committee.epoch == present.epoch - 1
-    if is_last and await ledger.read_entry_time(present.id, present.start) is not None:
+    lacks_only_last = committee.epoch == present.epoch - 1
+    if lacks_only_last and await ledger.read_entry_time(present.id, present.start) is not None:
         return EndSeeker(committee)  # this node stopped before the entry got its certificate
     logger.warning(
         "the ledger lacks the proof of the change of membership that ended epoch %d: an older"

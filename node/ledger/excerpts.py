@@ -72,14 +72,14 @@ class ExcerptStore:
             ledger.is_light = True
         self._tip.tasks = project_tasks(await ledger.read_tasks_open(self._committee))
         self._tip.record_hash = await ledger.read_record_hash(self._committee)
-        held = await ledger.read_excerpt()
-        if b"" not in held:
+        stored = await ledger.read_excerpt()
+        if b"" not in stored:
             return None
-        brief = schema.decode(held.pop(b""), Brief, size_max=TOLD_BYTES_MAX)
-        return replace(brief, tasks=tuple(held.items()))
+        brief = schema.decode(stored.pop(b""), Brief, size_max=TOLD_BYTES_MAX)
+        return replace(brief, tasks=tuple(stored.items()))
 
-    def put(self, update: Update, bought: Sequence[TaskRow]) -> None:
-        """Queue an update for writing. `bought` has this node's open tasks. It replaces their rows
+    def put(self, update: Update, open_tasks: Sequence[TaskRow]) -> None:
+        """Queue an update for writing. This node's `open_tasks` replace the rows of open tasks
         if the update skips a part of the log (a gap).
         """
         brief = update.brief
@@ -90,36 +90,44 @@ class ExcerptStore:
                     rows.add_batch(to_batch(entry), self._tip)
             rows.deltas.clear()  # the brief has the balances
             if update.gap is not None:
-                self._skip(rows, update.gap, bought)
+                self._skip(rows, update.gap, open_tasks)
             if update.is_whole:
                 rows.statements.append(("DELETE FROM excerpt", [()]))
-            bare = schema.encode(replace(brief, tasks=(), gone=(), entry=None))
+            encoded_brief = schema.encode(replace(brief, tasks=(), gone=(), entry=None))
             rows.statements += [
                 ("DELETE FROM excerpt WHERE key = ?", [(id_,) for id_ in brief.gone]),
-                (_PUT, [(b"", bare), *brief.tasks]),
+                (_PUT, [(b"", encoded_brief), *brief.tasks]),
             ]
 
-        facts = sum(len(fact) for entry in update.entries for fact in entry.facts)
-        size = facts + sum(len(data) for _, data in brief.tasks)
+        fact_bytes = sum(len(fact) for entry in update.entries for fact in entry.facts)
+        size = fact_bytes + sum(len(data) for _, data in brief.tasks)
         self._ledger.append_rows(size, build, is_alone=update.gap is not None)
 
-    def _skip(self, rows: Rows, gap: tuple[int, int], bought: Sequence[TaskRow]) -> None:
-        """Record a gap in the log, and replace the rows of all open tasks by `bought`. Tasks that
-        ended within the gap are deleted, since their outcome is unknown.
+    def _skip(self, rows: Rows, gap: tuple[int, int], open_tasks: Sequence[TaskRow]) -> None:
+        """Record a gap in the log, and replace the rows of all open tasks by `open_tasks`.
+        Tasks that ended within the gap are deleted, since their outcome is unknown.
         """
-        forget = f"DELETE FROM tasks WHERE state NOT IN ({make_marks(ENDED_STATES)})"
+        delete_open = f"DELETE FROM tasks WHERE state NOT IN ({make_marks(ENDED_STATES)})"
         rows.statements += [
             ("INSERT OR REPLACE INTO excerpt_gaps VALUES (?, ?)", [gap]),
-            (forget, [ENDED_STATES]),
+            (delete_open, [ENDED_STATES]),
         ]
-        rows.add("tasks", *(build_row(self._committee, row) for row in bought))
-        self._tip.tasks = project_tasks(bought)
+        rows.add("tasks", *(build_row(self._committee, row) for row in open_tasks))
+        self._tip.tasks = project_tasks(open_tasks)
 
 
-def to_batch(part: BriefedEntry) -> ExecutedBatch:
-    header = part.header
-    where = (header.author, header.position, part.digest, header.time_ms)
-    return ExecutedBatch(*where, part.operations, (), log.Entry(header, part.facts))
+def to_batch(briefed: BriefedEntry) -> ExecutedBatch:
+    header = briefed.header
+    entry = log.Entry(header, briefed.facts)
+    return ExecutedBatch(
+        header.author,
+        header.position,
+        briefed.digest,
+        header.time_ms,
+        briefed.operations,
+        (),
+        entry,
+    )
 
 
 def read_history(
@@ -140,12 +148,15 @@ def read_history(
             "AND position > ? AND position <= ? ORDER BY position LIMIT ?",
             (committee, account, after, until, PAGE_ENTRIES_MAX),
         ).fetchall()
-        until = positions[-1][0] if len(positions) == PAGE_ENTRIES_MAX else until
-        found = _find_items(connection, committee, account, tasks, (after, until))
+        if len(positions) == PAGE_ENTRIES_MAX:
+            (until,) = positions[-1]
+        items_by_position = _find_items(connection, committee, account, tasks, (after, until))
         entries = []
         size = 0
-        for position in sorted(found):
-            entries.append(_read_entry(connection, committee, account, position, found[position]))
+        for position in sorted(items_by_position):
+            entries.append(
+                _read_entry(connection, committee, account, position, items_by_position[position])
+            )
             size += sum(map(len, (*entries[-1].facts, *entries[-1].operations)))
             if size > PAGE_BYTES_MAX:
                 return HistoryPage(position, tuple(entries))
@@ -162,37 +173,37 @@ def _find_items(
     """For each log position in `span`, the indexes of the facts that name the account or concern a
     task that the account opened.
     """
-    named = connection.execute(
+    account_facts = connection.execute(
         "SELECT position, item, r.task FROM record_accounts a CROSS JOIN records r "
         "USING (committee, position, item) WHERE committee = ? AND a.account = ? "
         "AND position > ? AND position <= ?",
         (committee, account, *span),
     ).fetchall()
-    found: defaultdict[int, set[int]] = defaultdict(set)
-    for position, item, _ in named:
-        found[position].add(item)
-    for task in {*tasks, *(task for _, _, task in named if task)}:
+    items_by_position: defaultdict[int, set[int]] = defaultdict(set)
+    for position, item, _ in account_facts:
+        items_by_position[position].add(item)
+    for task in {*tasks, *(task for _, _, task in account_facts if task)}:
         for position, item in connection.execute(
             "SELECT position, item FROM tasks t CROSS JOIN records r INDEXED BY records_by_task "
             "USING (committee, task) WHERE committee = ? AND task = ? AND t.requester = ? "
             "AND r.task IS NOT NULL AND position > ? AND position <= ?",
             (committee, task, account, *span),
         ):
-            found[position].add(item)
-    return found
+            items_by_position[position].add(item)
+    return items_by_position
 
 
 def _read_entry(
     connection: sqlite3.Connection, committee: bytes, account: bytes, position: int, items: set[int]
 ) -> BriefedEntry:
-    digest, listed, *header = connection.execute(
+    digest, encoded_operations, *header = connection.execute(
         "SELECT b.digest, b.operations, e.previous, e.time_ms, e.root FROM batches b "
         "JOIN entries e USING (committee, position) WHERE committee = ? AND position = ?",
         (committee, position),
     ).fetchone()
-    own = [
+    own_operations = [
         data
-        for data in decode_list(listed)
+        for data in decode_list(encoded_operations)
         if account in data and envelope.parse(data, size_max=STATEMENT_BYTES_MAX).signer == account
     ]
     records = connection.execute(
@@ -200,4 +211,6 @@ def _read_entry(
         (committee, position),
     )
     facts = tuple(data for item, data in records if item in items)
-    return BriefedEntry(log.Header(committee, position, *header), digest, tuple(own), facts)
+    return BriefedEntry(
+        log.Header(committee, position, *header), digest, tuple(own_operations), facts
+    )

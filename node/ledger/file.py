@@ -46,8 +46,8 @@ def find_committee(path: Path, network: bytes, name: str) -> bytes:
     with open_readonly(path) as connection:
         if _ID.fullmatch(name):
             id_ = bytes.fromhex(name)
-            found = "SELECT 1 FROM entries WHERE committee = ? LIMIT 1"
-            if connection.execute(found, (id_,)).fetchone() is not None:
+            query = "SELECT 1 FROM entries WHERE committee = ? LIMIT 1"
+            if connection.execute(query, (id_,)).fetchone() is not None:
                 return id_
         for formed in walk_formed(connection, path, main):
             if name == formed.name:
@@ -69,23 +69,23 @@ def walk_formed(connection: sqlite3.Connection, path: Path, main: bytes) -> Iter
     parent. Only formations that the ledger holds are found. Raises Problem.
     """
     seen = {main}
-    waiting = deque([("", main)])
-    pruned = (
+    parents = deque([("", main)])
+    pruned_sql = (
         "SELECT position, item, data FROM formations WHERE committee = ?1 UNION "
         if has_ends(connection)  # the tables `formations` and `epoch_ends` came together
         else ""
     )
-    while waiting:
-        prefix, parent = waiting.popleft()
+    while parents:
+        prefix, parent = parents.popleft()
         rows = connection.execute(
-            f"{pruned}SELECT position, item, data FROM records INDEXED BY records_by_kind "
+            f"{pruned_sql}SELECT position, item, data FROM records INDEXED BY records_by_kind "
             "WHERE committee = ?1 AND kind = 'committee_formed' ORDER BY 1, 2",
             (parent,),
         )
         for fact in [_decode_formed(path, row[2]) for row in rows]:
             if fact.committee not in seen:
                 seen.add(fact.committee)
-                waiting.append((f"{prefix}{fact.name}/", fact.committee))
+                parents.append((f"{prefix}{fact.name}/", fact.committee))
                 yield FormedBy(prefix + fact.name, fact.committee, parent)
 
 

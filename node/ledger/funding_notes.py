@@ -41,12 +41,14 @@ class Funding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     signed_at: U63 = 0
     """The position of the committee's log when that operation was signed."""
     sent_number: U63 = 0
+    """The sequence number of the transfer to `target`."""
     exported_position: U63 = 0
     opened: tuple[Digest, ...] = ()
     """Ids of the tasks."""
     opened_position: U63 = 0
     returned: U63 = 0
     back_number: U63 = 0
+    """The sequence number of the transfer back to `source`."""
     returned_position: U63 = 0
     reason: str = ""
 

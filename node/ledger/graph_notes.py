@@ -60,41 +60,41 @@ class GraphStore:
 
     async def read_open(self) -> list[tuple[Order, State] | None]:
         """The graphs that have not ended, oldest first; None for a damaged record."""
-        found: list[tuple[Order, State] | None] = []
-        for _, job, data in await self._ledger.read_graphs("WHERE is_open ORDER BY rowid"):
+        graphs: list[tuple[Order, State] | None] = []
+        for _, order_data, state_data in await self._ledger.read_graphs(
+            "WHERE is_open ORDER BY rowid"
+        ):
             try:
-                found.append(_decode(job, data))
+                graphs.append(_decode(order_data, state_data))
             except InvalidSchema:
-                found.append(None)
-        return found
+                graphs.append(None)
+        return graphs
 
     async def read_page(
         self, count_max: int, before: int | None
     ) -> tuple[list[tuple[Order, State]], int | None]:
         """A page of graphs, newest first, before the cursor `before`; and the next cursor."""
-        chosen = "WHERE ?1 IS NULL OR rowid < ?1 ORDER BY rowid DESC LIMIT ?2"
-        rows = await self._ledger.read_graphs(chosen, before, count_max)
-        following = rows[-1][0] if len(rows) == count_max else None
-        return [each for _, each in _decode_all(rows)], following
+        clauses = "WHERE ?1 IS NULL OR rowid < ?1 ORDER BY rowid DESC LIMIT ?2"
+        rows = await self._ledger.read_graphs(clauses, before, count_max)
+        next_cursor = rows[-1][0] if len(rows) == count_max else None
+        return _decode_all(rows), next_cursor
 
     async def find(self, prefix: str) -> list[tuple[Order, State]]:
         """At most two graphs whose id in hex begins with `prefix`."""
         bounds = compute_id_range(prefix)
         rows = await self._ledger.read_graphs("WHERE id BETWEEN ? AND ? LIMIT 2", *bounds)
-        return [each for _, each in _decode_all(rows)]
+        return _decode_all(rows)
 
 
-def _decode_all(
-    rows: Iterable[tuple[int, bytes, bytes]],
-) -> Iterable[tuple[int, tuple[Order, State]]]:
-    return ((place, _decode(job, data)) for place, job, data in rows)
+def _decode_all(rows: Iterable[tuple[int, bytes, bytes]]) -> list[tuple[Order, State]]:
+    return [_decode(order_data, state_data) for _, order_data, state_data in rows]
 
 
-def _decode(job: bytes, data: bytes) -> tuple[Order, State]:
+def _decode(order_data: bytes, state_data: bytes) -> tuple[Order, State]:
     """Decode a stored graph. Raises InvalidSchema."""
     try:
-        state = msgspec.msgpack.decode(data, type=State)
-        return msgspec.msgpack.decode(job, type=Order), state
+        state = msgspec.msgpack.decode(state_data, type=State)
+        return msgspec.msgpack.decode(order_data, type=Order), state
     except msgspec.DecodeError as error:
         raise InvalidSchema(
             f"the stored progress of a graph of tasks is damaged: {error}"

@@ -57,53 +57,54 @@ def read_newest(
 
     `states` and `opener` filter them, if given. Raises Problem.
     """
-    table, key, by, opening = _PLACES[kind]
-    chosen = f"AND t.state IN ({', '.join('?' * len(states))}) " if states else ""
-    owner: tuple[bytes, ...] = () if opener is None else (opener,)
-    owned = f"AND {by} = ? " if owner else ""
-    last: tuple[int, int] = (U63_MAX, 0) if before is None else parse_place(before)
+    table, key_column, opener_column, opening_kind = _PLACES[kind]
+    state_filter = f"AND t.state IN ({', '.join('?' * len(states))}) " if states else ""
+    opener_values: tuple[bytes, ...] = () if opener is None else (opener,)
+    opener_filter = f"AND {opener_column} = ? " if opener_values else ""
+    cursor: tuple[int, int] = (U63_MAX, 0) if before is None else parse_place(before)
     with open_readonly(path) as connection:
         connection.execute("BEGIN")  # one snapshot for both queries
-        found: list[tuple[Any, ...]] = connection.execute(
+        raw_rows: list[tuple[Any, ...]] = connection.execute(
             f"SELECT r.position, r.item, t.* FROM records r "
             f"INDEXED BY records_by_kind CROSS JOIN {table} t "
-            f"ON t.committee = r.committee AND t.{key} = r.task WHERE r.committee = ? "
-            f"AND r.kind = ? AND (r.position, r.item) < (?, ?) {chosen}{owned}"
+            f"ON t.committee = r.committee AND t.{key_column} = r.task WHERE r.committee = ? "
+            f"AND r.kind = ? AND (r.position, r.item) < (?, ?) {state_filter}{opener_filter}"
             "ORDER BY r.position DESC, r.item DESC LIMIT ?",
-            (committee, opening, *last, *states, *owner, limit),
+            (committee, opening_kind, *cursor, *states, *opener_values, limit),
         ).fetchall()
         counts = connection.execute(
-            f"SELECT state, count(*) FROM {table} WHERE committee = ? {owned}GROUP BY state",
-            (committee, *owner),
+            f"SELECT state, count(*) FROM {table} WHERE committee = ? {opener_filter}"
+            "GROUP BY state",
+            (committee, *opener_values),
         ).fetchall()
-        rows = [kind(*row[3:]) for row in found]
+        rows = [kind(*row[3:]) for row in raw_rows]
         paid = read_paid(connection, committee, rows)
-    following = make_place(*found[-1][:2]) if len(found) == limit else None
-    return Newest(rows, following, dict(counts), paid)
+    next_cursor = make_place(*raw_rows[-1][:2]) if len(raw_rows) == limit else None
+    return Newest(rows, next_cursor, dict(counts), paid)
 
 
 def read_own_tasks(path: Path, committee: bytes, requester: bytes) -> list[TaskRow]:
     """One buyer's tasks among the ENDINGS_MAX that ended last, however long the log is."""
     with open_readonly(path) as connection:
-        found = connection.execute(
+        rows = connection.execute(
             "SELECT t.* FROM (SELECT task FROM records INDEXED BY records_by_kind "
             "WHERE committee = ? AND kind = 'task_ended' ORDER BY position DESC, item DESC "
             "LIMIT ?) r CROSS JOIN tasks t ON t.committee = ? AND t.task = r.task "
             "WHERE t.requester = ?",
             (committee, ENDINGS_MAX, committee, requester),
         ).fetchall()
-    return [TaskRow(*row[1:]) for row in found]
+    return [TaskRow(*row[1:]) for row in rows]
 
 
 def read_offers(path: Path, committee: bytes, capability: bytes, count_max: int) -> list[bytes]:
     """The newest encoded `offered` facts (sellers' offers) that contain the capability's id."""
     with open_readonly(path) as connection:
-        found = connection.execute(
+        rows = connection.execute(
             "SELECT data FROM records INDEXED BY records_by_kind WHERE committee = ? AND "
             "kind = 'offered' AND instr(data, ?) ORDER BY position DESC LIMIT ?",
             (committee, capability, count_max),
         ).fetchall()
-    return [row[0] for row in found]
+    return [row[0] for row in rows]
 
 
 def read_checked_tasks(
@@ -114,7 +115,7 @@ def read_checked_tasks(
     Only the ENDINGS_MAX tasks that ended last are searched.
     """
     with open_readonly(path) as connection:
-        found = connection.execute(
+        rows = connection.execute(
             "SELECT t.* FROM (SELECT task, position FROM records INDEXED BY records_by_kind "
             "WHERE committee = ?1 AND kind = 'task_ended' ORDER BY position DESC, item DESC "
             "LIMIT ?2) r CROSS JOIN tasks t ON t.committee = ?1 AND t.task = r.task "
@@ -123,7 +124,7 @@ def read_checked_tasks(
             "ORDER BY r.position DESC LIMIT ?4",
             (committee, ENDINGS_MAX, capability, count_max),
         ).fetchall()
-    return [TaskRow(*row[1:]) for row in found]
+    return [TaskRow(*row[1:]) for row in rows]
 
 
 async def read_task_facts(
@@ -134,8 +135,8 @@ async def read_task_facts(
     rows = await ledger.read_facts(
         committee, count_max=TASK_FACTS_MAX, kind=tag, task=task, newest_first=True
     )
-    found = ((row.time_ms, load_own_fact(row.data)) for row in rows)
-    return [(time_ms, fact) for time_ms, fact in found if isinstance(fact, kind)]
+    facts = ((row.time_ms, load_own_fact(row.data)) for row in rows)
+    return [(time_ms, fact) for time_ms, fact in facts if isinstance(fact, kind)]
 
 
 def read_cost(path: Path, committee: bytes, row: TaskRow) -> int:
@@ -154,10 +155,10 @@ def read_ended(
         " FROM tasks WHERE committee = ?1 AND task = ?2 AND ended_ms IS NOT NULL"
     )
     with open_readonly(path) as connection:
-        found = [row for task in tasks for row in connection.execute(query, (committee, task))]
-        rows = {TaskRow(*row[1:-1]): row[-1] for row in found}
-        paid = read_paid(connection, committee, [*rows])
-    return {row.task: (row, paid[row.task], awarded_ms) for row, awarded_ms in rows.items()}
+        raw_rows = [row for task in tasks for row in connection.execute(query, (committee, task))]
+        award_times = {TaskRow(*row[1:-1]): row[-1] for row in raw_rows}
+        paid = read_paid(connection, committee, [*award_times])
+    return {row.task: (row, paid[row.task], awarded_ms) for row, awarded_ms in award_times.items()}
 
 
 def read_paid(
@@ -181,10 +182,10 @@ def read_paid(
     ids = [*requesters, *sold]
     if not ids:
         return {}
-    marks = ", ".join("?" * len(ids))
+    placeholders = ", ".join("?" * len(ids))
     for id_, data in connection.execute(
         "SELECT task, data FROM records INDEXED BY records_by_task "
-        f"WHERE committee = ? AND task IN ({marks}) AND kind IN "
+        f"WHERE committee = ? AND task IN ({placeholders}) AND kind IN "
         "('settled', 'answers_counted', 'agreement_cancelled', 'key_withheld', 'task_ended', "
         "'spot_checked', 'delivery_ended', 'key_given')",
         (committee, *ids),
@@ -200,7 +201,8 @@ def read_paid(
             if move.source == payer != move.target
             if move.source_bucket == "escrow" or isinstance(fact, KeyGiven)
         )
-    return {**paid, **{id_: delivered.get(id_, row.price or 0) for id_, row in sold.items()}}
+    income = {id_: delivered.get(id_, row.price or 0) for id_, row in sold.items()}
+    return {**paid, **income}
 
 
 def find_ids(path: Path, committee: bytes, kind: type[Row], prefix: str, limit: int) -> list[bytes]:

@@ -59,8 +59,8 @@ class AnswerStore:
         """
 
     async def read(self, key: str) -> KeptAnswer | None:
-        found = await self._ledger.read_answer(key, key + _ROUTINE)
-        return None if found is None else KeptAnswer(*found)
+        row = await self._ledger.read_answer(key, key + _ROUTINE)
+        return None if row is None else KeptAnswer(*row)
 
     async def write(self, key: str, kept: KeptAnswer | None) -> None:
         """Store a key's response durably, or forget the key if `kept` is None."""
@@ -73,10 +73,11 @@ class AnswerStore:
             ("DELETE FROM answers WHERE key IN (?, ?)", [(key, key + _ROUTINE)])
         ]
         if kept is not None:
-            stored = key + _ROUTINE * kept.is_routine
-            row = (stored, kept.request, kept.status, kept.media, kept.body)
+            stored_key = key + _ROUTINE if kept.is_routine else key
+            row = (stored_key, kept.request, kept.status, kept.media, kept.body)
             statements.append(("INSERT INTO answers VALUES (?, ?, ?, ?, ?)", [row]))
-            statements += self._trim((key[: key.find("/") + 1], kept.is_routine), kept)
+            holder = key[: key.find("/") + 1]  # empty for the owner
+            statements += self._trim((holder, kept.is_routine), kept)
         await self._ledger.change_small(statements)
 
     def _trim(self, group: tuple[str, bool], written: KeptAnswer) -> Statements:
@@ -90,13 +91,17 @@ class AnswerStore:
         if self._room[group] > 0:
             return []
         self._room[group] = 1 / TRIMS
-        done = (_TOO_LONG.status, _TOO_LONG.media, _TOO_LONG.body)
+        placeholder = (_TOO_LONG.status, _TOO_LONG.media, _TOO_LONG.body)
         statements: Statements = [
-            (_FORGET_OLD, [(*group, is_begun, ANSWERS_KEPT_MAX) for is_begun in (0, 1)]),
-            (_SHORTEN, [(*group, ANSWER_BYTES_MAX, LONG_ANSWERS_BYTES_MAX, *done)]),
+            (_FORGET_OLD, [(*group, is_pending, ANSWERS_KEPT_MAX) for is_pending in (0, 1)]),
+            (_SHORTEN, [(*group, ANSWER_BYTES_MAX, LONG_ANSWERS_BYTES_MAX, *placeholder)]),
         ]
         if self._list_tokens is not None:
             holders = ["", *(f"{id_}/" for id_ in self._list_tokens())]
-            self._room = {each: room for each, room in self._room.items() if each[0] in holders}
+            self._room = {
+                (holder, is_routine): remaining
+                for (holder, is_routine), remaining in self._room.items()
+                if holder in holders
+            }
             statements.append((_FORGET_REVOKED, [(json.dumps(holders),)]))
         return statements

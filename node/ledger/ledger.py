@@ -113,9 +113,9 @@ class _Queue:
             return True
         return len(self.jobs) < QUEUE_COUNT_MAX and self.size + size <= QUEUE_BYTES_MAX
 
-    def put(self, job: _Job) -> None:
-        self.jobs.append(job)
-        self.size += job.size
+    def put(self, write: _Job) -> None:
+        self.jobs.append(write)
+        self.size += write.size
         self.accepted += 1
 
     def take_group(self) -> list[_Job]:
@@ -234,8 +234,8 @@ class Ledger(LedgerReader):
         self._put(batch.count_bytes(), lambda rows: self._build_batch(rows, batch))
         self._queued_tips[batch.committee] = (header.position, header.hash())
         self._last_batch = self._queue.accepted
-        later = trio.current_time() + GROUP_WAIT_SECONDS
-        self._gathering.deadline = min(later, self._gathering_until)
+        deadline = trio.current_time() + GROUP_WAIT_SECONDS
+        self._gathering.deadline = min(deadline, self._gathering_until)
 
     async def append_wait(self, batch: ExecutedBatch) -> None:
         """`append`, after waiting for room in the queue."""
@@ -248,7 +248,7 @@ class Ledger(LedgerReader):
         The caller must have awaited `wait_room`. With `is_alone` the rows get their own
         transaction.
         """
-        self._put(size, build, is_alone=is_alone, has_place=True)
+        self._put(size, build, is_alone=is_alone, bypass_limit=True)
         self._last_batch = self._queue.accepted
 
     def has_room(self, size: int) -> bool:
@@ -327,7 +327,7 @@ class Ledger(LedgerReader):
             rows.add("fundings", row)
             rows.statements.append((_FORGET_FUNDINGS, [(FUNDINGS_KEPT_MAX,)]))
 
-        self._put(len(data), build, has_place=True)
+        self._put(len(data), build, bypass_limit=True)
 
     def put_graph(self, id_: bytes, is_open: bool, job: bytes, data: bytes) -> None:
         """Queue the new state of a task graph.
@@ -349,7 +349,7 @@ class Ledger(LedgerReader):
             self._graphs_due.remove(id_)
             _add_graph(rows, id_, b"", *read())
 
-        self._put(0, build, has_place=True)
+        self._put(0, build, bypass_limit=True)
         self._graphs_due.add(id_)
 
     async def read_graphs(self, chosen: str, *parameters: Any) -> list[tuple[int, bytes, bytes]]:
@@ -391,7 +391,8 @@ class Ledger(LedgerReader):
 
     async def _fetch(self, sql: str, *parameters: Any) -> list[Any]:
         """Run a query once the queued batches are written, so that reads match the live state."""
-        if self._queue.durable < (target := self._last_batch) and self._failure is None:
+        target = self._last_batch
+        if self._queue.durable < target and self._failure is None:
             await self._wait_until(lambda: self._queue.durable >= target)
         return await super()._fetch(sql, *parameters)
 
@@ -405,16 +406,16 @@ class Ledger(LedgerReader):
         build: Callable[[Rows], None],
         *,
         is_alone: bool = False,
-        has_place: bool = False,
+        bypass_limit: bool = False,
     ) -> None:
-        """Queue a job. With `has_place` it is accepted even if the queue is full; the caller must
-        limit such jobs itself.
+        """Queue a job. With `bypass_limit` it is accepted even if the queue is full; the caller
+        must limit such jobs itself.
         """
         if self._failure is not None:
             raise self._failure
         if self._closing:
             raise LedgerError("the ledger is closed")
-        if not has_place and not self._queue.has_room(size):
+        if not bypass_limit and not self._queue.has_room(size):
             raise LedgerFull(
                 f"the ledger's write queue is full: {len(self._queue.jobs)} writes wait for the"
                 " disk"
@@ -446,7 +447,8 @@ class Ledger(LedgerReader):
                     await self._wake.wait()
                     self._wake = trio.Event()
                     continue
-                self._gathering_until = (now := trio.current_time()) + GROUP_SECONDS_MAX
+                now = trio.current_time()
+                self._gathering_until = now + GROUP_SECONDS_MAX
                 with trio.CancelScope(deadline=now + GROUP_WAIT_SECONDS) as self._gathering:
                     await self._hurry.wait()
                 self._hurry = trio.Event()
@@ -456,8 +458,8 @@ class Ledger(LedgerReader):
         group = self._queue.take_group()
         rows = Rows()
         try:
-            for job in group:
-                job.build(rows)
+            for write in group:
+                write.build(rows)
             await run_in_thread(self._writer, write_rows, rows)
             self._note_stale(rows.stale)
         except sqlite3.Error as error:

@@ -40,14 +40,16 @@ async def _read(ledger: Ledger, author: bytes) -> AsyncGenerator[ProvenEntry]:
     while rows := await ledger.read_log(author, start, count_max=READ_ENTRIES):
         for entry, proof in rows:
             yield ProvenEntry(entry, proof)
-        start = rows[-1][0].header.position + 1
+        last_entry, _ = rows[-1]
+        start = last_entry.header.position + 1
 
 
 async def drop_rows(ledger: Ledger, author: bytes, start: int) -> None:
     """Delete the entries before `start`, which their author discarded, a few at a time."""
     while rows := await ledger.read_log(author, 0, count_max=READ_ENTRIES):
-        if rows[0][0].header.position >= start:
+        entries = [entry for entry, _ in rows]
+        if entries[0].header.position >= start:
             return
-        end = min(start, rows[-1][0].header.position + 1)
+        end = min(start, entries[-1].header.position + 1)
         await ledger.change([(_BEGIN, [(author, start)]), (_DELETE, [(author, end)])])
         await ledger.flush()

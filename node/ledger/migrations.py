@@ -166,22 +166,22 @@ def copy_database(
     The copy runs in a read transaction, since it would otherwise restart after every write.
     `progress` is called with SQLite's status, the number of remaining pages and the total.
     """
-    fresh = target.with_name(f".{target.name}.econode-new")
-    fresh.unlink(missing_ok=True)
+    temporary = target.with_name(f".{target.name}.econode-new")
+    temporary.unlink(missing_ok=True)
     try:
-        os.close(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600))
+        os.close(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600))
         source.execute("BEGIN")
         try:
             source.execute("SELECT 1 FROM sqlite_schema LIMIT 1").fetchone()
-            with closing(sqlite3.connect(fresh)) as copy:
+            with closing(sqlite3.connect(temporary)) as copy:
                 source.backup(copy, pages=COPY_PAGES, progress=progress)
         finally:
             source.execute("COMMIT")
-        with open(fresh, "rb") as file:
+        with open(temporary, "rb") as file:
             os.fsync(file.fileno())
-        os.replace(fresh, target)
+        os.replace(temporary, target)
     finally:
-        fresh.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
 def connect_readonly(path: Path) -> sqlite3.Connection:
@@ -207,8 +207,8 @@ def connect_readonly(path: Path) -> sqlite3.Connection:
     return connection
 
 
-def _get_size(path: Path, beside: str) -> int:
-    file = path.with_name(f"{path.name}-{beside}")
+def _get_size(path: Path, suffix: str) -> int:
+    file = path.with_name(f"{path.name}-{suffix}")
     return file.stat().st_size if file.exists() else 0
 
 

@@ -44,9 +44,17 @@ UNWRITABLE = (
 )
 """The errors that a row's content can cause, unlike a full disk or a damaged file."""
 ROWS_AT_ONCE = (32, 4)
+"""The numbers of rows for which multi-row INSERT statements are prepared, largest first."""
+
+
+def _make_multi_row_insert(sql: str, count: int) -> str:
+    _, _, placeholders = sql.partition(" VALUES ")
+    return sql + f", {placeholders}" * (count - 1)
+
+
 _MANY_ROWS = {
-    (sql, count): sql + f", {sql.partition(' VALUES ')[2]}" * (count - 1)
-    for sql in map(INSERTS.__getitem__, ("records", "record_accounts", "batches", "entries"))
+    (INSERTS[table], count): _make_multi_row_insert(INSERTS[table], count)
+    for table in ("records", "record_accounts", "batches", "entries")
     for count in ROWS_AT_ONCE
 }
 
@@ -91,13 +99,11 @@ async def prepare(connection: aiosqlite.Connection, path: str, network: bytes) -
     """Under asyncio: set pragmas, create the schema in a new file, and check the network."""
     try:
         await connection.execute(f"PRAGMA busy_timeout = {BUSY_TIMEOUT_MS}")
-        found = [
-            next(iter(await connection.execute_fetchall(f"PRAGMA {name}")))[0]
-            for name in ("application_id", "user_version")
-        ]
+        ((application,),) = await connection.execute_fetchall("PRAGMA application_id")
+        ((version,),) = await connection.execute_fetchall("PRAGMA user_version")
         tables = list(await connection.execute_fetchall("SELECT name FROM sqlite_schema LIMIT 1"))
-        if found != [0, 0] or tables:
-            check_version(path, *found)
+        if application != 0 or version != 0 or tables:
+            check_version(path, application, version)
         ((mode,),) = await connection.execute_fetchall("PRAGMA journal_mode = WAL")
         if (problem := explain_journal(mode)) is not None:
             raise LedgerError(f"{path}: {problem}")
@@ -106,16 +112,16 @@ async def prepare(connection: aiosqlite.Connection, path: str, network: bytes) -
         await connection.execute(LIMIT_LOG)
         if not tables:
             await _create(connection, network)
-        owner = list(await connection.execute_fetchall("SELECT id FROM network"))
+        network_rows = list(await connection.execute_fetchall("SELECT id FROM network"))
     except sqlite3.Error as error:
         raise LedgerError(f"{path} cannot be opened: {error}") from None
-    check_network(path, [row[0] for row in owner], network)
+    check_network(path, [row[0] for row in network_rows], network)
 
 
 async def _create(connection: aiosqlite.Connection, network: bytes) -> None:
-    head = f"PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {SCHEMA_VERSION};"
-    owner = f"INSERT INTO network VALUES (x'{network.hex()}');"
-    script = f"BEGIN EXCLUSIVE; {head} {SCHEMA.read_text()} {owner} COMMIT;"
+    pragmas = f"PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {SCHEMA_VERSION};"
+    insert_network = f"INSERT INTO network VALUES (x'{network.hex()}');"
+    script = f"BEGIN EXCLUSIVE; {pragmas} {SCHEMA.read_text()} {insert_network} COMMIT;"
     try:
         await connection.executescript(script)
     except sqlite3.Error:
@@ -167,11 +173,13 @@ def write_rows(connection: sqlite3.Connection, rows: Rows) -> None:
         except UNWRITABLE as error:
             connection.execute("ROLLBACK TO projections")
             reason = f"{type(error).__name__}: {error}"
-            rows.stale |= {each: (at, reason) for each, at in rows.projected.items()}
+            rows.stale |= {
+                committee: (position, reason) for committee, position in rows.projected.items()
+            }
         if rows.stale:
             connection.execute(STALE_TABLE)
-            marks = [(each, *why) for each, why in rows.stale.items()]
-            connection.executemany("INSERT OR IGNORE INTO stale VALUES (?, ?, ?)", marks)
+            stale_rows = [(committee, *failure) for committee, failure in rows.stale.items()]
+            connection.executemany("INSERT OR IGNORE INTO stale VALUES (?, ?, ?)", stale_rows)
         connection.execute("COMMIT")
     except BaseException:  # release the write lock on any error
         connection.rollback()
@@ -183,9 +191,9 @@ def _execute_all(connection: sqlite3.Connection, sql: str, rows: Sequence[tuple[
 
     After each statement this thread has to win the GIL back from the busy node.
     """
-    at = 0
+    start = 0
     for count in ROWS_AT_ONCE:
-        while (sql, count) in _MANY_ROWS and len(rows) - at >= count:
-            connection.execute(_MANY_ROWS[sql, count], [*chain(*rows[at : at + count])])
-            at += count
-    connection.executemany(sql, rows[at:])
+        while (sql, count) in _MANY_ROWS and len(rows) - start >= count:
+            connection.execute(_MANY_ROWS[sql, count], [*chain(*rows[start : start + count])])
+            start += count
+    connection.executemany(sql, rows[start:])

@@ -21,9 +21,9 @@ async def find_operation(
             committee, count_max=FACTS_PAGE, after=after, account=account
         )
         for position in sorted({row.position for row in rows}):
-            found = await ledger.read_batches(committee, position, count_max=1, bytes_max=1)
-            operations = (each for batch in found for each in batch.operations)
-            if any(hashlib.sha256(each).digest() == digest for each in operations):
+            batches = await ledger.read_batches(committee, position, count_max=1, bytes_max=1)
+            operations = (operation for batch in batches for operation in batch.operations)
+            if any(hashlib.sha256(operation).digest() == digest for operation in operations):
                 return position
         after = (rows[-1].position, rows[-1].item) if len(rows) == FACTS_PAGE else None
     return None

@@ -79,11 +79,13 @@ class Projection(Generic[Row]):
 
 def project_tasks(rows: Iterable[TaskRow] = ()) -> Projection[TaskRow]:
     """The projection of tasks that begins with these `rows` of open ones."""
-    known = {row.task: row for row in rows}
-    return Projection(known, tasks.get_task, tasks.fold_task, tasks.ENDED_STATES)
+    rows_by_id = {row.task: row for row in rows}
+    return Projection(rows_by_id, tasks.get_task, tasks.fold_task, tasks.ENDED_STATES)
 
 
 def project_auctions(rows: Iterable[AuctionRow] = ()) -> Projection[AuctionRow]:
     """The projection of general auctions that begins with these `rows` of open ones."""
-    known = {row.auction: row for row in rows}
-    return Projection(known, auctions.get_auction, auctions.fold_auction, auctions.ENDED_STATES)
+    rows_by_id = {row.auction: row for row in rows}
+    return Projection(
+        rows_by_id, auctions.get_auction, auctions.fold_auction, auctions.ENDED_STATES
+    )

@@ -36,6 +36,7 @@ from node.machine.disk_words import describe
 
 READ_COUNT_MAX = 1_000
 READ_BYTES_MAX = 64 * 1024 * 1024
+_BATCHES_PER_QUERY = 16
 LOG_ENTRY_BYTES_MAX = 16 * 1024 * 1024
 SELECT_LIGHT = "SELECT 1 FROM sqlite_schema WHERE name = 'excerpt'"
 """A query that returns a row only in the ledger of a light node."""
@@ -65,9 +66,13 @@ class LedgerReader:
         )
         rows = await self._fetch(sql, committee)
         begin = await self.get_begin(committee)
-        if begin is not None and (not rows or begin.position > rows[0][0]):
-            return begin.position, read_checkpoint(begin.certificate).head
-        return (rows[0][0], rows[0][1]) if rows else None
+        if rows:
+            position, entry_hash = rows[0]
+            if begin is None or begin.position <= position:
+                return position, entry_hash
+        if begin is None:
+            return None
+        return begin.position, read_checkpoint(begin.certificate).head
 
     async def read_record_hash(self, committee: bytes, last: int | None = None) -> bytes:
         """The newest hash in the committee's hash chain of stored facts ("records"). With `last`,
@@ -107,24 +112,24 @@ class LedgerReader:
 
     async def get_begin(self, committee: bytes) -> StoredState | None:
         """The snapshot after which the newest stretch of batches begins; None for the genesis."""
-        found = await self._read_states(committee, "kind = 'begin'", 1)
-        return found[0] if found else None
+        snapshots = await self._read_states(committee, "kind = 'begin'", 1)
+        return snapshots[0] if snapshots else None
 
     async def get_coming(self, committee: bytes) -> StoredState | None:
         """The snapshot whose download is unfinished, if any."""
-        found = await self._read_states(committee, "kind = 'coming'", 1)
-        return found[0] if found else None
+        snapshots = await self._read_states(committee, "kind = 'coming'", 1)
+        return snapshots[0] if snapshots else None
 
     async def read_snapshots(self, committee: bytes) -> list[StoredState]:
         """The complete snapshots in the newest stretch of the log, newest first."""
-        found = await self._read_states(committee, "kind <> 'coming'", READ_COUNT_MAX)
-        begins = [i for i, state in enumerate(found) if state.kind == "begin"]
-        return found[: begins[0] + 1] if begins else found
+        snapshots = await self._read_states(committee, "kind <> 'coming'", READ_COUNT_MAX)
+        begins = [i for i, state in enumerate(snapshots) if state.kind == "begin"]
+        return snapshots[: begins[0] + 1] if begins else snapshots
 
     async def read_begins(self, committee: bytes) -> list[StoredState]:
         """The snapshots after which stretches of the log begin, ascending."""
-        found = await self._read_states(committee, "kind = 'begin'", READ_COUNT_MAX)
-        return found[::-1]
+        snapshots = await self._read_states(committee, "kind = 'begin'", READ_COUNT_MAX)
+        return snapshots[::-1]
 
     async def read_gaps(self, committee: bytes) -> list[tuple[int, int]]:
         """First and last position of each stretch of the log that is not held, ascending."""
@@ -141,8 +146,8 @@ class LedgerReader:
     async def get_snapshot(self, committee: bytes, position: int) -> StoredState | None:
         """The complete snapshot at `position`, if it is stored."""
         where = f"kind <> 'coming' AND position = {position:d}"
-        found = await self._read_states(committee, where, 1)
-        return found[0] if found else None
+        snapshots = await self._read_states(committee, where, 1)
+        return snapshots[0] if snapshots else None
 
     async def _read_states(self, committee: bytes, where: str, count: int) -> list[StoredState]:
         rows = await self._fetch(
@@ -178,9 +183,8 @@ class LedgerReader:
         size = 0
         # A batch may be large: rows are fetched in small groups, so that memory stays bounded.
         while len(batches) < min(count_max, READ_COUNT_MAX):
-            rows = await self._fetch(
-                sql, committee, batches[-1].position + 1 if batches else start, 16
-            )
+            position = batches[-1].position + 1 if batches else start
+            rows = await self._fetch(sql, committee, position, _BATCHES_PER_QUERY)
             for batch in await self._load_batches(committee, rows):
                 size += batch.count_bytes()
                 if batches and size > min(bytes_max, READ_BYTES_MAX):
@@ -188,7 +192,7 @@ class LedgerReader:
                 batches.append(batch)
                 if len(batches) >= min(count_max, READ_COUNT_MAX):
                     return batches
-            if len(rows) < 16:
+            if len(rows) < _BATCHES_PER_QUERY:
                 break
         return batches
 
@@ -222,7 +226,7 @@ class LedgerReader:
             )
             where = ["a.committee = ?", "a.account = ?"]
             values.append(account)
-        prefix = "r" if account is None else "a"
+        alias = "r" if account is None else "a"
         filters: list[tuple[str, Any]] = [("r.kind = ?", kind), ("r.task = ?", task)]
         for condition, value in filters:
             if value is not None:
@@ -230,15 +234,15 @@ class LedgerReader:
                 values.append(value)
         parameters: list[Any] = [*values]
         if after is not None:
-            sign = "<" if newest_first else ">"
-            where.append(f"({prefix}.position, {prefix}.item) {sign} (?, ?)")
+            comparison = "<" if newest_first else ">"
+            where.append(f"({alias}.position, {alias}.item) {comparison} (?, ?)")
             parameters.extend(after)
         order = "DESC" if newest_first else "ASC"
         rows = await self._fetch(
             "SELECT r.position, r.item, e.time_ms, r.kind, r.data "
             f"FROM {tables} JOIN entries e ON e.committee = r.committee "
             f"AND e.position = r.position WHERE {' AND '.join(where)} "
-            f"ORDER BY {prefix}.position {order}, {prefix}.item {order} LIMIT ?",
+            f"ORDER BY {alias}.position {order}, {alias}.item {order} LIMIT ?",
             *parameters,
             min(count_max, READ_COUNT_MAX),
         )
@@ -250,13 +254,13 @@ class LedgerReader:
         """Prove the facts at the indexes `places` of one entry; None if one is missing."""
         items = await self._read_items(committee, position)
         header = await self._read_header(committee, position)
-        if header is None or not all(0 <= place < len(items) for place in places):
+        if header is None or not all(0 <= index < len(items) for index in places):
             return None
         paths = log.compute_paths(items, places)
         certificate = await self.get_certificate(committee, position)
         return [
-            FactProof(items[place], place, len(items), path, header, certificate)
-            for place, path in zip(places, paths, strict=True)
+            FactProof(items[index], index, len(items), path, header, certificate)
+            for index, path in zip(places, paths, strict=True)
         ]
 
     async def get_certificate(self, committee: bytes, position: int) -> bytes | None:
@@ -543,8 +547,8 @@ class LedgerReader:
         """
         return await self._read_notes("want = ?", count_max)
 
-    async def _read_notes(self, kind: str, count_max: int) -> list[bytes]:
-        sql = f"SELECT data FROM bids WHERE is_open AND {kind} ORDER BY rowid LIMIT ?"
+    async def _read_notes(self, condition: str, count_max: int) -> list[bytes]:
+        sql = f"SELECT data FROM bids WHERE is_open AND {condition} ORDER BY rowid LIMIT ?"
         return [row[0] for row in await self._fetch(sql, REPORT, min(count_max, READ_COUNT_MAX))]
 
     async def read_bids_won(self) -> dict[str, int]:
@@ -554,8 +558,9 @@ class LedgerReader:
     async def _load_batches(self, committee: bytes, rows: list[Any]) -> Iterator[ExecutedBatch]:
         sql = "SELECT position, data FROM records WHERE committee = ? AND position BETWEEN ? AND ?"
         items = defaultdict(list)
-        ends = (rows[0][0], rows[-1][0]) if rows else (1, 0)
-        for position, data in await self._fetch(f"{sql} ORDER BY position, item", committee, *ends):
+        positions = [row[0] for row in rows]
+        span = (positions[0], positions[-1]) if positions else (1, 0)  # (1, 0) is an empty range
+        for position, data in await self._fetch(f"{sql} ORDER BY position, item", committee, *span):
             items[position].append(data)
         return (load_batch(committee, row, items[row[0]]) for row in rows)
 

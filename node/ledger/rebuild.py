@@ -32,8 +32,8 @@ a projection's failure, this raises no alarm.
 
 def read_stale(connection: sqlite3.Connection) -> dict[bytes, tuple[int, str]]:
     """For each committee with stale projections, the position of the failure and its reason."""
-    found = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = 'stale'"
-    if connection.execute(found).fetchone() is None:
+    table_query = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = 'stale'"
+    if connection.execute(table_query).fetchone() is None:
         return {}
     rows = connection.execute("SELECT committee, position, reason FROM stale").fetchall()
     return {committee: (position, reason) for committee, position, reason in rows}
@@ -47,15 +47,15 @@ def rebuild(connection: sqlite3.Connection, make_chain: Callable[[], Chain]) -> 
     try:
         for table in PROJECTIONS:
             connection.execute(f"DELETE FROM {table} WHERE committee = ?", (committee,))
-        begins = _list_begins(connection, committee)
+        snapshot_positions = _list_begins(connection, committee)
         for position, time_ms, items in _read_entries(connection, committee):
-            while begins and begins[0] < position:
-                _begin(connection, make_chain(), begins.pop(0), tip)
+            while snapshot_positions and snapshot_positions[0] < position:
+                _begin(connection, make_chain(), snapshot_positions.pop(0), tip)
             rows = Rows()
             rows.project(committee, position, time_ms, tuple(map(decode_fact, items)), tip)
             for sql, parameters in rows.list_projections():
                 connection.executemany(sql, parameters)
-        for position in begins:
+        for position in snapshot_positions:
             _begin(connection, make_chain(), position, tip)
         connection.execute("DELETE FROM stale WHERE committee = ?", (committee,))
         connection.execute("COMMIT")
@@ -66,11 +66,11 @@ def rebuild(connection: sqlite3.Connection, make_chain: Callable[[], Chain]) -> 
 
 
 def _list_begins(connection: sqlite3.Connection, committee: bytes) -> list[int]:
-    found = connection.execute(
+    rows = connection.execute(
         "SELECT position FROM snapshots WHERE committee = ? AND kind = 'begin' ORDER BY position",
         (committee,),
     )
-    return [position for (position,) in found]
+    return [position for (position,) in rows]
 
 
 def _read_entries(
@@ -104,7 +104,7 @@ def _begin(connection: sqlite3.Connection, chain: Chain, position: int, tip: Com
             " rebuilt"
         )
     chain.load_state(data, position, read_checkpoint(certificate).head)
-    under_way = (
+    open_rows = (
         ("tasks", "('settled', 'failed', 'cancelled')", chain.list_tasks()),
         ("auctions", "('sold', 'unsold', 'cancelled')", chain.list_auctions()),
     )
@@ -113,9 +113,9 @@ def _begin(connection: sqlite3.Connection, chain: Chain, position: int, tip: Com
         "INSERT INTO balances VALUES (?, ?, ?, ?)",
         [(committee, *balance) for balance in chain.list_balances()],
     )
-    for table, ended, rows in under_way:
+    for table, ended_states, rows in open_rows:
         connection.execute(
-            f"DELETE FROM {table} WHERE committee = ? AND state NOT IN {ended}", (committee,)
+            f"DELETE FROM {table} WHERE committee = ? AND state NOT IN {ended_states}", (committee,)
         )
         connection.executemany(INSERTS[table], [build_row(committee, row) for row in rows])
     tip.tasks = project_tasks(chain.list_tasks())

@@ -57,22 +57,23 @@ async def replay(ledger: Ledger, path: Path, chain: Chain) -> Replayed:
         ledger.append(make_genesis_batch(committee.network, chain.genesis_entry))
         await ledger.flush()
         return Replayed(None)
+    last_position, last_hash = last
     start = await _load_newest(ledger, path, chain)
-    trail = Trail(chain.state.parameters.checkpoint_batches, last[0])
+    trail = Trail(chain.state.parameters.checkpoint_batches, last_position)
     position = chain.get_position() + 1
-    while position <= last[0]:
-        found = await ledger.read_batches(
+    while position <= last_position:
+        batches = await ledger.read_batches(
             committee.id, position, count_max=REPLAY_BATCHES, bytes_max=REPLAY_BYTES
         )
-        for batch in found:
-            now = chain.get_committee()
-            requests = [parse_request(data, now)[0] for data in batch.operations]
+        for batch in batches:
+            current_committee = chain.get_committee()
+            requests = [parse_request(data, current_committee)[0] for data in batch.operations]
             chain.execute(batch.position, batch.time_ms, batch.digest, requests)
             trail.note(chain)
-        if not found or chain.get_position() < position:
+        if not batches or chain.get_position() < position:
             break
         position = chain.get_position() + 1
-    if chain.get_head() != last[1]:
+    if chain.get_head() != last_hash:
         raise EconodeError(
             f"{path}: replaying the ledger's operations gives a different final hash than the"
             " recorded one. Run `econode ledger verify`. If it finds that this program's rules"
@@ -88,36 +89,36 @@ async def _load_newest(ledger: Ledger, path: Path, chain: Chain) -> StoredState 
     """
     genesis = (chain.dump_state(), 0, chain.get_head())
     committee = chain.get_committee()
-    for state in await ledger.read_snapshots(committee.id):
+    for snapshot in await ledger.read_snapshots(committee.id):
         is_unreadable = False
         try:
-            data = state.join(await ledger.read_chunks(committee.id, state.position))
-            head = read_checkpoint(state.certificate).head
+            data = snapshot.join(await ledger.read_chunks(committee.id, snapshot.position))
+            head = read_checkpoint(snapshot.certificate).head
             is_unreadable = True  # the bytes match their hash, so a failure here is no damage
-            chain.load_state(data, state.position, head)
+            chain.load_state(data, snapshot.position, head)
             is_unreadable = False
-            state.check(chain.find_committee(state.read_epoch()))
+            snapshot.check(chain.find_committee(snapshot.read_epoch()))
         except UnsupportedSemantics:
             raise
         except (InvalidBytes, LedgerError) as error:
-            if state.kind == "begin" and is_unreadable:
+            if snapshot.kind == "begin" and is_unreadable:
                 raise EconodeError(
                     f"{path}: this program cannot read the snapshot of the state at"
-                    f" {state.position}: {error}. It matches its hash, so {OTHER_RULES_REMEDY}."
+                    f" {snapshot.position}: {error}. It matches its hash, so {OTHER_RULES_REMEDY}."
                 ) from None
-            if state.kind == "begin":
+            if snapshot.kind == "begin":
                 raise EconodeError(
-                    f"{path}: the snapshot of the state at {state.position}, from which the log"
+                    f"{path}: the snapshot of the state at {snapshot.position}, from which the log"
                     f" continues, is damaged: {error}. Restore the file from a backup, or move it"
                     " away: the node fetches it again from its peers."
                 ) from None
             logger.warning(
                 "the snapshot of the state at %d in the ledger cannot be used: %s",
-                state.position,
+                snapshot.position,
                 error,
-                extra=about("state_damaged", position=state.position),
+                extra=about("state_damaged", position=snapshot.position),
             )
             chain.load_state(*genesis)
         else:
-            return state
+            return snapshot
     return None

@@ -143,9 +143,9 @@ def chain_record(previous: bytes, committee: bytes, position: int, item: int, da
     """The next hash in the chain of `records`. The row's columns `kind` and `task` are not hashed
     separately, since they are derived from `data`.
     """
-    where = cbor.encode_bytes(committee) + cbor.encode_uint(position) + cbor.encode_uint(item)
+    location = cbor.encode_bytes(committee) + cbor.encode_uint(position) + cbor.encode_uint(item)
     # 0x84 begins the CBOR array of these four fields, which cbor2 would take longer to write.
-    return hashlib.sha256(previous + b"\x84" + where + cbor.encode_bytes(data)).digest()
+    return hashlib.sha256(previous + b"\x84" + location + cbor.encode_bytes(data)).digest()
 
 
 def encode_list(items: Sequence[bytes]) -> bytes:
@@ -278,7 +278,7 @@ def build_log_entry_row(entry: log.Entry, proof: bytes) -> tuple[Any, ...]:
 
 def load_batch(committee: bytes, row: tuple[Any, ...], items: list[bytes]) -> ExecutedBatch:
     """Build a batch from its columns of `batches` and `entries`, and its records."""
-    position, digest, time_ms, operations, proof, *entry = row
+    position, digest, time_ms, operations, proof, *header_fields = row
     return ExecutedBatch(
         committee,
         position,
@@ -286,5 +286,5 @@ def load_batch(committee: bytes, row: tuple[Any, ...], items: list[bytes]) -> Ex
         time_ms,
         decode_list(operations),
         decode_list(proof),
-        log.Entry(log.Header(committee, position, *entry), tuple(items)),
+        log.Entry(log.Header(committee, position, *header_fields), tuple(items)),
     )

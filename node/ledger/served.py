@@ -40,18 +40,20 @@ async def read_committed(
     The first batch is returned even if it exceeds `bytes_max`. Only the last certified batch
     carries its certificate. Raises LedgerError.
     """
-    found = await ledger._fetch(_BATCHES, committee, start, start + count_max - 1, bytes_max)
-    rows = [row for index, row in enumerate(found) if row[0] == start + index]
-    certified = max((row[0] for row in rows if row[-1]), default=None)
+    stored = await ledger._fetch(_BATCHES, committee, start, start + count_max - 1, bytes_max)
+    consecutive = [row for index, row in enumerate(stored) if row[0] == start + index]
+    last_certified = max(
+        (position for position, *_, certificate in consecutive if certificate), default=None
+    )
     return [
         CommittedBatch(
-            at,
+            position,
             time_ms,
             decode_list(operations),
             decode_list(proof),
-            data if at == certified else b"",
+            certificate if position == last_certified else b"",
         )
-        for at, time_ms, operations, proof, data in rows
+        for position, time_ms, operations, proof, certificate in consecutive
     ]
 
 

@@ -110,16 +110,16 @@ class StoredState:
             self.certificate, committee.network, size_max=CERTIFICATE_BYTES_MAX
         )
         context = certificate.context
-        wanted = (CHECKPOINT_KIND, committee.id, committee.epoch)
-        if (context.kind, context.committee, context.epoch) != wanted:
+        expected = (CHECKPOINT_KIND, committee.id, committee.epoch)
+        if (context.kind, context.committee, context.epoch) != expected:
             raise InvalidCertificate(
                 "the signatures stored with a snapshot of the ledger are not this committee's"
                 " certificate of a snapshot"
             )
         certificate.check(committee.members, committee.q)
         checkpoint = schema.decode(certificate.payload, Checkpoint, size_max=VOTE_BYTES_MAX)
-        held = (self.position, compute_digest(self.size, self.root))
-        if (checkpoint.seq, checkpoint.state) != held:
+        stored = (self.position, compute_digest(self.size, self.root))
+        if (checkpoint.seq, checkpoint.state) != stored:
             raise InvalidSchema(
                 "the signatures stored with a snapshot of the ledger belong to another snapshot"
             )
@@ -248,6 +248,6 @@ def build_ends(committee: bytes, ends: Iterable[EpochEnd]) -> Statement:
 
 
 def _forget_open(table: str, committee: bytes, ended: tuple[str, ...]) -> Statement:
-    marks = ", ".join("?" * len(ended))
-    sql = f"DELETE FROM {table} WHERE committee = ? AND state NOT IN ({marks})"
+    placeholders = ", ".join("?" * len(ended))
+    sql = f"DELETE FROM {table} WHERE committee = ? AND state NOT IN ({placeholders})"
     return sql, [(committee, *ended)]

@@ -38,21 +38,21 @@ class Troubles:
         key = (reader, committee)
         if key in self._alarms or len(self._alarms) >= TOLD_MAX:
             return
-        is_raised = isinstance(error, Exception)
-        said = f"{type(error).__name__}: {error}" if is_raised else str(error)
+        is_exception = isinstance(error, Exception)
+        reason = f"{type(error).__name__}: {error}" if is_exception else str(error)
         logger.error(
             "a part of this node (%s) failed on position %d of the log of committee %s: %s; the"
             " node goes on without it",
             reader,
             position,
             committee.hex()[:8],
-            said,
+            reason,
             exc_info=error if isinstance(error, Exception) else None,
             extra=about("reader_failed", reader=reader, position=position),
         )
         self._alarms[key] = (
             f"a part of this node ({reader}) failed on position {position} of the log of committee"
-            f" {committee.hex()[:8]} ({said}); the node goes on without it: upgrade Econode, or"
+            f" {committee.hex()[:8]} ({reason}); the node goes on without it: upgrade Econode, or"
             " report this"
         )
 
@@ -65,8 +65,8 @@ class Troubles:
     async def contain(self, part: Callable[..., Awaitable[object]], *arguments: object) -> None:
         """Run a part of the node that consensus does not need. Where it fails, that is an alarm,
         and it is started again after a pause. A ledger that has failed still ends the node."""
-        named = getattr(part, "func", part)  # of a `partial`
-        name = getattr(named, "__qualname__", "a part").removesuffix(".run")
+        function = getattr(part, "func", part)  # of a `partial`
+        name = getattr(function, "__qualname__", "a part").removesuffix(".run")
         pause_s = AGAIN_S
         while True:
             try:

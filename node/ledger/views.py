@@ -102,14 +102,15 @@ class Views:
     async def wait_updates(self, watch: "ViewWatch") -> int:
         """Update the document until `watch` has updates; returns the position they lead to."""
         while True:
-            self._news = self._news if not self._news.is_set() else trio.Event()
-            news = self._news
+            if self._news.is_set():
+                self._news = trio.Event()
+            changed = self._news
             await self._ledger.flush()
             async with self._lock:
                 await self._fold()
                 if watch.has_updates():
                     return self._next - 1
-            await news.wait()
+            await changed.wait()
 
     def _hear(self, update: bytes) -> None:
         for watch in self._watches:
@@ -123,23 +124,29 @@ class Views:
 
     async def _begin_anew(self) -> None:
         """Replace the document by one that starts at the newest snapshot, if that is newer."""
-        states = await self._ledger.read_snapshots(self._committee)
-        if not states or states[0].position < self._start:
+        snapshots = await self._ledger.read_snapshots(self._committee)
+        if not snapshots or snapshots[0].position < self._start:
             return
-        position = states[0].position
+        position = snapshots[0].position
         chain = await self._load(position)
         balances = await self._ledger.read_balances(self._committee, with_zero=True)
-        held = await self._ledger.read_tasks_opened(self._committee, position, TASKS_MAX)
+        recent_tasks = await self._ledger.read_tasks_opened(self._committee, position, TASKS_MAX)
         document = Document(choose_client_id())
-        now = dict.fromkeys(cast("Iterable[tuple[bytes, Bucket]]", balances), 0)
-        now.update({(account, bucket): amount for account, bucket, amount in chain.list_balances()})
-        tasks = {row.task: row for row in sorted(chain.list_tasks(), key=lambda r: r.opened_ms)}
-        for row in held:
-            tasks[row.task] = tasks.pop(row.task, row)
+        amounts = dict.fromkeys(cast("Iterable[tuple[bytes, Bucket]]", balances), 0)
+        amounts.update(
+            {(account, bucket): amount for account, bucket, amount in chain.list_balances()}
+        )
+        tasks = {
+            row.task: row for row in sorted(chain.list_tasks(), key=lambda task: task.opened_ms)
+        }
+        for row in recent_tasks:
+            tasks[row.task] = tasks.pop(row.task, row)  # move it last; the snapshot's row wins
         reputation = chain.state.reputation
         # Scores are shown only after the committee has computed them for the first time.
         scores = reputation.scores() if reputation.number else ()
-        document.restore([(*key, amount) for key, amount in now.items()], scores, tasks.values())
+        document.restore(
+            [(*key, amount) for key, amount in amounts.items()], scores, tasks.values()
+        )
         self._replace(document, position + 1)
 
     def _replace(self, document: Document, start: int) -> None:
@@ -280,9 +287,11 @@ class _PeerPart:
             self._is_lost = False
             authors = directory.get_authors()
             self._cards = dict.fromkeys(authors)
-            shown = [(author, Place(*place)) for author, *place in document.list_data()]
-            held = [(author, place) for author in authors for place in directory.list_data(author)]
-            self._data = dict.fromkeys([*held, *shown])
+            in_document = [(author, Place(*place)) for author, *place in document.list_data()]
+            in_directory = [
+                (author, place) for author in authors for place in directory.list_data(author)
+            ]
+            self._data = dict.fromkeys([*in_directory, *in_document])
         for author in self._cards:
             offer = directory.get_offer(author)
             is_shown = offer is not None and not directory.is_frozen(author)

@@ -98,7 +98,7 @@ class Following:
         """
 
     def is_current(self) -> bool:
-        return self._follower.is_following and not any(each.is_whole for each in self._updates)
+        return self._follower.is_following and not any(update.is_whole for update in self._updates)
 
     async def load(self) -> None:
         """Resume where the ledger ends. Raises EconodeError."""
@@ -194,7 +194,8 @@ class Following:
                 f" more, and does no work: {committee.q} members must tell it the same, and"
                 f" {len(self.list_members())} are linked. See `econode peers`"
             )
-            return [alarm] * (trio.current_time() > self._current_s + SEEKING_SECONDS_MAX)
+            is_overdue = trio.current_time() > self._current_s + SEEKING_SECONDS_MAX
+            return [alarm] if is_overdue else []
         alarm = (
             f"this light node cannot follow its network: {outdated} of {committee.n} members run a"
             " release that serves no light nodes. Ask their owners to upgrade, or join without"
@@ -251,9 +252,8 @@ class Following:
         """
         with suppress(Problem), trio.move_on_after(WAIT_SECONDS_MAX):
             async with self._meetings:
-                if self._chain.state.books.tabs.get(peer, self._me) or await self.read_account(
-                    peer
-                ):
+                tab = self._chain.state.books.tabs.get(peer, self._me)
+                if tab or await self.read_account(peer):
                     put_newest(self.met, peer, None, REQUESTERS_MAX)
                 else:
                     await trio.sleep(MARKET_SECONDS)
@@ -272,8 +272,8 @@ class Following:
                 self._excerpt.market = market
                 self._show()
 
-    async def _wait(self, holds: Callable[[], bool]) -> None:
-        while not holds():
+    async def _wait(self, condition: Callable[[], bool]) -> None:
+        while not condition():
             await self._changed.wait()
 
     def _drive(self) -> None:
@@ -299,23 +299,23 @@ class Following:
 
         async def greet(peer: bytes) -> None:
             while peer in self._unasked:
-                takes_them = await self._transport.features.ask(peer, FEATURE)
-                if takes_them and peer in self._unasked:
+                is_supported = await self._transport.features.ask(peer, FEATURE)
+                if is_supported and peer in self._unasked:
                     self._unasked.remove(peer)
                     self._outdated.discard(peer)
                     self._follower.on_link(peer, True, read_timer_ms())
                     self._drive()
                     break
-                if takes_them is False:
+                if is_supported is False:
                     self._outdated.add(peer)
                 await trio.sleep(TICK_SECONDS)
-            greeted.remove(peer)
+            in_progress.remove(peer)
 
-        greeted: set[bytes] = set()
+        in_progress: set[bytes] = set()
         async with trio.open_nursery() as nursery:
             while True:
-                for peer in self._unasked - greeted:
-                    greeted.add(peer)
+                for peer in self._unasked - in_progress:
+                    in_progress.add(peer)
                     nursery.start_soon(greet, peer)
                 await self._changed.wait()
 
@@ -357,7 +357,9 @@ class Following:
         for id_, _ in brief.tasks:
             put_newest(self._requesters, id_, self._excerpt.tasks[id_].requester, REQUESTERS_MAX)
         tasks = self._excerpt.tasks.values() if update.gap else ()
-        self._store.put(update, [make_task_row(x) for x in tasks if x.requester == self._me])
+        self._store.put(
+            update, [make_task_row(task) for task in tasks if task.requester == self._me]
+        )
         if update.gap and had_brief:
             logger.warning(
                 "the members no longer hold what happened between log positions %d and %d, while"
@@ -379,8 +381,8 @@ class Following:
         return Transferred(*where, b"", 0, b"", b"", (), ())
 
 
-def _to_executed(part: BriefedEntry) -> Executed:
-    batch = to_batch(part)
+def _to_executed(entry: BriefedEntry) -> Executed:
+    batch = to_batch(entry)
     return Executed(
         batch.committee,
         batch.position,
@@ -390,7 +392,7 @@ def _to_executed(part: BriefedEntry) -> Executed:
         operation_digests=tuple(hashlib.sha256(data).digest() for data in batch.operations),
         proof=(),
         entry=batch.entry,
-        facts=tuple(map(decode_fact, part.facts)),
+        facts=tuple(map(decode_fact, entry.facts)),
     )
 
 
@@ -406,11 +408,11 @@ def _decode_account(data: bytes) -> BriefedAccount:
         ) from None
 
 
-def refuse_light(what: str) -> Problem:
+def refuse_light(action: str) -> Problem:
     """The refusal of a request that needs the whole log."""
     return Problem(
         "light-node",
-        f"{what} needs the whole log, and this is a light node: it knows only its own account and"
+        f"{action} needs the whole log, and this is a light node: it knows only its own account and"
         " tasks, and who sells what",
         remedy="use a node that joined without --light",
         status=409,

@@ -73,51 +73,62 @@ class LightLogs(Logs):
         me = self._key.public
         if isinstance(message, LogEntries) and message.author in self._wanted:
             self._exchange.handle(peer, message)
-        elif isinstance(message, LogRanges) and (held := read_count(message, me)) is not None:
+        elif (
+            isinstance(message, LogRanges) and (member_count := read_count(message, me)) is not None
+        ):
             self._answered.pop(peer, trio.Event()).set()
-            self._note_held(peer, held)
+            self._note_held(peer, member_count)
             if not self._get_committee().is_member(peer):
                 return
-            lines = (line for each in message.ranges for line in each.lines if line.author == me)
+            lines = (
+                line
+                for log_range in message.ranges
+                for line in log_range.lines
+                if line.author == me
+            )
             if any(map(self._shows_fork, lines)):
-                self._want_own(peer, held)
+                self._want_own(peer, member_count)
             else:
-                self._held[peer] = held
-                self._level(peer, held)
+                self._held[peer] = member_count
+                self._level(peer, member_count)
 
     def _shows_fork(self, line: HeadLine) -> bool:
         """Whether a member's summary of this node's log points to a fork that is unknown here."""
-        lead = find_generation(line.count, line.fork) - self.replica.get_generation(line.author)
-        if lead < 0 or (lead == 0 and self._own.has_ended):
+        generations_ahead = find_generation(line.count, line.fork) - self.replica.get_generation(
+            line.author
+        )
+        if generations_ahead < 0 or (generations_ahead == 0 and self._own.has_ended):
             return False
-        own = self.replica.get_hash(line.author, line.count - 1)
-        return line.fork is not None or (own is not None and line.marks[:1] != (own,))
+        own_hash = self.replica.get_hash(line.author, line.count - 1)
+        if line.fork is not None:
+            return True
+        return own_hash is not None and line.marks[:1] != (own_hash,)
 
-    def _want_own(self, member: bytes, held: int) -> None:
+    def _want_own(self, member: bytes, member_count: int) -> None:
         """Fetch this node's log from the last position that both hold, which exposes a fork."""
         me = self._key.public
-        start = min(held, self.replica.get_count(me)) - 1
+        start = min(member_count, self.replica.get_count(me)) - 1
         if self.replica.get_hash(me, start) is None:
             start += 1
         put_newest(self._wanted, me, None, WANTED_MAX)
         self._send([(member, LogWant((Want(me, start),)))])
 
-    def _level(self, member: bytes, held: int) -> None:
+    def _level(self, member: bytes, member_count: int) -> None:
         """Send a member the entries of this node's log that it lacks. If it holds more of them than
         this node does, fetch those instead.
         """
         me = self._key.public
         replica = self.replica
-        if held > replica.get_count(me):
+        if member_count > replica.get_count(me):
             if replica.get_count(me):
-                self._want_own(member, held)
+                self._want_own(member, member_count)
             self._want([member], [me])  # the common entry alone may fill a response
-        elif held < replica.get_count(me):
-            begin = replica.get_begin(me) if held < replica.get_start(me) else None
-            found = replica.entries_since(
-                me, held, count_max=1 if begin else ENTRIES_MAX, bytes_max=ENTRY_BYTES_MAX
+        elif member_count < replica.get_count(me):
+            begin = replica.get_begin(me) if member_count < replica.get_start(me) else None
+            missing = replica.entries_since(
+                me, member_count, count_max=1 if begin else ENTRIES_MAX, bytes_max=ENTRY_BYTES_MAX
             )
-            carried = tuple(CarriedEntry(each.entry, each.proof) for each in found)
+            carried = tuple(CarriedEntry(proven.entry, proven.proof) for proven in missing)
             start = CarriedEntry(begin.entry, begin.proof) if begin else None
             self._send([(member, LogEntries(me, replica.get_count(me), carried, None, start))])
 
@@ -148,8 +159,8 @@ class LightLogs(Logs):
             members = self._get_committee().members
             linked = [link.peer for link in self._transport.links() if link.connected]
             missing = set(members).difference(linked)
-            is_unknown = any(self.directory.get_card(key) is None for key in missing)
-            if linked and (is_unknown or trio.current_time() >= due_s):
+            lacks_card = any(self.directory.get_card(key) is None for key in missing)
+            if linked and (lacks_card or trio.current_time() >= due_s):
                 self._want(linked, members)
                 due_s = trio.current_time() + CARDS_SECONDS
             await trio.sleep(TICK_SECONDS)

@@ -48,15 +48,17 @@ def leave_out_autotls() -> None:
         _replace(name, classes, "is not loaded in a node")
 
 
-def _replace(name: str, classes: tuple[str, ...], why: str) -> None:
+def _replace(name: str, classes: tuple[str, ...], reason: str) -> None:
     if name not in sys.modules:
-        module = sys.modules[name] = ModuleType(name, f"It {why}; see {__name__}.")
-        vars(module).update({each: _make_refusing(each, why) for each in classes})
+        module = sys.modules[name] = ModuleType(name, f"It {reason}; see {__name__}.")
+        vars(module).update(
+            {class_name: _make_refusing(class_name, reason) for class_name in classes}
+        )
 
 
-def _make_refusing(name: str, why: str) -> type:
+def _make_refusing(name: str, reason: str) -> type:
     def refuse(*_: object) -> None:
         # coincurve raises ValueError for a malformed key, so libp2p treats a peer's key as one.
-        raise ValueError(f"libp2p's {name} {why}")
+        raise ValueError(f"libp2p's {name} {reason}")
 
     return type(name, (), {"__init__": refuse, "from_bytes": staticmethod(refuse)})

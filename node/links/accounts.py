@@ -49,23 +49,24 @@ class Accounts(Generic[C]):
         """Register a new inbound connection of the account `key`, and return the connections that
         the caller must close. If the account is refused, that is the new connection itself.
         """
-        room = count_room()
-        losers = []
+        capacity = count_room()
+        to_close = []
         if key in self._held:
-            if len(self._keys) - len(self._held) >= room * SPARES_SHARE:
-                losers = self._held[key][:1]
-        elif self._is_full(room):
+            spare_connections = len(self._keys) - len(self._held)
+            if spare_connections >= capacity * SPARES_SHARE:
+                to_close = self._held[key][:1]
+        elif self._is_full(capacity):
             unbonded = (other for other in self._held if not self._is_bonded(other))
             displaced = next(unbonded, None) if self._is_bonded(key) else None
             if displaced is None:
-                self._warn(room)
+                self._warn(capacity)
                 return [connection]
-            losers = self._held[displaced][:]
+            to_close = self._held[displaced][:]
         self._held.setdefault(key, []).append(connection)
         self._keys[connection] = key
-        for loser in losers:
-            self.forget(loser)
-        return losers
+        for evicted in to_close:
+            self.forget(evicted)
+        return to_close
 
     def forget(self, connection: C) -> None:
         """Free the slot of a connection, if it has one."""
@@ -75,22 +76,22 @@ class Accounts(Generic[C]):
             if not self._held[key]:
                 del self._held[key]
 
-    def _is_full(self, room: int) -> bool:
+    def _is_full(self, capacity: int) -> bool:
         """Whether the limit is reached, not counting accounts that have become members."""
-        if len(self._held) >= room:
+        if len(self._held) >= capacity:
             for connection, key in tuple(self._keys.items()):
                 if self._is_reserved(key):
                     self.forget(connection)
-        return len(self._held) >= room
+        return len(self._held) >= capacity
 
-    def _warn(self, room: int) -> None:
+    def _warn(self, capacity: int) -> None:
         if self._warnings.take(trio.current_time()):
             remedy = "form another committee"
-            if room < ACCOUNTS_MAX:
+            if capacity < ACCOUNTS_MAX:
                 remedy = "raise the limit on open files (ulimit -n; LimitNOFILE= of a service)"
             logger.warning(
                 "refuses further accounts, because %d are connected: %s",
-                room,
+                capacity,
                 remedy,
                 extra=about("accounts_refused"),
             )

@@ -42,15 +42,17 @@ class Entry:
     @property
     def direct(self) -> tuple[str, ...]:
         """The addresses that lead through no relay."""
-        return tuple(each for each in self.addresses if not is_circuit(each))
+        return tuple(address for address in self.addresses if not is_circuit(address))
 
 
 def is_usable(address: str) -> bool:
     """Whether a text from a peer is the multiaddr of one host and port, or of a relay at one."""
     try:
-        way = read_circuit(address)
-        place = address if way is None else way[1]
-        return read_address(place) == place and not is_wildcard(place) and not has_any_port(place)
+        circuit = read_circuit(address)
+        direct = address if circuit is None else circuit[1]
+        return (
+            read_address(direct) == direct and not is_wildcard(direct) and not has_any_port(direct)
+        )
     except (Unclear, ValueError):
         return False
 
@@ -59,9 +61,9 @@ class AddressBook:
     """Holds records of any signer, but confirms only those of accounts. Only confirmed records are
     passed on, stored, and offered as peers to dial."""
 
-    def __init__(self, network: bytes, judge: Callable[[bytes], Standing]) -> None:
+    def __init__(self, network: bytes, get_standing: Callable[[bytes], Standing]) -> None:
         self._network = network
-        self._judge = judge
+        self._judge = get_standing
         self._entries: dict[bytes, Entry] = {}
         self._confirmed: dict[bytes, int] = {}
         """The `version` at which each peer's present record was confirmed, in ascending order."""
@@ -76,8 +78,8 @@ class AddressBook:
         signer. Raises InvalidBytes."""
         peer, record = read_record(data, self._network)
         known = self._entries.get(peer)
-        is_kept = record.time_ms > known.record.time_ms if known else self._make_room(peer)
-        if is_kept:
+        should_store = record.time_ms > known.record.time_ms if known else self._make_room(peer)
+        if should_store:
             self._entries[peer] = Entry(record, data, tuple(filter(is_usable, record.addresses)))
             self._confirmed.pop(peer, None)
             self._confirm(peer)
@@ -115,9 +117,9 @@ class AddressBook:
         def weigh(other: bytes) -> tuple[Standing, bool]:
             return self._judge(other), abs(now_ms - self._entries[other].record.time_ms) < STALE_MS
 
-        least = min(self._entries, key=weigh)
-        if weigh(least) >= (self._judge(peer), True):
+        least_valuable = min(self._entries, key=weigh)
+        if weigh(least_valuable) >= (self._judge(peer), True):
             return False
-        del self._entries[least]
-        self._confirmed.pop(least, None)
+        del self._entries[least_valuable]
+        self._confirmed.pop(least_valuable, None)
         return True

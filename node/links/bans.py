@@ -17,6 +17,7 @@ VIOLATION = 10
 SCORE_MAX = 200
 HALF_LIFE_SECONDS = 60.0
 KEPT_OUT_SECONDS = 300.0
+"""The length of a ban."""
 KNOWN_MAX = 1_024
 
 
@@ -33,26 +34,30 @@ class Bans:
         if self.is_out(who):
             return False  # messages that were in flight when the ban began
         now = self._read_seconds()
-        score, at = self._scores.pop(who, (0.0, now))
-        score = score * 0.5 ** ((now - at) / HALF_LIFE_SECONDS) + points
+        score, scored_at = self._scores.pop(who, (0.0, now))
+        score = score * 0.5 ** ((now - scored_at) / HALF_LIFE_SECONDS) + points
         if score < SCORE_MAX:
             _put(self._scores, who, (score, now))
             return False
-        end = time.strftime("%H:%M:%S UTC", time.gmtime(time.time() + KEPT_OUT_SECONDS))
-        _put(self._ends, who, (now + KEPT_OUT_SECONDS, end))
+        end_text = time.strftime("%H:%M:%S UTC", time.gmtime(time.time() + KEPT_OUT_SECONDS))
+        _put(self._ends, who, (now + KEPT_OUT_SECONDS, end_text))
         return True
 
     def is_out(self, who: bytes | str) -> bool:
-        return who in self._ends and self._read_seconds() < self._ends[who][0]
+        """Whether the peer or address is banned now."""
+        if who not in self._ends:
+            return False
+        ends_at, _ = self._ends[who]
+        return self._read_seconds() < ends_at
 
     def list_out(self) -> dict[bytes | str, str]:
         """The banned peers and addresses, each with the time of day at which its ban ends."""
-        return {who: end for who, (_, end) in self._ends.items() if self.is_out(who)}
+        return {who: end_text for who, (_, end_text) in self._ends.items() if self.is_out(who)}
 
 
-def _put(known: dict[Any, Any], who: bytes | str, value: object) -> None:
+def _put(entries: dict[Any, Any], key: bytes | str, value: object) -> None:
     """Insert an entry as the newest, and evict the oldest beyond KNOWN_MAX."""
-    known.pop(who, None)
-    known[who] = value
-    if len(known) > KNOWN_MAX:
-        del known[next(iter(known))]
+    entries.pop(key, None)
+    entries[key] = value
+    if len(entries) > KNOWN_MAX:
+        del entries[next(iter(entries))]

@@ -46,11 +46,12 @@ def read_circuit(address: str) -> tuple[bytes, str] | None:
     """The relay's key and its own address; None for a direct address. Raises ValueError."""
     if not is_circuit(address):
         return None
-    found = _CIRCUIT.fullmatch(address)
-    if found is None:
+    match = _CIRCUIT.fullmatch(address)
+    if match is None:
         raise ValueError(f"{address} is not the address of a relay, which forwards connections")
+    relay_address, relay_id = match.groups()
     try:
-        return parse_peer_id(found[2]), found[1]
+        return parse_peer_id(relay_id), relay_address
     except InvalidKey as error:
         raise ValueError(
             f"{address} is not the address of a relay, which forwards connections: {error}"

@@ -103,7 +103,8 @@ class Copies:
                 for connection in (other, connections[-1]) * 2:
                     response = await self._ask(connection, token)
                     if response is None:
-                        has_copy = has_copy or None
+                        if not has_copy:
+                            has_copy = None
                         break
                     token = response[:TOKEN_BYTES]
                     if response[TOKEN_BYTES]:

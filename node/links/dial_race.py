@@ -28,7 +28,7 @@ class _Race:
         self._connection: Any = None
 
     async def run(self) -> Any:
-        waiting = deque(self._addresses)
+        untried = deque(self._addresses)
         async with trio.open_nursery() as nursery:
             while self._connection is None and len(self._errors) < len(self._addresses):
                 # Two peers that each gave up a handshake for the other's would lose both.
@@ -36,8 +36,8 @@ class _Race:
                     self._connection = self._host.get_connection(self._peer)
                     if self._connection is not None:
                         break
-                    if waiting:
-                        nursery.start_soon(self._attempt, waiting.popleft())
+                    if untried:
+                        nursery.start_soon(self._attempt, untried.popleft())
                 self._attempt_ended = trio.Event()
                 with trio.move_on_after(HEAD_START_SECONDS):
                     await self._attempt_ended.wait()
@@ -45,8 +45,10 @@ class _Race:
         if self._connection is not None:
             return self._connection
         errors = [self._errors[address] for address in self._addresses]
-        kind = TurnedAway if any(isinstance(each, TurnedAway) for each in errors) else DialError
-        raise kind("; ".join(dict.fromkeys(map(str, errors))))
+        error_type = (
+            TurnedAway if any(isinstance(error, TurnedAway) for error in errors) else DialError
+        )
+        raise error_type("; ".join(dict.fromkeys(map(str, errors))))
 
     async def _attempt(self, address: str) -> None:
         try:

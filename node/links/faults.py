@@ -33,7 +33,8 @@ class Faults:
         self._counts[peer] = count
         if len(self._counts) > PEERS_MAX:
             del self._counts[next(iter(self._counts))]
-        if count & (count - 1) == 0:
+        is_power_of_two = count & (count - 1) == 0
+        if is_power_of_two:
             name = compute_peer_id(peer)
             logger.warning(
                 "refused a message from peer %s (its fault number %d): %s",

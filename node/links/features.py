@@ -35,13 +35,14 @@ class Features:
         connection = self._host.get_connection(peer)
         if connection is None:
             return None
-        known = self._known.setdefault(connection, {})
+        cached = self._known.setdefault(connection, {})
         async with self._asking.setdefault(connection, trio.Lock()):
-            if feature not in known or known[feature][1] < trio.current_time():
-                has_it = await self._negotiate(connection, feature)
-                seconds = float("inf") if has_it else ASK_AGAIN_SECONDS
-                known[feature] = has_it, trio.current_time() + seconds
-        return None if connection.is_closed else known[feature][0]
+            is_supported, expires_at = cached.get(feature, (False, float("-inf")))
+            if expires_at < trio.current_time():
+                is_supported = await self._negotiate(connection, feature)
+                seconds = float("inf") if is_supported else ASK_AGAIN_SECONDS
+                cached[feature] = is_supported, trio.current_time() + seconds
+        return None if connection.is_closed else is_supported
 
     async def _negotiate(self, connection: Any, feature: str) -> bool:
         try:

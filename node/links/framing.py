@@ -21,18 +21,18 @@ class FrameViolation(Exception):
 def cut_frames(data: bytes | bytearray, size_max: int = FRAME_BYTES_MAX) -> tuple[list[bytes], int]:
     """The complete frames that `data` begins with, and where they end. Raises FrameViolation."""
     frames = []
-    at = 0
+    offset = 0
     end = len(data)
-    while end - at >= _LENGTH_BYTES:
-        start = at + _LENGTH_BYTES
-        size = int.from_bytes(data[at:start])
+    while end - offset >= _LENGTH_BYTES:
+        start = offset + _LENGTH_BYTES
+        size = int.from_bytes(data[offset:start])
         if not 0 < size <= size_max:
             raise FrameViolation(f"expected a peer message of 1 to {size_max} bytes, got {size}")
         if end - start < size:
             break
-        at = start + size
-        frames.append(bytes(data[start:at]))
-    return frames, at
+        offset = start + size
+        frames.append(bytes(data[start:offset]))
+    return frames, offset
 
 
 class FrameSplitter:

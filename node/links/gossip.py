@@ -40,6 +40,7 @@ GOSSIP_BYTES_MAX = 64 * 1024  # data of one message
 ENVELOPE_BYTES_MAX = 1024  # the rest of a message: topic, source, number and signature
 RPC_BYTES_MAX = 512 * 1024
 RPC_ENTRIES_MAX = 512  # messages, subscriptions and control entries of one RPC
+_IDS_PER_ENTRY = 16  # message ids that count as one entry
 PUBLISH_PER_SECOND_MAX = 20.0
 PUBLISH_BURST_MAX = 40
 PUBLISH_QUEUE_MAX = 64
@@ -159,7 +160,9 @@ class GuardedPubsub(Pubsub):
             async for peer_id in self.dead_peer_receive_channel:
                 stream = self.peers.get(peer_id)
                 connections = self.host.get_network().get_connections(peer_id)
-                if stream is None or stream.muxed_conn not in (x.muxed_conn for x in connections):
+                if stream is None or stream.muxed_conn not in (
+                    conn.muxed_conn for conn in connections
+                ):
                     self._handle_dead_peer(peer_id)
 
     def _forget_all_subscriptions(self, peer_id: ID) -> None:
@@ -191,10 +194,10 @@ class GuardedPubsub(Pubsub):
     async def _accept_rpc(self, peer_id: ID, rpc: Any) -> None:
         limits = self._limits[peer_id]
         for subscription in rpc.subscriptions:
+            if len(subscription.topicid) > TOPIC_CHARS_MAX:
+                continue
             # Subscriptions are rate-limited: each makes us send the topic's recent messages.
-            if len(subscription.topicid) <= TOPIC_CHARS_MAX and (
-                not subscription.subscribe or limits.subscriptions.take(trio.current_time())
-            ):
+            if not subscription.subscribe or limits.subscriptions.take(trio.current_time()):
                 self.handle_subscription(peer_id, subscription)
         for message in rpc.publish:
             if self._is_subscribed_to_msg(message):
@@ -228,7 +231,7 @@ class GuardedPubsub(Pubsub):
     def _is_wanted(self, peer_id: ID, message: Any) -> bool:
         """Run the topic's validators. They come before the signature check, which costs more."""
         validators = self.get_msg_validators(message)
-        return all(each.validator(peer_id, message) for each in validators)
+        return all(entry.validator(peer_id, message) for entry in validators)
 
     def _refuse(self, peer_id: ID, reason: str, points: int = 0) -> None:
         """Count a violation against the peer. `points` adds to the peer's ban score, and is 0 for
@@ -251,11 +254,12 @@ class GuardedPubsub(Pubsub):
 
 def _count_entries(rpc: Any) -> int:
     control = rpc.control
-    named = (control.ihave, control.iwant)
-    lists = (rpc.publish, rpc.subscriptions, control.graft, control.prune, *named)
+    lists_with_ids = (control.ihave, control.iwant)
+    lists = (rpc.publish, rpc.subscriptions, control.graft, control.prune, *lists_with_ids)
     count = sum(map(len, lists))
     if count <= RPC_ENTRIES_MAX:  # count message ids only if the entries are few
-        count += sum(len(entry.messageIDs) for entries in named for entry in entries) // 16
+        id_count = sum(len(entry.messageIDs) for entries in lists_with_ids for entry in entries)
+        count += id_count // _IDS_PER_ENTRY
     return count
 
 

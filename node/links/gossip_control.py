@@ -33,13 +33,13 @@ def clean(
     back_offs = {entry.topicID: entry.backoff for entry in control.prune}
     for topic in back_offs.keys() & topics:
         cleaned.prune.add(topicID=topic, backoff=min(back_offs[topic], BACK_OFF_SECONDS_MAX))
-    room = IDS_MAX
+    ids_left = IDS_MAX
     for entry in control.ihave:
         if entry.topicID in topics:
             offered = [i for i in entry.messageIDs if i not in seen and len(i) <= ID_BYTES_MAX]
-            if offered[:room]:
-                cleaned.ihave.add(topicID=entry.topicID, messageIDs=offered[:room])
-                room -= len(offered[:room])
+            if offered[:ids_left]:
+                cleaned.ihave.add(topicID=entry.topicID, messageIDs=offered[:ids_left])
+                ids_left -= len(offered[:ids_left])
     wanted = _pick(control.iwant, stored)
     if wanted:
         cleaned.iwant.add(messageIDs=wanted)
@@ -49,11 +49,13 @@ def clean(
 def _pick(entries: Any, stored: Mapping[bytes, Any]) -> list[bytes]:
     """Ids of stored messages, each once, as many as fit into one answer."""
     picked: list[bytes] = []
-    room = ANSWER_BYTES_MAX
-    for name in dict.fromkeys(name for entry in entries for name in entry.messageIDs):
-        if name in stored:
-            room -= stored[name].ByteSize()
-            if room < 0 or len(picked) == IDS_MAX:
+    bytes_left = ANSWER_BYTES_MAX
+    for message_id in dict.fromkeys(
+        message_id for entry in entries for message_id in entry.messageIDs
+    ):
+        if message_id in stored:
+            bytes_left -= stored[message_id].ByteSize()
+            if bytes_left < 0 or len(picked) == IDS_MAX:
                 break
-            picked.append(name)
+            picked.append(message_id)
     return picked

@@ -191,7 +191,7 @@ class GuardedSwarm(Swarm):
         self._on_violation = on_violation
         self.sharing = Sharing()
         shares = (OTHERS_SHARE, STRANGERS_SHARE, OTHERS_SHARE)
-        paces = [Turnstile(each, OTHERS_BURST_SECONDS / each, self.sharing) for each in shares]
+        paces = [Turnstile(share, OTHERS_BURST_SECONDS / share, self.sharing) for share in shares]
         self._handshake_pace, self._stranger_pace, self._account_pace = paces
         self._pending: dict[_Pending, None] = {}  # oldest first, as all dicts here
         self._strangers: dict[SwarmConn, str] = {}  # where each is from
@@ -233,9 +233,9 @@ class GuardedSwarm(Swarm):
             await connection.event_closed.wait()
 
     def _enter_pending(self, address: str, stream: Any) -> _Pending:
-        same = [entry for entry in self._pending if entry.address == address]
-        if len(same) >= PENDING_PER_ADDRESS_MAX:
-            self._drop_pending(same)
+        same_address = [entry for entry in self._pending if entry.address == address]
+        if len(same_address) >= PENDING_PER_ADDRESS_MAX:
+            self._drop_pending(same_address)
         if len(self._pending) >= PENDING_MAX:
             self._drop_pending(list(self._pending))
         pending = _Pending(address, stream)
@@ -249,7 +249,7 @@ class GuardedSwarm(Swarm):
         The older half must be able to finish, or peers that all dial at once would displace each
         other for ever.
         """
-        silent = (each for each in entries if not getattr(each.stream, "has_spoken", True))
+        silent = (entry for entry in entries if not getattr(entry.stream, "has_spoken", True))
         pending = next(silent, entries[len(entries) // 2])
         del self._pending[pending]
         pending.scope.cancel()
@@ -311,18 +311,18 @@ class GuardedSwarm(Swarm):
         if not self._is_account(key):
             self._admit_stranger(connection)
             return True
-        losers = self._accounts.admit(key, connection)
-        if connection in losers:
+        to_close = self._accounts.admit(key, connection)
+        if connection in to_close:
             return False
-        for loser in losers:
-            self._close_soon(loser)
+        for evicted in to_close:
+            self._close_soon(evicted)
         return True
 
     def _admit_stranger(self, connection: SwarmConn) -> None:
         address = _find_address(connection)
-        same = [other for other, its in self._strangers.items() if its == address]
-        if len(same) >= STRANGERS_PER_ADDRESS_MAX:
-            self._displace(same[0])
+        same_address = [other for other, origin in self._strangers.items() if origin == address]
+        if len(same_address) >= STRANGERS_PER_ADDRESS_MAX:
+            self._displace(same_address[0])
         elif len(self._strangers) >= STRANGERS_MAX:
             self._displace(next(iter(self._strangers)))
         self._strangers[connection] = address
@@ -369,7 +369,7 @@ def _wrap_websocket(stream: WebSocketStream, *, is_initiator: bool) -> RawConnec
 
 class _WebSocketListener(TCPListener):
     def get_addrs(self) -> tuple[Multiaddr, ...]:
-        return tuple(each.encapsulate("/ws") for each in super().get_addrs())
+        return tuple(address.encapsulate("/ws") for address in super().get_addrs())
 
 
 class Host:
@@ -459,8 +459,8 @@ class Host:
         for text in addresses:
             try:
                 tcp = text.removesuffix("/ws")
-                for place in await resolve(tcp):  # given a name, libp2p listens on all IPs
-                    await self._listen(Multiaddr(place + text.removeprefix(tcp)))
+                for ip_address in await resolve(tcp):  # given a name, libp2p listens on all IPs
+                    await self._listen(Multiaddr(ip_address + text.removeprefix(tcp)))
             # multiaddr and libp2p raise many types of error; to the user they all mean the same.
             except Exception as error:
                 await trio.lowlevel.checkpoint_if_cancelled()  # libp2p wraps cancellations, too
@@ -490,19 +490,26 @@ class Host:
 
     def get_connection(self, public_key: bytes) -> Any:
         """The newest open connection to a peer, a direct one if there is one, or None."""
-        known: list[Any] = [*self.swarm.connections.get(make_peer_id(public_key), ())]
-        found = [c for c in reversed(known) if not c.is_closed and c.muxed_conn.is_established]
-        return next((c for c in found if not c.muxed_conn.relay), found[0] if found else None)
+        connections: list[Any] = [*self.swarm.connections.get(make_peer_id(public_key), ())]
+        usable = [
+            conn
+            for conn in reversed(connections)
+            if not conn.is_closed and conn.muxed_conn.is_established
+        ]
+        for connection in usable:
+            if not connection.muxed_conn.relay:
+                return connection
+        return usable[0] if usable else None
 
     def get_direct(self, public_key: bytes) -> Any:
         """The newest open connection to a peer that goes through no relay, or None."""
-        found = self.get_connection(public_key)
-        return None if found is None or found.muxed_conn.relay else found
+        connection = self.get_connection(public_key)
+        return None if connection is None or connection.muxed_conn.relay else connection
 
     def find_dialled(self, public_key: bytes) -> str:
         """The address at which this node dialled an open connection to a peer; empty if none."""
-        known: list[Any] = [*self.swarm.connections.get(make_peer_id(public_key), ())]
-        dialled = (each.muxed_conn.dialled for each in reversed(known) if not each.is_closed)
+        connections: list[Any] = [*self.swarm.connections.get(make_peer_id(public_key), ())]
+        dialled = (conn.muxed_conn.dialled for conn in reversed(connections) if not conn.is_closed)
         return next(filter(None, dialled), "")
 
     def find_address(self, public_key: bytes) -> str:
@@ -514,8 +521,8 @@ class Host:
 
     def disconnect(self, public_key: bytes) -> None:
         """Cut all connections to a peer."""
-        known: list[Any] = [*self.swarm.connections.get(make_peer_id(public_key), ())]
-        for connection in known:
+        connections: list[Any] = [*self.swarm.connections.get(make_peer_id(public_key), ())]
+        for connection in connections:
             connection.muxed_conn.abort()
 
     async def dial(
@@ -532,25 +539,28 @@ class Host:
             raise DialError(KEPT_OUT)
         try:
             with trio.fail_after(DIAL_SECONDS_MAX):
-                places = await resolve(address)
+                resolved = await resolve(address)
         except (OSError, trio.TooSlowError) as error:
             raise DialError(
                 f"{address}: the host name cannot be resolved: {name_cause(error)}"
             ) from error
         reason = ""
-        kind = DialError
-        for place in places:
+        error_type = DialError
+        for ip_address in resolved:
             reason = f"{address}: no answer in {DIAL_SECONDS_MAX:.0f} s"
             with trio.move_on_after(DIAL_SECONDS_MAX):
                 try:
-                    connection = await self._dial(make_peer_id(public_key), place, on_handshake)
+                    connection = await self._dial(
+                        make_peer_id(public_key), ip_address, on_handshake
+                    )
                     connection.muxed_conn.dialled = address
                     return connection
                 # One failed dial is ordinary, whatever libp2p wraps it in; the caller tries again.
                 except Exception as error:
                     reason = f"{address}: {name_cause(error)}"
-                    kind = TurnedAway if _was_cut(error) else kind
-        raise kind(reason)
+                    if _was_cut(error):
+                        error_type = TurnedAway
+        raise error_type(reason)
 
     async def _dial(self, peer_id: ID, address: str, on_handshake: Callable[[], None]) -> Any:
         raw = await self._connect(address)
@@ -611,7 +621,7 @@ class Host:
         stream = await connection.new_stream()
         try:
             chosen = await self.libp2p.multiselect_client.select_one_of(
-                [TProtocol(each) for each in (protocol, *older)],
+                [TProtocol(name) for name in (protocol, *older)],
                 MultiselectCommunicator(stream),
                 STREAM_OPEN_SECONDS_MAX,
             )
@@ -629,8 +639,8 @@ class Host:
                     nursery.start_soon(listener.close)
                 for connection in self.swarm.get_connections():
                     nursery.start_soon(connection.close)
-        left: list[Any] = self.swarm.get_connections()
-        for connection in left:
+        remaining: list[Any] = self.swarm.get_connections()
+        for connection in remaining:
             connection.muxed_conn.abort()
         self._stop.set()
         self._scope.deadline = trio.current_time() + CLOSE_SECONDS_MAX

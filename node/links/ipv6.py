@@ -30,20 +30,22 @@ async def serve_ipv6(
     host: Host, *, task_status: trio.TaskStatus[list[str]] = trio.TASK_STATUS_IGNORED
 ) -> None:
     """Accept connections until cancelled. Reports the addresses listened on, if any."""
-    twins = list_ipv6_twins(host.list_addresses())
-    listener = _open_listener(twins[0]) if twins else None
+    wildcards = list_ipv6_twins(host.list_addresses())
+    listener = _open_listener(wildcards[0]) if wildcards else None
     if listener is None:
         task_status.started([])
         return
 
     async def accept(stream: trio.SocketStream) -> None:
         try:
-            await host.swarm._handle_inbound_connection(TrioTCPStream(stream), Multiaddr(twins[0]))
+            await host.swarm._handle_inbound_connection(
+                TrioTCPStream(stream), Multiaddr(wildcards[0])
+            )
         except Exception as error:  # one connection's failure must not end the listener
             logger.debug("no connection by IPv6: %r", error, extra=about("connection_refused"))
 
     async with listener:
-        task_status.started(twins)
+        task_status.started(wildcards)
         await trio.serve_listeners(accept, [listener])
 
 

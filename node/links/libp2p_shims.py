@@ -166,12 +166,12 @@ class CountedRpcQueue(rpc_queue.RpcQueue):
     def push(self, rpc: Any, priority: bool = False) -> bool:
         global gossip_outbound_drops
         size = rpc.ByteSize()
-        taken = self._bytes + size <= GOSSIP_OUTBOUND_BYTES_MAX and super().push(rpc, priority)
-        if taken:
+        is_queued = self._bytes + size <= GOSSIP_OUTBOUND_BYTES_MAX and super().push(rpc, priority)
+        if is_queued:
             self._bytes += size
         elif not self.closed:
             gossip_outbound_drops += 1
-        return taken
+        return is_queued
 
     async def pop(self) -> Any:
         rpc = await super().pop()
@@ -209,15 +209,17 @@ _own_records: "weakref.WeakKeyDictionary[Any, tuple[int, bytes]]" = weakref.Weak
 def _own_record_once(host: Any) -> tuple[bytes, bool]:
     listeners = len(host.get_network().listeners)  # our addresses change only with a new listener
     cached = _own_records.get(host)
-    if cached is not None and cached[0] == listeners:
-        return cached[1], False
+    if cached is not None:
+        cached_listeners, record = cached
+        if cached_listeners == listeners:
+            return record, False
     record, is_new = _make_own_record(host)
     _own_records[host] = (listeners, record)
     return record, is_new
 
 
 def _list_patches() -> list[tuple[Any, str, Any]]:
-    quiet = logging.getLogger("libp2p.network.connection")
+    connection_logger = logging.getLogger("libp2p.network.connection")
     patches: list[tuple[Any, str, Any]] = [
         (muxer_multistream, "Yamux", BoundedYamux),
         (io_trio.TrioTCPStream, "__init__", _init_tcp_stream),
@@ -231,7 +233,7 @@ def _list_patches() -> list[tuple[Any, str, Any]]:
         (
             swarm_connection,
             "logging",
-            types.SimpleNamespace(debug=quiet.debug, warning=quiet.info),
+            types.SimpleNamespace(debug=connection_logger.debug, warning=connection_logger.info),
         ),
         (pubsub, "RpcQueue", CountedRpcQueue),
         (pubsub, "SUBSCRIPTION_CHANNEL_SIZE", GOSSIP_SUBSCRIPTION_MESSAGES_MAX),
@@ -248,15 +250,15 @@ def install() -> None:
     global _installed
     if _installed:
         return
-    found = importlib.metadata.version("libp2p")
-    if found != LIBP2P_VERSION:
+    version = importlib.metadata.version("libp2p")
+    if version != LIBP2P_VERSION:
         raise UnknownLibp2pVersion(
-            f"py-libp2p {found} is installed, the patches are for {LIBP2P_VERSION}: "
+            f"py-libp2p {version} is installed, the patches are for {LIBP2P_VERSION}: "
             "install the locked dependencies, or review node/links/libp2p_shims.py"
         )
     for owner, name, replacement in _list_patches():
         if not hasattr(owner, name):
-            raise UnknownLibp2pVersion(f"py-libp2p {found} has no {owner.__name__}.{name}")
+            raise UnknownLibp2pVersion(f"py-libp2p {version} has no {owner.__name__}.{name}")
         setattr(owner, name, replacement)
     libp2p_logger = logging.getLogger("libp2p")
     libp2p_logger.propagate = True

@@ -35,7 +35,8 @@ STALE_SECONDS = 10.0  # queued frames are dropped when the peer is absent this l
 RESET_SECONDS_MAX = 1.0
 SEEK_SECONDS = 60.0
 """While a link goes through a relay, the interval between attempts to connect directly."""
-HASTE_SECONDS, HASTE_BURST_MAX = 15.0, 4
+HASTE_SECONDS = 15.0
+HASTE_BURST_MAX = 4
 """The rate limit on early redials, which a peer can trigger by announcing new addresses: one in
 HASTE_SECONDS, after a burst of HASTE_BURST_MAX.
 """
@@ -156,10 +157,12 @@ class Link:
     def describe(self) -> LinkInfo:
         muxed = self._connection.muxed_conn if self._connection is not None else None
         rtt = muxed.rtt() if muxed else 0
-        known = self.addresses[0] if self.addresses else ""
+        address = self.addresses[0] if self.addresses else ""
+        if muxed:
+            address = muxed.relay or muxed.punched or muxed.dialled or address
         return LinkInfo(
             self.peer,
-            (muxed and (muxed.relay or muxed.punched or muxed.dialled)) or known,
+            address,
             self._connection is not None,
             rtt * 1000 if rtt else None,
             self.frames_in,
@@ -180,8 +183,8 @@ class Link:
         """
         failures = 0
         lost_at = trio.current_time()
-        is_hurried = False
-        hurried_at = -math.inf
+        is_instant_retry = False
+        instant_retry_at = -math.inf
         try:
             while True:
                 connection = host.get_connection(self.peer)
@@ -189,27 +192,27 @@ class Link:
                     return
                 self._poked = trio.Event()
                 began = trio.current_time()
-                streams = self._streams
+                streams_before = self._streams
                 with trio.CancelScope() as self._scope:
                     await self._hold(host, protocol, connection)
                 now = trio.current_time()
-                was_up = self._streams > streams
-                if is_hurried and not was_up:
+                was_up = self._streams > streams_before
+                if is_instant_retry and not was_up:
                     self._on_refused()
                 if was_up and now - began > SETTLED_SECONDS:
                     failures = 0
                     lost_at = now
-                elif not is_hurried:
+                elif not is_instant_retry:
                     failures += 1
                 if now - lost_at > STALE_SECONDS:
                     self.drops += self.queue.clear()
-                is_hurried = was_up and now - hurried_at > SETTLED_SECONDS
-                if is_hurried:
-                    hurried_at = now
+                is_instant_retry = was_up and now - instant_retry_at > SETTLED_SECONDS
+                if is_instant_retry:
+                    instant_retry_at = now
                     continue
-                is_crowded = self._was_turned_away and self._is_patient()
-                pause_s = compute_retry(failures, now - lost_at, is_crowded)
-                if self._is_awaited() and not is_crowded:
+                is_peer_full = self._was_turned_away and self._is_patient()
+                pause_s = compute_retry(failures, now - lost_at, is_peer_full)
+                if self._is_awaited() and not is_peer_full:
                     pause_s = min(pause_s, _AWAITED_SECONDS)
                 with trio.move_on_after(pause_s):
                     await self._poked.wait()
@@ -326,8 +329,9 @@ def compute_retry(failures: int, away_seconds: float, is_crowded: bool = False) 
     A full peer (`is_crowded`) is dialled seldom and at scattered times. Otherwise refusing a
     thousand callers would take all its time.
     """
+    backoff_s = RETRY_SECONDS_MIN * 2 ** min(failures, 10)
     if is_crowded:
-        longest = min(RETRY_SLOW_SECONDS_MAX, RETRY_SECONDS_MIN * 2 ** min(failures, 10))
+        longest = min(RETRY_SLOW_SECONDS_MAX, backoff_s)
         return longest * random.uniform(0.2, 1.0)
     limit = RETRY_SLOW_SECONDS_MAX if away_seconds > AWAY_SECONDS else RETRY_SECONDS_MAX
-    return min(limit, RETRY_SECONDS_MIN * 2 ** min(failures, 10)) * random.uniform(0.7, 1.0)
+    return min(limit, backoff_s) * random.uniform(0.7, 1.0)

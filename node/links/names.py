@@ -21,15 +21,15 @@ async def resolve(address: str) -> list[str]:
     An address without a name is returned unchanged. So is a WebSocket's, which needs its name for
     TLS and proxies.
     """
-    named = _NAMED.fullmatch(address)
-    if named is None:
+    match = _NAMED.fullmatch(address)
+    if match is None:
         return [address]
-    kind, name, port = named.groups()
+    kind, name, port = match.groups()
     try:
-        found = await trio.socket.getaddrinfo(
+        results = await trio.socket.getaddrinfo(
             name, port, family=_FAMILIES[kind], type=trio.socket.SOCK_STREAM
         )
     except UnicodeError as error:  # a label of the name is empty or too long
         raise OSError(f"no host has such a name: {error}") from None
-    hosts = list(dict.fromkeys(str(place[0]) for *_, place in found))
+    hosts = list(dict.fromkeys(str(sockaddr[0]) for *_, sockaddr in results))
     return [write_tcp(host, int(port)) for host in hosts[:ADDRESSES_MAX]]

@@ -27,13 +27,15 @@ class Outside(NamedTuple):
     nat: Literal["none", "keeps-ports", "changes-ports"]
 
 
-def compare_places(local: Place, seen: Place) -> Outside | None:
-    """The outside address and the kind of NAT; None unless `seen` is a public IPv4 address."""
-    if find_host_distance(seen[0]) is not Distance.IPV4:
+def compare_places(local: Place, observed: Place) -> Outside | None:
+    """The outside address and the kind of NAT; None unless `observed` is a public IPv4 address."""
+    host, port = observed
+    if find_host_distance(host) is not Distance.IPV4:
         return None
-    if seen == local:
-        return Outside(seen[0], "none")
-    return Outside(seen[0], "keeps-ports" if seen[1] == local[1] else "changes-ports")
+    if observed == local:
+        return Outside(host, "none")
+    local_port = local[1]
+    return Outside(host, "keeps-ports" if port == local_port else "changes-ports")
 
 
 class Observers:
@@ -63,7 +65,7 @@ class Observers:
                 self._answers[connection] = await self._ask_one(connection)
             if (answer := self._answers.get(connection)) is not None:
                 votes[answer] += 1
-        return votes.most_common(1)[0][0] if votes else None
+        return max(votes, key=lambda outside: votes[outside], default=None)
 
     async def _ask_one(self, connection: Any) -> Outside | None:
         try:
@@ -75,5 +77,7 @@ class Observers:
 
 
 def _leads_outside(connection: Any) -> bool:
-    address = connection and (connection.muxed_conn.dialled or connection.muxed_conn.punched)
+    if not connection:
+        return False
+    address = connection.muxed_conn.dialled or connection.muxed_conn.punched
     return bool(address) and find_distance(address) in (Distance.IPV4, Distance.NAME)

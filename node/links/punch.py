@@ -58,6 +58,7 @@ _REMEMBERED_PEERS = 1_024
 _PLACE = re.compile(r"/ip4/([0-9.]+)/tcp/([0-9]+)")
 
 Place = tuple[str, int]
+"""An IP address and a TCP port."""
 
 
 @dataclass(slots=True)
@@ -88,11 +89,11 @@ class Puncher:
             for peer in self._list_linked():
                 connection = self._host.get_connection(peer)
                 if self._own < peer and self._is_due(peer, connection):
-                    rest = self._rests[peer]
-                    is_met = await self._try(peer, connection)
-                    longer = min(rest.seconds * 2, PAUSE_SECONDS_MAX)
-                    rest.seconds = PAUSE_SECONDS_MIN if is_met else longer
-                    rest.until = trio.current_time() + rest.seconds
+                    backoff = self._rests[peer]
+                    is_connected = await self._try(peer, connection)
+                    longer = min(backoff.seconds * 2, PAUSE_SECONDS_MAX)
+                    backoff.seconds = PAUSE_SECONDS_MIN if is_connected else longer
+                    backoff.until = trio.current_time() + backoff.seconds
             await await_beat(LOOK_SECONDS)
 
     async def answer(self, stream: Any) -> None:
@@ -101,7 +102,7 @@ class Puncher:
         connection = self._host.swarm.find(stream.muxed_conn)
         if peer is not None and peer < self._own and self._is_due(peer, connection):
             self._rests[peer].until = trio.current_time() + ASKED_SECONDS_MIN
-            await self._try(peer, connection, asked=stream)
+            await self._try(peer, connection, request_stream=stream)
         else:
             await stream.reset()
 
@@ -114,25 +115,28 @@ class Puncher:
         put_newest(self._rests, peer, self._rests.get(peer) or _Rest(), _REMEMBERED_PEERS)
         return trio.current_time() >= self._rests[peer].until
 
-    async def _try(self, peer: bytes, relayed: Any, asked: Any = None) -> bool:
+    async def _try(self, peer: bytes, relayed: Any, request_stream: Any = None) -> bool:
         """Make one hole punching attempt, and return whether it gave a direct connection.
 
-        `asked` is the stream of the peer's request, or None if this node initiates the attempt.
+        `request_stream` carries the peer's request; it is None if this node initiates the attempt.
         """
-        stream = asked
+        stream = request_stream
         name = compute_peer_id(peer)
         try:
-            below = find_tcp(relayed.muxed_conn.secured_conn)
-            target = read_place(below.peer_place)
-            own = await ask_own_place(self._host, self._host.swarm.find(below.carrier))
-            source = _share_port(below.carrier)
+            circuit = find_tcp(relayed.muxed_conn.secured_conn)
+            target = read_place(circuit.peer_place)
+            own_address = await ask_own_place(self._host, self._host.swarm.find(circuit.carrier))
+            source = _share_port(circuit.carrier)
             stream = stream or await self._host.open_stream(relayed, PUNCH_PROTOCOL)
             with trio.fail_after(AGREE_SECONDS_MAX):
-                named = await (_follow if asked else _lead)(stream, own)
-            if below.peer_place not in named:
+                synchronize = _follow if request_stream else _lead
+                claimed_addresses = await synchronize(stream, own_address)
+            if circuit.peer_place not in claimed_addresses:
                 raise DialError("the peer claims another address than the one the relay sees")
             direct = await _connect(source, target)
-            await adopt(self._host, peer, direct, target, is_client=bool(asked))  # as DCUtR says
+            await adopt(
+                self._host, peer, direct, target, is_client=bool(request_stream)
+            )  # as DCUtR says
         except Exception as error:  # as in `Host.dial`; the link stays on its relay
             cause = name_cause(error)
             logger.debug(
@@ -181,11 +185,11 @@ async def ask_own_place(host: Host, connection: Any) -> bytes:
 
 def read_place(address: bytes) -> Place:
     """Parse a peer's outside address into host and port. Raises ValueError if it is unusable."""
-    found = _PLACE.fullmatch(str(Multiaddr(address))) if address else None
-    if found is None:
+    match = _PLACE.fullmatch(str(Multiaddr(address))) if address else None
+    if match is None:
         raise ValueError("the relay does not say where the peer is")
-    host = ipaddress.IPv4Address(found[1])
-    port = int(found[2])
+    host = ipaddress.IPv4Address(match[1])
+    port = int(match[2])
     is_local = host.is_loopback or host.is_link_local or host.is_unspecified
     if is_local or host.is_multicast or host.is_reserved or port < PORT_MIN:
         raise ValueError(f"no peer can be reached directly at {host} port {port}")
@@ -196,21 +200,21 @@ def read_place(address: bytes) -> Place:
 # the addresses that the other side named.
 
 
-async def _lead(stream: Any, own: bytes) -> Collection[bytes]:
+async def _lead(stream: Any, own_address: bytes) -> Collection[bytes]:
     began = trio.current_time()
-    await send_message(stream, HolePunch(type=HolePunch.CONNECT, ObsAddrs=[own]))
+    await send_message(stream, HolePunch(type=HolePunch.CONNECT, ObsAddrs=[own_address]))
     answer = await _receive(stream, HolePunch.CONNECT)
-    seconds = trio.current_time() - began
+    round_trip_s = trio.current_time() - began
     await send_message(stream, HolePunch(type=HolePunch.SYNC))
-    await trio.sleep(seconds / 2)
+    await trio.sleep(round_trip_s / 2)
     return answer.ObsAddrs
 
 
-async def _follow(stream: Any, own: bytes) -> Collection[bytes]:
-    asked = await _receive(stream, HolePunch.CONNECT)
-    await send_message(stream, HolePunch(type=HolePunch.CONNECT, ObsAddrs=[own]))
+async def _follow(stream: Any, own_address: bytes) -> Collection[bytes]:
+    request = await _receive(stream, HolePunch.CONNECT)
+    await send_message(stream, HolePunch(type=HolePunch.CONNECT, ObsAddrs=[own_address]))
     await _receive(stream, HolePunch.SYNC)
-    return asked.ObsAddrs
+    return request.ObsAddrs
 
 
 async def _receive(stream: Any, kind: Any) -> HolePunch:

@@ -62,7 +62,7 @@ class Sharing:
     def join(self, is_used_up: Callable[[], bool]) -> Callable[[], int]:
         """Add a kind of work. Returns a function that gives its current charge multiplier."""
         self._kinds.append(is_used_up)
-        return lambda: sum(each is is_used_up or each() for each in self._kinds)
+        return lambda: sum(check is is_used_up or check() for check in self._kinds)
 
 
 class Turnstile(Pace):

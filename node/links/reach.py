@@ -1,8 +1,8 @@
 """Whether others can dial this node, and the relays through which they reach it if not.
 
 A node asks a few of its peers, members first, whether they can connect to its addresses. If half of
-them cannot, it asks peers to relay for it, and advertises the relay addresses. A "place" is a
-reservation at a relay, and a "guest" is an account that is not a committee member.
+them cannot, it asks peers to relay for it, and advertises the relay addresses. A "guest" is an
+account that is not a committee member.
 
 Protocol: the libp2p AutoNAT v1 specification. Asked by an account over a direct connection, a node
 dials only addresses with the IP address that the request came from, and the one address at which it
@@ -78,7 +78,10 @@ class _Refusals:
         """By connection: the end and the length of its pause."""
 
     def is_due(self, connection: Any) -> bool:
-        return connection not in self._pauses or trio.current_time() >= self._pauses[connection][0]
+        if connection not in self._pauses:
+            return True
+        ends_at, _ = self._pauses[connection]
+        return trio.current_time() >= ends_at
 
     def note(self, connection: Any) -> None:
         _, before = self._pauses.get(connection, (0.0, 0.0))
@@ -126,10 +129,10 @@ class Reach:
     @property
     def is_dialable(self) -> bool | None:
         """Whether most of the peers that tried could dial this node; None until one has tried."""
-        known = self._list_member_answers()
-        if len(known) < MEMBER_ANSWERS_MIN:
-            known = list(self._answers.values())
-        return sum(known) * 2 > len(known) if known else None
+        answers = self._list_member_answers()
+        if len(answers) < MEMBER_ANSWERS_MIN:
+            answers = list(self._answers.values())
+        return sum(answers) * 2 > len(answers) if answers else None
 
     @property
     def was_dialled(self) -> bool:
@@ -152,7 +155,7 @@ class Reach:
     @property
     def addresses(self) -> tuple[str, ...]:
         """This node's addresses through relays."""
-        reserved = (place.address for place in self._places.values())
+        reserved = (reservation.address for reservation in self._places.values())
         return (*self.standalone.addresses, *reserved)[:RELAYS_MAX]
 
     async def run(self) -> None:
@@ -206,7 +209,7 @@ class Reach:
 
     def _list_direct(self, peers: Iterable[bytes]) -> Iterator[tuple[bytes, Any]]:
         """Each of the peers that has a direct connection, paired with that connection."""
-        return ((peer, found) for peer in peers if (found := self._host.get_direct(peer)))
+        return ((peer, connection) for peer in peers if (connection := self._host.get_direct(peer)))
 
     def _choose_asked(self, members: Collection[bytes]) -> list[tuple[bytes, Any]]:
         """The peers to ask next for a dial-back. Members are asked even if guests have given enough
@@ -215,29 +218,31 @@ class Reach:
 
         def choose(peers: Iterable[bytes], count: int) -> list[tuple[bytes, Any]]:
             unasked = self._list_direct(peer for peer in peers if peer not in self._answers)
-            due = (each for each in unasked if self._unanswered.is_due(each[1]))
+            due = ((peer, conn) for peer, conn in unasked if self._unanswered.is_due(conn))
             return list(islice(due, max(count, 0)))
 
         answered = len(self._list_member_answers())
         chosen = choose(members, ANSWERS_MAX - answered)
-        room = ANSWERS_MAX - len(self._answers) - len(chosen)
-        if answered < MEMBER_ANSWERS_MIN and room > 0:
-            chosen += choose((peer for peer in self._list_linked() if peer not in members), room)
+        missing = ANSWERS_MAX - len(self._answers) - len(chosen)
+        if answered < MEMBER_ANSWERS_MIN and missing > 0:
+            chosen += choose((peer for peer in self._list_linked() if peer not in members), missing)
         return chosen
 
     # -- asking whether this node can be dialled -------------------------------------------
 
     async def _ask(self, peer: bytes, connection: Any) -> None:
         """Ask the peer to dial this node back, and record the result or the lack of an answer."""
-        own = [Multiaddr(address).to_bytes() for address in self._own[:ASKED_ADDRESSES_MAX]]
-        asked = Message(type=Message.DIAL)
-        asked.dial.peer.id = self._host.libp2p.get_id().to_bytes()
-        asked.dial.peer.addrs.extend(own)
+        own_addresses = [
+            Multiaddr(address).to_bytes() for address in self._own[:ASKED_ADDRESSES_MAX]
+        ]
+        request = Message(type=Message.DIAL)
+        request.dial.peer.id = self._host.libp2p.get_id().to_bytes()
+        request.dial.peer.addrs.extend(own_addresses)
         stream = None
         try:
             with trio.fail_after(ASK_SECONDS_MAX):
                 stream = await self._host.open_stream(connection, ASK_PROTOCOL)
-                await send_message(stream, asked)
+                await send_message(stream, request)
                 answer = await receive_message(stream, Message)
             if answer.dialResponse.status in (Message.OK, Message.E_DIAL_ERROR):
                 self._answers[peer] = answer.dialResponse.status == Message.OK
@@ -256,21 +261,21 @@ class Reach:
         Each account may have only one request under way.
         """
         peer = read_public_key(stream.muxed_conn.peer_id)
-        told = Message(type=Message.DIAL_RESPONSE)
-        told.dialResponse.status = Message.E_DIAL_REFUSED
+        response = Message(type=Message.DIAL_RESPONSE)
+        response.dialResponse.status = Message.E_DIAL_REFUSED
         if peer and peer not in self._asking and not stream.muxed_conn.relay and self._admit(peer):
             self._asking.add(peer)
             try:
                 with trio.fail_after(ASK_SECONDS_MAX):
-                    asked = await receive_message(stream, Message)
-                    places = [Multiaddr(each) for each in asked.dial.peer.addrs]
-                    named = [str(place) for place in places[:ASKED_ADDRESSES_MAX]]
-                    seen = stream.get_remote_address()
-                    found = await self._find(peer, named, seen[0] if seen else "")
+                    request = await receive_message(stream, Message)
+                    multiaddrs = [Multiaddr(data) for data in request.dial.peer.addrs]
+                    addresses = [str(multiaddr) for multiaddr in multiaddrs[:ASKED_ADDRESSES_MAX]]
+                    source = stream.get_remote_address()
+                    is_reached = await self._find(peer, addresses, source[0] if source else "")
             finally:
                 self._asking.discard(peer)
-            told.dialResponse.status = Message.OK if found else Message.E_DIAL_ERROR
-        await send_message(stream, told)
+            response.dialResponse.status = Message.OK if is_reached else Message.E_DIAL_ERROR
+        await send_message(stream, response)
         await stream.close()
 
     def _admit(self, peer: bytes) -> bool:
@@ -279,52 +284,54 @@ class Reach:
             return True
         if not self._allow(peer):
             return False
-        own = self._guest_rates.get(peer) or RateLimit(1 / GUEST_PAUSE_SECONDS, GUEST_BURST_MAX)
-        put_newest(self._guest_rates, peer, own, GUESTS_MAX)
-        return own.take(trio.current_time()) and self._guests_rate.take(trio.current_time())
+        peer_rate = self._guest_rates.get(peer) or RateLimit(
+            1 / GUEST_PAUSE_SECONDS, GUEST_BURST_MAX
+        )
+        put_newest(self._guest_rates, peer, peer_rate, GUESTS_MAX)
+        return peer_rate.take(trio.current_time()) and self._guests_rate.take(trio.current_time())
 
-    async def _find(self, peer: bytes, addresses: list[str], seen: str) -> bool:
-        """Whether the peer answers at one of `addresses`. Only those with the IP address `seen`,
+    async def _find(self, peer: bytes, addresses: list[str], source_ip: str) -> bool:
+        """Whether the peer answers at one of `addresses`. Only those with `source_ip`,
         which the request came from, and the peer's usual address are tried.
         """
-        found = False
+        is_reached = False
         usual = self._host.find_dialled(peer) or self._list_members().get(peer)
 
-        async def look(address: str, scope: trio.CancelScope) -> None:
-            nonlocal found
+        async def try_address(address: str, scope: trio.CancelScope) -> None:
+            nonlocal is_reached
             with suppress(OSError):  # the host name cannot be resolved
-                for place in await resolve(address):
-                    is_allowed = address == usual or place.split("/")[1:3] in (
-                        ["ip4", seen],
-                        ["ip6", seen],
-                    )
-                    if is_allowed and await self._host.is_at(peer, place):
-                        found = True
+                for resolved in await resolve(address):
+                    family_and_ip = resolved.split("/")[1:3]
+                    is_source = family_and_ip in (["ip4", source_ip], ["ip6", source_ip])
+                    is_allowed = address == usual or is_source
+                    if is_allowed and await self._host.is_at(peer, resolved):
+                        is_reached = True
                         scope.cancel()
 
         with trio.move_on_after(DIAL_BACK_SECONDS):
             async with trio.open_nursery() as nursery:
                 for address in addresses:
                     if not is_circuit(address):
-                        nursery.start_soon(look, address, nursery.cancel_scope)
-        return found
+                        nursery.start_soon(try_address, address, nursery.cancel_scope)
+        return is_reached
 
-    # -- places at relays ------------------------------------------------------------------
+    # -- reservations at relays ------------------------------------------------------------
 
     async def _keep_places(self, members: dict[bytes, str]) -> None:
         now = trio.current_time()
-        linked = self._list_relays(members)
-        for relay, place in tuple(self._places.items()):
-            if relay not in linked or place.connection.is_closed:
+        candidates = self._list_relays(members)
+        for relay, reservation in tuple(self._places.items()):
+            if relay not in candidates or reservation.connection.is_closed:
                 del self._places[relay]
-            elif now >= place.renew_at:
-                await self._reserve(relay, *linked[relay])
+            elif now >= reservation.renew_at:
+                await self._reserve(relay, *candidates[relay])
         # Try members first, in random order, so that not all nodes ask the same relays.
-        for relay in sorted(linked, key=lambda each: (each not in members, random.random())):
+        for relay in sorted(candidates, key=lambda peer: (peer not in members, random.random())):
             if len(self._places) >= RELAYS_MAX:
                 break
-            if relay not in self._places and self._refused.is_due(linked[relay][0]):
-                await self._reserve(relay, *linked[relay])
+            connection, address = candidates[relay]
+            if relay not in self._places and self._refused.is_due(connection):
+                await self._reserve(relay, connection, address)
 
     def _list_relays(self, members: dict[bytes, str]) -> dict[bytes, tuple[Any, str]]:
         """The directly connected peers, which could relay, each with its connection and address.

@@ -111,20 +111,20 @@ class Relay:
         peer = read_public_key(stream.muxed_conn.peer_id)
         try:
             with trio.fail_after(ANSWER_SECONDS_MAX):
-                asked = await receive_message(stream, HopMessage)
+                request = await receive_message(stream, HopMessage)
             if peer is None or stream.muxed_conn.relay or not self._allow(peer):
                 await _answer(stream, Status.PERMISSION_DENIED)
-            elif asked.type == HopMessage.RESERVE:
+            elif request.type == HopMessage.RESERVE:
                 await self._reserve(stream, peer)
-            elif asked.type == HopMessage.CONNECT:
-                await self._connect(stream, peer, asked.peer.id)
+            elif request.type == HopMessage.CONNECT:
+                await self._connect(stream, peer, request.peer.id)
             else:
                 await _answer(stream, Status.UNEXPECTED_MESSAGE)
         finally:
             with shield_for(RESET_SECONDS_MAX):
                 await stream.close()
 
-    # -- places ----------------------------------------------------------------------------
+    # -- reservations ----------------------------------------------------------------------
 
     async def _reserve(self, stream: Any, peer: bytes) -> None:
         self._places = {key: until for key, until in self._places.items() if self._has_place(key)}
@@ -132,9 +132,9 @@ class Relay:
             await _answer(stream, Status.RESERVATION_REFUSED)
             return
         self._places[peer] = trio.current_time() + PLACE_SECONDS
-        found = [address.to_bytes() for address in self._host.libp2p.get_addrs()]
-        place = Reservation(expire=int(time.time()) + PLACE_SECONDS, addrs=found)
-        await _answer(stream, Status.OK, reservation=place, limit=self._tell_limit())
+        addresses = [address.to_bytes() for address in self._host.libp2p.get_addrs()]
+        reservation = Reservation(expire=int(time.time()) + PLACE_SECONDS, addrs=addresses)
+        await _answer(stream, Status.OK, reservation=reservation, limit=self._tell_limit())
 
     def _free_place(self, peer: bytes) -> bool:
         """Whether the peer can have a reservation. A member displaces a guest if necessary."""
@@ -144,7 +144,7 @@ class Relay:
         if guest is None or not self._is_member(peer):
             return False
         del self._places[guest]
-        for circuit in [each for each in self._circuits if each.target == guest]:
+        for circuit in [existing for existing in self._circuits if existing.target == guest]:
             self._end(circuit)
         return True
 
@@ -176,19 +176,23 @@ class Relay:
         finally:
             self._circuits.pop(circuit, None)
 
-    def _make_room(self, wanted: _Circuit) -> bool:
-        """Make room for the circuit `wanted`, and return whether that succeeded.
+    def _make_room(self, new_circuit: _Circuit) -> bool:
+        """Make room for the circuit `new_circuit`, and return whether that succeeded.
 
         An earlier circuit with the same source and target is closed. If either peer is at its limit
         of circuits, that peer's oldest guest circuit is closed, too.
         """
         for other in tuple(self._circuits):
-            if (other.source, other.target) == (wanted.source, wanted.target):
+            if (other.source, other.target) == (new_circuit.source, new_circuit.target):
                 self._end(other)
-        for peer in (wanted.source, wanted.target):
-            taken = [each for each in self._circuits if peer in (each.source, each.target)]
-            if len(taken) >= self._limits.circuits:
-                guests = [each for each in taken if each.is_guest]
+        for peer in (new_circuit.source, new_circuit.target):
+            in_use = [
+                existing
+                for existing in self._circuits
+                if peer in (existing.source, existing.target)
+            ]
+            if len(in_use) >= self._limits.circuits:
+                guests = [existing for existing in in_use if existing.is_guest]
                 if not guests:
                     return False
                 self._end(guests[0])
@@ -199,16 +203,16 @@ class Relay:
         circuit.scope.cancel()
 
     async def _join(self, stream: Any, circuit: _Circuit) -> None:
-        onward = None
+        target_stream = None
         try:
             try:
                 with trio.fail_after(ANSWER_SECONDS_MAX):
-                    onward = await self._call(circuit, _describe(circuit.source, stream))
+                    target_stream = await self._call(circuit, _describe(circuit.source, stream))
             except Exception as error:  # the target can cause any type of error
                 logger.debug("no circuit: %r", error, extra=about("circuit_failed"))
                 await _answer(stream, Status.CONNECTION_FAILED)
                 return
-            target = _describe(circuit.target, onward)
+            target = _describe(circuit.target, target_stream)
             await _answer(stream, Status.OK, peer=target, limit=self._tell_limit())
             names = (compute_peer_id(circuit.source), compute_peer_id(circuit.target))
             logger.info(
@@ -217,19 +221,19 @@ class Relay:
                 extra=about("relaying", peer=names[0], to=names[1]),
             )
             async with trio.open_nursery() as nursery:
-                for sender, one, other in (
-                    (circuit.source, stream, onward),
-                    (circuit.target, onward, stream),
+                for sender, reader, writer in (
+                    (circuit.source, stream, target_stream),
+                    (circuit.target, target_stream, stream),
                 ):
                     payer = sender if self._is_member(sender) else _GUESTS
                     pace = self._paces.setdefault(payer, Pace(self._limits.bytes_per_s))
                     nursery.start_soon(
-                        _copy, one.muxed_stream, other.muxed_stream, pace, nursery.cancel_scope
+                        _copy, reader.muxed_stream, writer.muxed_stream, pace, nursery.cancel_scope
                     )
         finally:
-            if onward is not None:
+            if target_stream is not None:
                 with shield_for(RESET_SECONDS_MAX):
-                    await onward.reset()
+                    await target_stream.reset()
                     await stream.reset()
 
     async def _call(self, circuit: _Circuit, source: PeerId) -> Any:
@@ -254,9 +258,9 @@ class Relay:
 
 def _describe(peer: bytes, stream: Any) -> PeerId:
     """Describe one end of a circuit to the other, with the address that hole punching needs."""
-    place = stream.get_remote_address()
-    found = [Multiaddr(write_tcp(*place)).to_bytes()] if place else []
-    return PeerId(id=make_peer_id(peer).to_bytes(), addrs=found)
+    remote = stream.get_remote_address()
+    addresses = [Multiaddr(write_tcp(*remote)).to_bytes()] if remote else []
+    return PeerId(id=make_peer_id(peer).to_bytes(), addrs=addresses)
 
 
 async def _copy(source: Any, sink: Any, pace: Pace, scope: trio.CancelScope) -> None:

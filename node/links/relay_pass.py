@@ -25,13 +25,13 @@ _RESET_SECONDS = 1.0
 
 async def show_pass(host: Host, to_relay: Any) -> bool:
     """Return whether the relay serves this host's network. Raises what ended the stream."""
-    own = read_public_key(host.libp2p.get_id())
+    own_key = read_public_key(host.libp2p.get_id())
     relay = read_public_key(to_relay.muxed_conn.peer_id)
-    assert own is not None
+    assert own_key is not None
     assert relay is not None
     stream = await host.open_stream(to_relay, PASS_PROTOCOL)
     try:
-        await stream.write(make_relay_pass(host.network_id, own, relay))
+        await stream.write(make_relay_pass(host.network_id, own_key, relay))
         return bool(await stream.read(1) == _ACCEPTED)
     finally:
         with shield_for(_RESET_SECONDS):
@@ -41,8 +41,8 @@ async def show_pass(host: Host, to_relay: Any) -> bool:
 class PassCheck:
     """The relay's side: remembers the peers that have shown a pass for one of `networks`."""
 
-    def __init__(self, own: bytes, networks: Sequence[bytes]) -> None:
-        self._own = own
+    def __init__(self, own_key: bytes, networks: Sequence[bytes]) -> None:
+        self._own = own_key
         self._networks = networks
         self._holders: dict[bytes, None] = {}
 
@@ -53,9 +53,9 @@ class PassCheck:
         peer = read_public_key(stream.muxed_conn.peer_id)
         assert peer is not None
         with trio.fail_after(HANDSHAKE_SECONDS_MAX):
-            shown = await read_exactly(stream, PASS_BYTES)
-            valid = (make_relay_pass(each, peer, self._own) for each in self._networks)
-            if any(hmac.compare_digest(shown, each) for each in valid):
+            presented = await read_exactly(stream, PASS_BYTES)
+            valid = (make_relay_pass(network, peer, self._own) for network in self._networks)
+            if any(hmac.compare_digest(presented, expected) for expected in valid):
                 put_newest(self._holders, peer, None, HOLDERS_MAX)
             await stream.write(_ACCEPTED if self.has_pass(peer) else _REFUSED)
             await stream.close()

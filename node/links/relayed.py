@@ -34,16 +34,16 @@ async def dial(
 ) -> Any:
     """Like `Host.dial`, but the address may lead through a relay. Raises DialError."""
     try:
-        way = read_circuit(address)
+        circuit = read_circuit(address)
     except ValueError as error:
         raise DialError(str(error)) from None
-    if way is None:
+    if circuit is None:
         return await host.dial(peer, address, on_handshake)
-    relay, place = way
-    to_relay = host.get_direct(relay) or await host.dial(relay, place)
+    relay, relay_address = circuit
+    to_relay = host.get_direct(relay) or await host.dial(relay, relay_address)
     on_handshake()
-    asked = HopMessage(type=HopMessage.CONNECT, peer=PeerId(id=make_peer_id(peer).to_bytes()))
-    stream, answer = await _ask(host, to_relay, asked, address)
+    request = HopMessage(type=HopMessage.CONNECT, peer=PeerId(id=make_peer_id(peer).to_bytes()))
+    stream, answer = await _ask(host, to_relay, request, address)
     try:
         with trio.fail_after(DIAL_SECONDS_MAX):
             raw = wrap(stream, address, _read_place(answer.peer), is_initiator=True)
@@ -75,18 +75,20 @@ async def accept(host: Host, stream: Any) -> None:
     The peer is identified by the handshake; the relay is not trusted for that.
     """
     with trio.fail_after(DIAL_SECONDS_MAX):
-        asked = await receive_message(stream, StopMessage)
-        is_good = asked.type == StopMessage.CONNECT
-        status = Status.OK if is_good else Status.UNEXPECTED_MESSAGE
+        request = await receive_message(stream, StopMessage)
+        is_connect = request.type == StopMessage.CONNECT
+        status = Status.OK if is_connect else Status.UNEXPECTED_MESSAGE
         await send_message(stream, StopMessage(type=StopMessage.STATUS, status=status))
     relay = read_public_key(stream.muxed_conn.peer_id)
-    if is_good and relay is not None:
+    if is_connect and relay is not None:
         address = write_circuit(relay, "")
-        raw = wrap(stream, address, _read_place(asked.peer), is_initiator=False)
+        raw = wrap(stream, address, _read_place(request.peer), is_initiator=False)
         await host.swarm.accept(raw, address, Multiaddr(address))
 
 
-async def _ask(host: Host, to_relay: Any, message: HopMessage, what: str) -> tuple[Any, HopMessage]:
+async def _ask(
+    host: Host, to_relay: Any, message: HopMessage, error_prefix: str
+) -> tuple[Any, HopMessage]:
     """Send a request to a relay; returns the stream and the response. Raises DialError."""
     stream = None
     try:
@@ -104,7 +106,7 @@ async def _ask(host: Host, to_relay: Any, message: HopMessage, what: str) -> tup
     except Exception as error:  # as in `Host.dial`
         if stream is not None:
             await stream.reset()
-        raise DialError(f"{what}: {name_cause(error)}") from error
+        raise DialError(f"{error_prefix}: {name_cause(error)}") from error
     return stream, answer
 
 

@@ -47,9 +47,9 @@ class _Route(NamedTuple):
 class Rendezvous:
     """Seeks a direct connection to the peers of `list_dialled`, and to those in `partners`."""
 
-    def __init__(self, host: Host, own: bytes, list_dialled: Callable[[], Addresses]) -> None:
+    def __init__(self, host: Host, own_key: bytes, list_dialled: Callable[[], Addresses]) -> None:
         self._host = host
-        self._own = own
+        self._own = own_key
         self._list_dialled = list_dialled
         self._attempts: dict[_Route, trio.CancelScope] = {}
         self.partners: Addresses = {}

@@ -67,7 +67,7 @@ class _Outbox:
 class SideStreams:
     """One feature's streams to all peers.
 
-    `on_away` is called with a peer that cannot be reached, or whose stream broke. With
+    `on_unreachable` is called with a peer that cannot be reached, or whose stream broke. With
     `compresses`, frames may be compressed if the peer agrees; they must then be CBOR.
     """
 
@@ -79,7 +79,7 @@ class SideStreams:
         faults: Faults,
         frame_bytes_max: int,
         on_frame: OnFrame,
-        on_away: Callable[[bytes], None],
+        on_unreachable: Callable[[bytes], None],
         compresses: bool = False,
     ) -> None:
         self._host = host
@@ -88,7 +88,7 @@ class SideStreams:
         self._faults = faults
         self._frame_bytes_max = frame_bytes_max
         self._on_frame = on_frame
-        self._on_away = on_away
+        self._on_away = on_unreachable
         self._outboxes: dict[bytes, _Outbox] = {}
         self._readers: dict[bytes, trio.CancelScope] = {}
         self._declined: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
@@ -178,7 +178,10 @@ class SideStreams:
         if isinstance(frame, bytes):
             outbox.gate.note_queued(len(frame))
         outbox.is_idle = False
-        (outbox.patient if is_patient else outbox.news).set()
+        if is_patient:
+            outbox.patient.set()
+        else:
+            outbox.news.set()
         return True
 
     async def _write(self, peer: bytes, outbox: _Outbox) -> None:
@@ -268,7 +271,8 @@ async def _empty(outbox: _Outbox, stream: Any) -> None:
             await _write_frames(stream, frames, outbox.may_compress)
             outbox.gate.note_written(sum(map(len, frames)))
         elif outbox.long:
-            await _write_frames(stream, [await outbox.long.popleft()()], outbox.may_compress)
+            make_frame = outbox.long.popleft()
+            await _write_frames(stream, [await make_frame()], outbox.may_compress)
         elif outbox.is_over and outbox.is_idle:
             return
         else:
@@ -280,7 +284,7 @@ async def _write_frames(stream: Any, frames: list[bytes], may_compress: bool) ->
     plain_bytes = sum(map(len, frames))
     if may_compress:
         frames = [await _compress(stream, frame) for frame in frames]
-    data = b"".join(part for x in frames for part in (len(x).to_bytes(4), x))
+    data = b"".join(part for frame in frames for part in (len(frame).to_bytes(4), frame))
     await stream.write(data)
     if plain_bytes >= BULK_BYTES:
         stream.conn.speed.note(measure_rate(stream.conn.secured_conn), plain_bytes, len(data))

@@ -59,8 +59,8 @@ class Speed:
         """The rate for data that compresses as well as the latest did."""
         if not (rate := self.estimate_wire_rate()):
             return 0
-        plain_bytes = sum(each.plain_bytes for each in self._samples)
-        return rate * plain_bytes // sum(each.wire_bytes for each in self._samples)
+        plain_bytes = sum(sample.plain_bytes for sample in self._samples)
+        return rate * plain_bytes // sum(sample.wire_bytes for sample in self._samples)
 
     def _expire(self) -> None:
         if trio.current_time() > self._valid_until_s:

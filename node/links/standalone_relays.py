@@ -33,7 +33,9 @@ class StandaloneRelays:
         return tuple(write_circuit(relay, address) for relay, address in self.wanted.items())
 
     def list_reserved(self) -> list[bytes]:
-        return [relay for relay, each in self._connections.items() if not each.is_closed]
+        return [
+            relay for relay, connection in self._connections.items() if not connection.is_closed
+        ]
 
     async def run(self) -> None:
         while True:

@@ -85,11 +85,11 @@ class BoundedStream(YamuxStream):
     def accept(self, data: bytes) -> None:
         """Offer newly arrived `data` to the reader's `take`, and buffer the rest."""
         if self._take is not None and not self.buffer:
-            taken = self._take(data)
-            self._credit(taken)
-            if taken == len(data):
+            consumed = self._take(data)
+            self._credit(consumed)
+            if consumed == len(data):
                 return
-            data = data[taken:]
+            data = data[consumed:]
         self.buffer += data
         self._readable.set()
 

@@ -109,7 +109,8 @@ class Transport:
         is_bonded: which accounts displace others when this node has no room for all.
     """
 
-    _admits_strangers = _has_taken = False
+    _admits_strangers = False
+    _has_taken = False
     reach: Reach
     adds_ipv6 = False
     """Whether listening on all IPv4 addresses includes IPv6. Set it before `run`."""
@@ -271,20 +272,24 @@ class Transport:
             if entry.public_key != self.public_key:
                 wanted.setdefault(entry.public_key, []).append(entry.multiaddr)
         if len(wanted) > PEERS_MAX or any(
-            len(own) > ADDRESSES_PER_PEER_MAX for own in wanted.values()
+            len(multiaddrs) > ADDRESSES_PER_PEER_MAX for multiaddrs in wanted.values()
         ):
             raise ValueError(f"at most {PEERS_MAX} peers of {ADDRESSES_PER_PEER_MAX} addresses")
         for peer, link in self._links.items():
             if peer not in wanted and link.addresses:
                 link.addresses = ()
                 link.interrupt()
-        for peer, own in wanted.items():
-            own.sort(key=is_circuit)
-            link = self._links.get(peer) or self._links.setdefault(peer, self._make_link(peer))
-            if link.addresses != tuple(own):
-                link.move(tuple(own))
+        for peer, multiaddrs in wanted.items():
+            multiaddrs.sort(key=is_circuit)
+            if peer not in self._links:
+                self._links[peer] = self._make_link(peer)
+            link = self._links[peer]
+            if link.addresses != tuple(multiaddrs):
+                link.move(tuple(multiaddrs))
             self._start(link)
-        self.reach.on_internet = {peer for peer, own in wanted.items() if find_internet_hosts(own)}
+        self.reach.on_internet = {
+            peer for peer, multiaddrs in wanted.items() if find_internet_hosts(multiaddrs)
+        }
 
     async def connect(self, peer: bytes, address: str) -> None:
         """Dial an allowed peer once, unless it is connected directly. Its link lasts as long as a
@@ -304,7 +309,11 @@ class Transport:
 
     def list_connected(self) -> dict[bytes, Any]:
         """The peers whose link is up, each with the link's connection."""
-        return {peer: x.connection for peer, x in self._links.items() if x.connection is not None}
+        return {
+            peer: link.connection
+            for peer, link in self._links.items()
+            if link.connection is not None
+        }
 
     def list_connections(self, peer: bytes) -> list[Any]:
         """All connections to a peer. There are two if both sides dialled at once."""
@@ -375,7 +384,11 @@ class Transport:
         return link.send(frame, until_flush=self._unflushed is not None)
 
     def open_side(
-        self, feature: str, bytes_max: int, on_frame: OnFrame, on_away: Callable[[bytes], None]
+        self,
+        feature: str,
+        bytes_max: int,
+        on_frame: OnFrame,
+        on_unreachable: Callable[[bytes], None],
     ) -> SideStreams:
         """Create separate streams for a feature's frames of up to `bytes_max` bytes."""
         protocol = self.protocol.removesuffix("frames") + feature
@@ -386,7 +399,7 @@ class Transport:
             self.faults,
             bytes_max,
             on_frame,
-            on_away,
+            on_unreachable,
             compresses=feature in self.compressed,
         )
 
@@ -396,8 +409,8 @@ class Transport:
         A long frame is skipped while earlier ones are in transit.
         """
         link = self._links.get(peer)
-        is_held = link is not None and len(frame) >= LONG_BYTES and not link.has_room()
-        return not is_held and self.send(peer, frame)
+        is_backlogged = link is not None and len(frame) >= LONG_BYTES and not link.has_room()
+        return not is_backlogged and self.send(peer, frame)
 
     @contextmanager
     def at_once(self) -> Iterator[None]:
@@ -421,8 +434,10 @@ class Transport:
         frame to each peer would take quadratic time.
         """
         if not fits(size, link.queue.bytes, OTHERS_BYTES_MAX - self._others_bytes):
-            busy = (each for each in self._links.values() if each.queue.bytes)
-            self._others_bytes = sum(x.queue.bytes for x in busy if not self.is_member(x.peer))
+            busy = (other for other in self._links.values() if other.queue.bytes)
+            self._others_bytes = sum(
+                other.queue.bytes for other in busy if not self.is_member(other.peer)
+            )
             if not fits(size, link.queue.bytes, OTHERS_BYTES_MAX - self._others_bytes):
                 return False
         self._others_bytes += size
@@ -430,12 +445,12 @@ class Transport:
 
     def links(self) -> list[LinkInfo]:
         """The state of each link, and of each banned peer that has a link or an account."""
-        found = {link.peer: link.describe() for link in self._links.values()}
+        infos = {link.peer: link.describe() for link in self._links.values()}
         for peer, end in self._bans.list_out().items():
-            if isinstance(peer, bytes) and (peer in found or self._allow(peer)):
-                info = found.get(peer) or Link(peer).describe()
-                found[peer] = replace(info, last_error=f"kept out until {end}: too many faults")
-        return list(found.values())
+            if isinstance(peer, bytes) and (peer in infos or self._allow(peer)):
+                info = infos.get(peer) or Link(peer).describe()
+                infos[peer] = replace(info, last_error=f"kept out until {end}: too many faults")
+        return list(infos.values())
 
     def publish(self, topic: str, data: bytes) -> None:
         """Gossip `data` to the topic's subscribers; over the rate limit it is dropped and
@@ -472,7 +487,9 @@ class Transport:
     def _list_members(self) -> dict[bytes, str]:
         """The peers named by `set_peers`, and where each is dialled first."""
         return {
-            peer: x.addresses[0] for peer, x in self._links.items() if self._is_configured(peer)
+            peer: link.addresses[0]
+            for peer, link in self._links.items()
+            if self._is_configured(peer)
         }
 
     def _list_dialled(self) -> dict[bytes, tuple[str, ...]]:
@@ -507,10 +524,10 @@ class Transport:
         if self._judge(peer, points):
             self._host.disconnect(peer)
 
-    def _judge(self, who: bytes | str, points: int) -> bool:
-        if not self._bans.add(who, points):
+    def _judge(self, offender: bytes | str, points: int) -> bool:
+        if not self._bans.add(offender, points):
             return False
-        name = who if isinstance(who, str) else compute_peer_id(who)
+        name = offender if isinstance(offender, str) else compute_peer_id(offender)
         logger.warning(
             "peer %s is banned for %.0f s: it sent too many invalid messages",
             name,
@@ -573,7 +590,7 @@ class Transport:
         splitter = FrameSplitter(size_max)
         stream.conn.on_read = self._tell_taken
 
-        def take(data: bytes) -> int:
+        def consume(data: bytes) -> int:
             return 0 if scope.cancel_called else self._take(peer, data, size_max)
 
         try:
@@ -584,7 +601,7 @@ class Transport:
                     with trio.fail_after(FRAME_SECONDS_MAX):
                         chunk = await stream.read(READ_BYTES)
                 else:
-                    chunk = await stream.read(READ_BYTES, take)
+                    chunk = await stream.read(READ_BYTES, consume)
                 for frame in splitter.feed(chunk):
                     await self._deliver(peer, frame)
         except MuxedStreamEOF:
@@ -610,7 +627,7 @@ class Transport:
             frames, _ = cut_frames(data, size_max)
         except FrameViolation:
             return 0  # `_read` meets the same violation, and ends the stream
-        taken = 0
+        consumed = 0
         is_member = self.is_member(peer)
         for frame in frames:
             item = Inbound(peer, frame)
@@ -620,8 +637,8 @@ class Transport:
                 self.inbound.charge(peer, len(frame) * BYTE_SECONDS)
             self._has_taken = True
             self._count(peer, frame)
-            taken += count_wire_bytes(frame)
-        return taken
+            consumed += count_wire_bytes(frame)
+        return consumed
 
     def _tell_taken(self) -> None:
         if self._has_taken:

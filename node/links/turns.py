@@ -64,14 +64,14 @@ class _Lane(Generic[T]):
         self.count = 0
 
     def put(self, peer: bytes, item: T, size: int) -> bool:
-        known = self._waiting.get(peer)
-        own_count, own_bytes = (len(known.items), known.bytes) if known else (0, 0)
+        queue = self._waiting.get(peer)
+        own_count, own_bytes = (len(queue.items), queue.bytes) if queue else (0, 0)
         if not fits(1, own_count, self._free_count) or not fits(size, own_bytes, self._free_bytes):
             return False
-        if known is None:
-            known = self._waiting[peer] = _Waiting()
-        known.items.append((item, size))
-        known.bytes += size
+        if queue is None:
+            queue = self._waiting[peer] = _Waiting()
+        queue.items.append((item, size))
+        queue.bytes += size
         self._free_count -= 1
         self._free_bytes -= size
         self.count += 1
@@ -83,10 +83,10 @@ class _Lane(Generic[T]):
     def take(self) -> tuple[bytes, T]:
         """Remove the next item, and return it with its peer. The lane must not be empty."""
         peer = min(self._waiting, key=lambda key: self._taken.get(key, 0.0))
-        known = self._waiting[peer]
-        item, size = known.items.popleft()
-        known.bytes -= size
-        if not known.items:
+        queue = self._waiting[peer]
+        item, size = queue.items.popleft()
+        queue.bytes -= size
+        if not queue.items:
             del self._waiting[peer]
         self._free_count += 1
         self._free_bytes += size
@@ -95,8 +95,8 @@ class _Lane(Generic[T]):
         return peer, item
 
     def charge(self, peer: bytes, seconds: float) -> None:
-        taken = max(self._taken.get(peer, 0.0), self._level) + seconds
-        put_newest(self._taken, peer, taken, KNOWN_MAX)
+        used_seconds = max(self._taken.get(peer, 0.0), self._level) + seconds
+        put_newest(self._taken, peer, used_seconds, KNOWN_MAX)
 
 
 class Turns(Generic[T]):
@@ -181,11 +181,11 @@ class Turns(Generic[T]):
         else:
             raise trio.WouldBlock
         peer, item = lane.take()
-        seeker = self._seekers.pop(peer, None)
-        if seeker is None and self._seekers:
-            seeker = self._seekers.pop(next(iter(self._seekers)))
-        if seeker is not None:
-            seeker.set()
+        producer = self._seekers.pop(peer, None)
+        if producer is None and self._seekers:
+            producer = self._seekers.pop(next(iter(self._seekers)))
+        if producer is not None:
+            producer.set()
         return item
 
     async def receive(self) -> T:

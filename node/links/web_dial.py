@@ -39,14 +39,14 @@ async def open_websocket(address: WebAddress) -> WebSocketStream:
             tls = trio.SSLStream(
                 stream, context, server_hostname=address.host, https_compatible=True
             )
-        is_usual = address.port == (443 if address.is_secure else 80)
-        host = address.authority.rpartition(":")[0] if is_usual else address.authority
-        opened = WebSocketStream(stream, host, tls)
-        await opened.open()
+        is_default_port = address.port == (443 if address.is_secure else 80)
+        host = address.authority.rpartition(":")[0] if is_default_port else address.authority
+        websocket = WebSocketStream(stream, host, tls)
+        await websocket.open()
     except BaseException:  # also when cancelled
         stream.socket.close()
         raise
-    return opened
+    return websocket
 
 
 @lru_cache(1)
@@ -84,7 +84,7 @@ def _is_loopback(host: str) -> bool:
 
 
 async def _connect(address: WebAddress) -> trio.SocketStream:
-    *others, last = (place.split("/")[2] for place in await resolve(address.tcp))
+    *others, last = (multiaddr.split("/")[2] for multiaddr in await resolve(address.tcp))
     for host in others:
         # only the last address's error is raised
         with trio.move_on_after(_NEXT_SECONDS), suppress(OSError):
@@ -99,8 +99,10 @@ async def _connect_proxy(proxy: SplitResult) -> trio.SocketStream:
         raise OSError(f"the proxy {proxy.hostname} cannot be reached: {error}") from None
 
 
-async def _ask_for_tunnel(stream: trio.SocketStream, proxy: SplitResult, to: WebAddress) -> None:
-    lines = [f"CONNECT {to.authority} HTTP/1.1", f"Host: {to.authority}"]
+async def _ask_for_tunnel(
+    stream: trio.SocketStream, proxy: SplitResult, target: WebAddress
+) -> None:
+    lines = [f"CONNECT {target.authority} HTTP/1.1", f"Host: {target.authority}"]
     if proxy.username is not None:
         secret = f"{unquote(proxy.username)}:{unquote(proxy.password or '')}"
         lines.append(f"Proxy-Authorization: Basic {b64encode(secret.encode()).decode()}")
@@ -114,6 +116,6 @@ async def _ask_for_tunnel(stream: trio.SocketStream, proxy: SplitResult, to: Web
     if status is None or not status[1].startswith(b"2") or not head.endswith(b"\r\n\r\n"):
         got = f"status {status[1].decode()}" if status else "no HTTP response"
         raise OSError(
-            f"the proxy {proxy.hostname} opens no tunnel to {to.authority} ({got}): it must allow"
-            " CONNECT to that port, and may need USER:PASSWORD@ in its address"
+            f"the proxy {proxy.hostname} opens no tunnel to {target.authority} ({got}): it must"
+            " allow CONNECT to that port, and may need USER:PASSWORD@ in its address"
         )

@@ -55,11 +55,13 @@ class Framing:
     def take_owed(self) -> bytes:
         """Bytes that must go out before any others: this end's part of the HTTP exchange, or the
         answer to the newest ping."""
-        owed = self._owed
+        pending = self._owed
         self._owed = b""
         pong = self._pong
         self._pong = None
-        return owed if pong is None or self._end else owed + self._ws.send(pong)
+        if pong is None or self._end:
+            return pending
+        return pending + self._ws.send(pong)
 
     def wrap(self, data: bytes) -> bytes:
         """The bytes that send `data`. Raises OSError once the peer has closed."""
@@ -100,7 +102,9 @@ class Framing:
                 raise ProtocolError(f"more than {HEAD_BYTES_MAX} bytes of HTTP headers")
 
     def _count(self, size: int, is_whole: bool = True) -> None:
-        credit = self._credit + size - is_whole * FRAME_BYTES_MIN
+        credit = self._credit + size
+        if is_whole:
+            credit -= FRAME_BYTES_MIN
         self._credit = min(credit, FRAMES_BURST_MAX * FRAME_BYTES_MIN)
         if credit < 0:
             self._end = "the peer sent too many WebSocket frames with next to nothing in them"

@@ -28,7 +28,10 @@ from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import compute_time_price
 
-LATER_TASKS, LATER_IN_LIMIT = 32, 4
+_MILLIONTHS_TIMES_US = 10**12
+"""Converts credits, divided by a price in millionths of a credit per second, to microseconds."""
+LATER_TASKS = 32
+LATER_IN_LIMIT = 4
 """Keep reserves from using up the credits that later tasks need. The account's spare credits are
 shared out as if LATER_TASKS more tasks were to follow. The spending limit of a job or an access
 token is shared out as if LATER_IN_LIMIT more tasks were to follow.
@@ -42,8 +45,9 @@ def add_stated_time(state: EconomyState, supply: Supply, terms: TaskTerms) -> Ta
     """
     if terms.run_us or terms.votes or not state.committee.rules.paid_by_time:
         return terms
-    costs = (each.cost for each in supply.sellers if each.cost and each.cost.second_price)
-    times = [min(max(1, each.base * 10**12 // each.second_price), U63_MAX) for each in costs]
+    costs = (seller.cost for seller in supply.sellers if seller.cost and seller.cost.second_price)
+    break_even_us = (cost.base * _MILLIONTHS_TIMES_US // cost.second_price for cost in costs)
+    times = [min(max(1, run_us), U63_MAX) for run_us in break_even_us]
     return replace(terms, run_us=min(times)) if times else terms
 
 
@@ -53,9 +57,11 @@ def add_meter(state: EconomyState, supply: Supply, wanted: Wanted, terms: TaskTe
     """
     rates = Supply(
         [
-            Seller(each.key, each.is_member, Cost(cost.second_price, margin_ppm=cost.margin_ppm))
-            for each in supply.sellers
-            if (cost := each.cost) and cost.second_price
+            Seller(
+                seller.key, seller.is_member, Cost(cost.second_price, margin_ppm=cost.margin_ppm)
+            )
+            for seller in supply.sellers
+            if (cost := seller.cost) and cost.second_price
         ]
     )
     if not (state.committee.rules.paid_by_time and terms.run_us and rates.sellers):
@@ -81,12 +87,13 @@ def add_reserves(
 
     The tasks share the account's `spare` credits, within the spending `limit` of a job or a token.
     """
-    least = sum(compute_most(state, x.terms, x.budget) for x in specs)
+    base_cost = sum(compute_most(state, spec.terms, spec.budget) for spec in specs)
     count = len(specs)
     share = min(
-        (spare - least) // (count + LATER_TASKS), (limit - least) // (count + LATER_IN_LIMIT)
+        (spare - base_cost) // (count + LATER_TASKS),
+        (limit - base_cost) // (count + LATER_IN_LIMIT),
     )
-    return [_add_reserve(state, buyer, each, max(0, share)) for each in specs]
+    return [_add_reserve(state, buyer, spec, max(0, share)) for spec in specs]
 
 
 def _add_reserve(state: EconomyState, buyer: bytes, spec: TaskSpec, share: int) -> TaskSpec:
@@ -101,15 +108,17 @@ def _add_reserve(state: EconomyState, buyer: bytes, spec: TaskSpec, share: int) 
         for rate in (meter.rate_max, meter.check_rate_max)
     )
     fee = spec.terms.check_fee or 0
-    price_more = max(0, price_max - spec.budget)
-    fee_more = max(0, fee_max - fee)
+    extra_price = max(0, price_max - spec.budget)
+    extra_fee = max(0, fee_max - fee)
 
     def extend(price: int, check_fee: int) -> TaskTerms:
         limits = replace(meter, price_max=spec.budget + price, fee_max=fee + check_fee)
         return replace(spec.terms, meter=limits)
 
-    least = compute_most(state, spec.terms, spec.budget)
-    while (more := compute_most(state, extend(price_more, fee_more), spec.budget) - least) > share:
-        price_more = price_more * share // more
-        fee_more = fee_more * share // more
-    return replace(spec, terms=extend(price_more, fee_more))
+    base_cost = compute_most(state, spec.terms, spec.budget)
+    while (
+        extra_cost := compute_most(state, extend(extra_price, extra_fee), spec.budget) - base_cost
+    ) > share:
+        extra_price = extra_price * share // extra_cost
+        extra_fee = extra_fee * share // extra_cost
+    return replace(spec, terms=extend(extra_price, extra_fee))

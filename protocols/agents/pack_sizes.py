@@ -92,9 +92,9 @@ class PackSize:
 
 
 def choose_pack_size(
-    state: EconomyState, earlier: Sequence[Measured], left: int | None, credits: int
+    state: EconomyState, earlier: Sequence[Measured], inputs_left: int | None, credits: int
 ) -> PackSize:
-    """Size the job's next task. `earlier` are its earlier tasks, at least one. `left` inputs are
+    """Size the job's next task. `earlier` are its earlier tasks, at least one. `inputs_left` are
     still to be submitted, if that is known. The job may reserve `credits`.
     """
     books = state.books
@@ -106,58 +106,71 @@ def choose_pack_size(
     if not is_packable(terms) or terms.lease_ms or terms.grace_ms:
         return PackSize(1, 0, "tasks with these options are not packed")
     eligible = books.list_eligible(opened.capability, opened.requester, terms.verification)
-    able = books.select_able(eligible, opened.capability, replace(terms, items=PACK_ITEMS_MIN))
-    able = [key for key in able if not books.agents[key].paused]
-    is_checked = sum(map(state.committee.is_member, able)) >= books.agreeing_min
+    sellers = books.select_able(eligible, opened.capability, replace(terms, items=PACK_ITEMS_MIN))
+    sellers = [key for key in sellers if not books.agents[key].paused]
+    has_checkers = sum(map(state.committee.is_member, sellers)) >= books.agreeing_min
     if read_checking(terms).draws_workers:
-        is_checked = len(able) > 1
-    if not able or (not WAYS[terms.verification].is_unchecked and not is_checked):
+        has_checkers = len(sellers) > 1
+    if not sellers or (not WAYS[terms.verification].is_unchecked and not has_checkers):
         return PackSize(1, 0, "too few agents run packs")
-    held = {
+    slots_by_seller = {
         key: min(books.agents[key].slots.get(opened.capability, 1), books.count_awards_max(key))
-        for key in able
+        for key in sellers
     }
-    slots = sum(held.values())
-    timed = [each for each in earlier if each.run_us]
+    slots = sum(slots_by_seller.values())
+    timed = [task for task in earlier if task.run_us]
     if not timed:
         return PackSize(1, slots, "no run time is known yet", is_measuring=True)
-    needed = replace(terms, meter=UNSET)  # a reserve for long runs takes only spare credits
-    escrow = compute_escrow(state.parameters, state.committee.n, opened.budget, needed)
-    fewest = 1
-    covered = slots
+    unmetered_terms = replace(
+        terms, meter=UNSET
+    )  # a reserve for long runs takes only spare credits
+    escrow = compute_escrow(state.parameters, state.committee.n, opened.budget, unmetered_terms)
+    items_min = 1
+    covered_packs = slots
     if terms.checks == "spot":
         rules = state.parameters
         budget = -(-opened.budget // last.items)
-        bonds = {key: books.get_standing_bond(key) for key in able}
-        fewest = count_items_min(rules, budget, min(bonds.values()) // SPOT_PACKS_HELD)
+        bonds = {key: books.get_standing_bond(key) for key in sellers}
+        items_min = count_items_min(rules, budget, min(bonds.values()) // SPOT_PACKS_HELD)
         at_risk = max(1, compute_bond_at_risk(rules, budget * LONG_ITEMS, LONG_ITEMS))
-        covered = sum(min(held[key], max(1, bonds[key] // at_risk)) for key in able)
-    bounds = _list_bounds(timed, left, slots, fewest, covered)
-    bounds["the free credits"] = credits * last.items // max(1, escrow) // min(slots, 2 * len(able))
-    why = min(bounds, key=bounds.__getitem__)
-    items = bounds[why] if bounds[why] >= PACK_ITEMS_MIN else 1
-    return PackSize(items, slots, f"limited by {why}", 4 * len(timed) < 3 * len(earlier))
+        covered_packs = sum(
+            min(slots_by_seller[key], max(1, bonds[key] // at_risk)) for key in sellers
+        )
+    bounds = _list_bounds(timed, inputs_left, slots, items_min, covered_packs)
+    affordable_items = credits * last.items // max(1, escrow)
+    concurrent_packs = min(slots, 2 * len(sellers))
+    bounds["the free credits"] = affordable_items // concurrent_packs
+    tightest = min(bounds, key=bounds.__getitem__)
+    items = bounds[tightest] if bounds[tightest] >= PACK_ITEMS_MIN else 1
+    is_measuring = 4 * len(timed) < 3 * len(earlier)
+    return PackSize(items, slots, f"limited by {tightest}", is_measuring)
 
 
 def _list_bounds(
-    timed: Sequence[Measured], left: int | None, slots: int, fewest: int, covered: int
+    timed: Sequence[Measured],
+    inputs_left: int | None,
+    slots: int,
+    items_min: int,
+    covered_packs: int,
 ) -> dict[str, int]:
     """Upper bounds on the number of items in the next pack, keyed by the reason for each bound.
 
-    `left` inputs remain, and the sellers can hold `slots` tasks at once. A spot-checked pack with
-    fewer than `fewest` items needs a larger bond than some sellers have. The sellers' bonds cover
-    `covered` such small packs at once.
+    `inputs_left` inputs remain, and the sellers can hold `slots` tasks at once. A spot-checked
+    pack with fewer than `items_min` items needs a larger bond than some sellers have. The sellers'
+    bonds cover `covered_packs` such small packs at once.
     """
-    count = sum(each.items for each in timed)
+    count = sum(task.items for task in timed)
     terms = timed[-1].opened.terms
-    by_item = read_checking(terms).get_sampled(terms) == "items"
-    run_us, run_us_min = (SPOT_RUN_US_MAX, SPOT_RUN_US_MIN) if by_item else (RUN_US, RUN_US_MIN)
+    is_spot_checked = read_checking(terms).get_sampled(terms) == "items"
+    run_us, run_us_min = (
+        (SPOT_RUN_US_MAX, SPOT_RUN_US_MIN) if is_spot_checked else (RUN_US, RUN_US_MIN)
+    )
     item_us = max(1, _estimate_mean_us(timed))
     item_bytes = max(
-        compute_item_bytes(max(each.opened.input_bytes, each.output_bytes), each.items)
-        for each in timed
+        compute_item_bytes(max(task.opened.input_bytes, task.output_bytes), task.items)
+        for task in timed
     )
-    long_items = min(LONG_ITEMS, LONG_RUN_US // item_us) if by_item else 0
+    long_items = min(LONG_ITEMS, LONG_RUN_US // item_us) if is_spot_checked else 0
     bounds = {
         "the run time": max(run_us // item_us, long_items),
         "the few runs that were measured": GROWTH * count,
@@ -165,12 +178,12 @@ def _list_bounds(
         "the deadline": 1_000 * timed[-1].duration_ms // DEADLINE_PARTS // item_us,
         "the largest pack": PACK_ITEMS_MAX,
     }
-    if left is not None:
-        if fewest * item_us <= SPOT_RUN_US_MAX:
-            share = max(-(-left // slots), fewest)
+    if inputs_left is not None:
+        if items_min * item_us <= SPOT_RUN_US_MAX:
+            share = max(-(-inputs_left // slots), items_min)
         else:  # once packs fill the queue, single tasks would not end the job sooner
-            is_packed = by_item and any(each.items > 1 for each in timed)
-            share = max(-(-left // covered), PACK_ITEMS_MIN * is_packed)
+            is_packed = is_spot_checked and any(task.items > 1 for task in timed)
+            share = max(-(-inputs_left // covered_packs), PACK_ITEMS_MIN if is_packed else 0)
         bounds["the inputs that are left"] = max(share, run_us_min // item_us)
     return bounds
 
@@ -179,11 +192,11 @@ def choose_run_us(earlier: Sequence[Measured]) -> int:
     """The run time to state for each further input of a job; 0 if none is known. It is the lower
     median over the sellers, so that one of several cannot raise it by being slow.
     """
-    timed = [each for each in earlier if each.run_us]
-    packs = [each for each in timed if each.items > 1]
+    timed = [task for task in earlier if task.run_us]
+    packs = [task for task in timed if task.items > 1]
     by_executor: dict[bytes, list[Measured]] = {}
-    for each in packs or timed:
-        by_executor.setdefault(each.executor, []).append(each)
+    for task in packs or timed:
+        by_executor.setdefault(task.executor, []).append(task)
     run_us = max(1, median_low(map(_estimate_us, by_executor.values()))) if timed else 0
     if len(timed) >= SURE_TASKS:
         return run_us
@@ -194,17 +207,17 @@ def _estimate_us(timed: Sequence[Measured]) -> int:
     """The run time of one item: the mean over packs if there are any, else the median of single
     runs, which may include the start of a worker process.
     """
-    packs = [each for each in timed if each.items > 1]
+    packs = [task for task in timed if task.items > 1]
     if packs:
-        return sum(each.run_us for each in packs) // sum(each.items for each in packs)
-    return sorted(each.run_us for each in timed)[len(timed) // 2]
+        return sum(task.run_us for task in packs) // sum(task.items for task in packs)
+    return sorted(task.run_us for task in timed)[len(timed) // 2]
 
 
 def _estimate_mean_us(timed: Sequence[Measured]) -> int:
     """The mean run time of one item, for sizing packs. If a few items take most of the time, the
     median makes packs too long, and workers idle while the last packs end."""
     usual_us = _estimate_us(timed)
-    if any(each.items > 1 for each in timed):
+    if any(task.items > 1 for task in timed):
         return usual_us
-    mean_us = sum(each.run_us for each in timed) // len(timed)
+    mean_us = sum(task.run_us for task in timed) // len(timed)
     return max(usual_us, min(mean_us, SKEW_MAX * usual_us))

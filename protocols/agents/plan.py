@@ -188,46 +188,46 @@ class Planner:
         executed yet: its inventories are taken from them. Work without an outcome is left out: the
         caller runs it (`list_work`) and plans again.
         """
-        said = set(list_said(pending))
+        submitted = set(list_said(pending))
         duties = state.duties(self.me)
-        open_ = [
+        due = [
             duty
             for duty in duties
-            if (SAID_AS.get(duty.kind, duty.kind), duty.task, duty.round) not in said
+            if (SAID_AS.get(duty.kind, duty.kind), duty.task, duty.round) not in submitted
         ]
-        reveals = _drop_none(self._open_bid(duty) for duty in open_)
-        shows = _drop_none(self._open_work(duty, outcomes) for duty in open_)
-        works = _drop_none(
-            self._refuse(state, duty) or self._seal_work(duty, outcomes) for duty in open_
+        bid_openings = _drop_none(self._open_bid(duty) for duty in due)
+        work_openings = _drop_none(self._open_work(duty, outcomes) for duty in due)
+        work_commitments = _drop_none(
+            self._refuse(state, duty) or self._seal_work(duty, outcomes) for duty in due
         )
-        works += _drop_none(self._seal_score(duty, findings) for duty in open_)
-        works += _drop_none(self._seal_sample(state, duty, findings) for duty in open_)
-        works += _drop_none(_give_up_delivery(duty, said, findings) for duty in open_)
-        scores = _drop_none(self._open_score(duty, findings) for duty in open_)
-        votes = self._plan_votes(open_, findings)
-        commits = [CommitWork(part) for part in _split(works)]
+        work_commitments += _drop_none(self._seal_score(duty, findings) for duty in due)
+        work_commitments += _drop_none(self._seal_sample(state, duty, findings) for duty in due)
+        work_commitments += _drop_none(_give_up_delivery(duty, submitted, findings) for duty in due)
+        scores = _drop_none(self._open_score(duty, findings) for duty in due)
+        votes = self._plan_votes(due, findings)
+        commits = [CommitWork(part) for part in _split(work_commitments)]
         deliveries = [
             RevealWork((opening,), findings.receipts[opening.task])
-            for opening in _drop_none(self._deliver(duty, outcomes, findings) for duty in open_)
+            for opening in _drop_none(self._deliver(duty, outcomes, findings) for duty in due)
         ]
-        opened = [*(RevealWork(part) for part in _split(shows)), *deliveries]
-        done = said.union(list_said_in((*votes, *commits, *opened)))
-        beats = _drop_none(_plan_beat(duty, done, findings) for duty in open_)
-        bids = self._seal_bids(state, duties, said, findings)
+        work_reveals = [*(RevealWork(part) for part in _split(work_openings)), *deliveries]
+        done = submitted.union(list_said_in((*votes, *commits, *work_reveals)))
+        beats = _drop_none(_plan_beat(duty, done, findings) for duty in due)
+        bids = self._seal_bids(state, duties, submitted, findings)
         held = list(held)
-        items = self._take_inventory(state, open_, held)
-        items += self._take_auction_inventory(state, pending, held)
+        inventory = self._take_inventory(state, due, held)
+        inventory += self._take_auction_inventory(state, pending, held)
         return [
-            *(RevealBids(part) for part in _split(reveals)),
-            *opened,
+            *(RevealBids(part) for part in _split(bid_openings)),
+            *work_reveals,
             *(RevealScores(part) for part in _split(scores)),
-            *self._open_samples(state, open_, findings),
-            *self._settle_disputes(state, open_, findings),
+            *self._open_samples(state, due, findings),
+            *self._settle_disputes(state, due, findings),
             *votes,
             *commits,
             *(Heartbeat(part) for part in _split(beats)),
             *(CommitBids(part) for part in _split(bids)),
-            *(Inventory(part) for part in _split(items)),
+            *(Inventory(part) for part in _split(inventory)),
         ]
 
     def list_quotes(self) -> list[OfferedQuote]:
@@ -241,8 +241,8 @@ class Planner:
         """The HMAC-SHA256 of task, round and `kind` under the secret. `kind` is "bid", "work",
         "score", "rng", "vote", "sample" or "recheck".
         """
-        about = task + round.to_bytes(2) + kind.encode()
-        return hmac.digest(self.secret, about, "sha256")
+        message = task + round.to_bytes(2) + kind.encode()
+        return hmac.digest(self.secret, message, "sha256")
 
     def _decide(self, duty: Duty) -> int | None:
         """The price that the agent bids for the duty's task, or None to pass. Deterministic."""
@@ -251,12 +251,15 @@ class Planner:
             return None
         strategy = self.strategies.get(duty.capability, self.strategy)
         rng = SeededChance(self.derive_salt(duty.task, duty.round, "rng"))
-        seen = replace(duty, budget=self._stretch(duty, duty.budget)) if duty.run_us else duty
-        price = get_price(strategy.decide(view_duty(seen, cost), rng))
-        most = U63_MAX if seen is duty else duty.budget
+        adjusted = duty
+        price_max = U63_MAX
+        if duty.run_us:
+            adjusted = replace(duty, budget=self._stretch(duty, duty.budget))
+            price_max = duty.budget
+        price = get_price(strategy.decide(view_duty(adjusted, cost), rng))
         if price is None:
             return None
-        return min(price * count_lots(duty, cost), most)
+        return min(price * count_lots(duty, cost), price_max)
 
     def _stretch(self, duty: Duty, amount: int) -> int:
         """The highest asking price at which the agent still accepts a payment of `amount`.
@@ -285,11 +288,11 @@ class Planner:
         """Whether the agent serves the task's buyer and meets its hardware needs. The committee may
         have gone by an outdated offer, and before version 5 of the rules it checks neither.
         """
-        named = self.buyers.get(duty.capability)
+        allowed_buyers = self.buyers.get(duty.capability)
         needs = state.books.tasks[duty.task].terms.needs
-        is_met = not needs or self.resources is None or self.resources.meets(needs)
-        is_served = named is None or duty.requester in named
-        return is_met and is_served and not self.is_blocked(duty.requester)
+        meets_needs = not needs or self.resources is None or self.resources.meets(needs)
+        is_served = allowed_buyers is None or duty.requester in allowed_buyers
+        return meets_needs and is_served and not self.is_blocked(duty.requester)
 
     def find_refusal(self, state: EconomyState, duty: Duty) -> str | None:
         """Why the agent refuses a duty to run a task or a sample; None if it accepts the duty."""
@@ -308,7 +311,7 @@ class Planner:
         return WorkCommitment(duty.task, duty.round, None, reason)
 
     def _seal_bids(
-        self, state: EconomyState, duties: list[Duty], said: set[Said], findings: Findings
+        self, state: EconomyState, duties: list[Duty], submitted: set[Said], findings: Findings
     ) -> list[BidCommitment]:
         """Seal bids for the tasks that the agent can finish and pay the deposit of. Pass on the
         others at once: their auctions would wait for the agent until the deadline.
@@ -318,12 +321,12 @@ class Planner:
             return []
         fees = state.parameters.operation_fee * (len(duties) + 1)
         free = state.stake.get(self.me, "free") - fees
-        sent = [duty for duty in bids if ("bid", duty.task, duty.round) in said]
+        sent = [duty for duty in bids if ("bid", duty.task, duty.round) in submitted]
         free -= sum(duty.deposit for duty in sent)
         open_bids = Counter(duty.capability for duty in sent) + _count_sealed(state, self.me)
         items = []
         for duty in bids:
-            if ("bid", duty.task, duty.round) in said:
+            if ("bid", duty.task, duty.round) in submitted:
                 continue
             load = findings.loads.get(duty.capability)
             fit: Fit = "fits" if self.is_willing(state, duty) else "never"
@@ -341,8 +344,8 @@ class Planner:
                 open_bids[duty.capability] += 1
                 salt = self.derive_salt(duty.task, duty.round, "bid")
                 commitment = self._compute_bid_seal(duty, price, salt)
-            is_told = price is not None and duty.rules.waiting_for_room
-            slots = limit_slots(load, state.parameters) if load and is_told else UNSET
+            announces_slots = price is not None and duty.rules.waiting_for_room
+            slots = limit_slots(load, state.parameters) if load and announces_slots else UNSET
             items.append(BidCommitment(duty.task, duty.round, commitment, slots))
         return items
 
@@ -363,7 +366,8 @@ class Planner:
         if (price := self._decide(duty)) is not None:
             yield price
         yield duty.budget
-        for step in {duty.items, 1} if duty.run_us else {duty.items}:
+        steps = {duty.items, 1} if duty.run_us else {duty.items}
+        for step in steps:
             yield from range(step, duty.budget, step)[:PRICES_TRIED_MAX]
 
     def _compute_bid_seal(self, duty: Duty, price: int, salt: bytes) -> bytes:
@@ -387,22 +391,22 @@ class Planner:
     def _open_work(self, duty: Duty, outcomes: Outcomes) -> WorkOpening | None:
         """Reveal an outcome that needs no delivery to members: a rejection, or a rerun result."""
         outcome = outcomes.get(duty.task)
-        is_shown = duty.kind == "deliver" and isinstance(outcome, Rejection)
-        if is_shown or duty.kind == "reveal_work":
+        is_rejection = duty.kind == "deliver" and isinstance(outcome, Rejection)
+        if is_rejection or duty.kind == "reveal_work":
             return self._open(duty, outcome)
         return None
 
     def _deliver(self, duty: Duty, outcomes: Outcomes, findings: Findings) -> WorkOpening | None:
         outcome = outcomes.get(duty.task)
-        is_held = duty.kind == "deliver" and duty.task in findings.receipts
-        if is_held and isinstance(outcome, Output):
+        has_receipts = duty.kind == "deliver" and duty.task in findings.receipts
+        if has_receipts and isinstance(outcome, Output):
             return self._open(duty, outcome)
         return None
 
     def find_sealed(self, duty: Duty, blobs: Iterable[tuple[bytes, int]]) -> Output | None:
         """Find the result that the agent committed to among `blobs`, given as (digest, size)."""
         outputs = (Output(*blob) for blob in blobs)
-        return next((each for each in outputs if self.has_sealed(duty, each)), None)
+        return next((output for output in outputs if self.has_sealed(duty, output)), None)
 
     def has_sealed(self, duty: Duty, outcome: Outcome) -> bool:
         """Whether the outcome matches the duty's commitment."""
@@ -416,10 +420,10 @@ class Planner:
         if self._compute_work_seal(duty, outcome) != duty.commitment:
             return None
         salt = self.derive_salt(duty.task, duty.round, "work")
-        opened = (duty.task, duty.round, outcome.digest, outcome.size_bytes, salt)
+        fields = (duty.task, duty.round, outcome.digest, outcome.size_bytes, salt)
         if isinstance(outcome, Rejection):
-            return WorkOpening(*opened, outcome.code)
-        return WorkOpening(*opened, pack=outcome.pack or UNSET)
+            return WorkOpening(*fields, outcome.code)
+        return WorkOpening(*fields, pack=outcome.pack or UNSET)
 
     def list_sampled(self, state: EconomyState, duty: Duty) -> list[int]:
         """The numbers of the items that a duty of a spot check asks this agent to run."""
@@ -440,41 +444,44 @@ class Planner:
         if duty.kind != "sample" or self.find_refusal(state, duty):
             return None
         task = state.books.tasks[duty.task]
-        found = findings.samples.get(spot.name_run(task))
-        if isinstance(found, spot.Sample):
-            seal = self._compute_sample_seal(task, found)
-            run_us = task.is_metered and found.run_us
+        sample = findings.samples.get(spot.name_run(task))
+        if isinstance(sample, spot.Sample):
+            seal = self._compute_sample_seal(task, sample)
+            run_us = sample.run_us if task.is_metered else 0
             return WorkCommitment(task.id, task.round, seal, None, run_us or UNSET)
-        if found is None:
+        if sample is None:
             return None
-        return WorkCommitment(task.id, task.round, None, found.reason)
+        return WorkCommitment(task.id, task.round, None, sample.reason)
 
     def _compute_sample_seal(self, task: Task, sample: spot.Sample) -> bytes:
-        where = (self.committee.network, self.committee.id, task.id, task.round, self.me)
-        return compute_work_commitment(*where, sample.root, 0, self.derive_spot_salt(task))
+        context = (self.committee.network, self.committee.id, task.id, task.round, self.me)
+        return compute_work_commitment(*context, sample.root, 0, self.derive_spot_salt(task))
 
     def _open_samples(
         self, state: EconomyState, duties: list[Duty], findings: Findings
     ) -> list[AnyBody]:
         openings = []
-        for duty in (each for each in duties if each.kind == "open_sample"):
-            task = state.books.tasks[duty.task]
-            found = findings.samples.get(spot.name_run(task))
-            if not isinstance(found, spot.Sample):
+        for duty in duties:
+            if duty.kind != "open_sample":
                 continue
-            if self._compute_sample_seal(task, found) == duty.commitment:
-                openings.append(spot.make_opening(task, self.derive_spot_salt(task), found))
+            task = state.books.tasks[duty.task]
+            sample = findings.samples.get(spot.name_run(task))
+            if not isinstance(sample, spot.Sample):
+                continue
+            if self._compute_sample_seal(task, sample) == duty.commitment:
+                openings.append(spot.make_opening(task, self.derive_spot_salt(task), sample))
         return spot.join_openings(_drop_none(openings))
 
     def _settle_disputes(
         self, state: EconomyState, duties: list[Duty], findings: Findings
     ) -> Iterator[AnyBody]:
         for task in (state.books.tasks[duty.task] for duty in duties if duty.kind == "accept"):
-            found = findings.samples.get(spot.name_run(task))
-            own = found if isinstance(found, spot.Sample) else None
+            sample = findings.samples.get(spot.name_run(task))
+            own = sample if isinstance(sample, spot.Sample) else None
             if task.checking.compares_values:
-                yield from [spot.answer_checks(task, own)] if own else []
-            elif task.checking.reruns and found:
+                if own:
+                    yield spot.answer_checks(task, own)
+            elif task.checking.reruns and sample:
                 yield spot.settle_dispute(task, own)
 
     def _seal_score(self, duty: Duty, findings: Findings) -> WorkCommitment | None:
@@ -505,20 +512,20 @@ class Planner:
         sealed = []
         opened = []
         for duty in duties:
-            place = (duty.task, duty.round)
+            task_round = (duty.task, duty.round)
             if duty.kind == "open_answer":
-                opened.append(AnswersOpening(*place, self._derive_vote_salt(duty)))
+                opened.append(AnswersOpening(*task_round, self._derive_vote_salt(duty)))
             elif duty.kind != "answer":
                 continue
             elif duty.capability in findings.away:
-                failures.append(WorkCommitment(*place, None, "unreachable"))
+                failures.append(WorkCommitment(*task_round, None, "unreachable"))
             elif not self.is_paid_enough(duty):
-                failures.append(WorkCommitment(*place, None, "underpaid"))
-            elif isinstance(found := findings.answers.get(place), Failure):
-                failures.append(WorkCommitment(*place, None, found.reason))
-            elif found is not None:
+                failures.append(WorkCommitment(*task_round, None, "underpaid"))
+            elif isinstance(answers := findings.answers.get(task_round), Failure):
+                failures.append(WorkCommitment(*task_round, None, answers.reason))
+            elif answers is not None:
                 salt = self._derive_vote_salt(duty)
-                sealed.append(seal_answers(self.committee, place, self.me, found, salt))
+                sealed.append(seal_answers(self.committee, task_round, self.me, answers, salt))
         return [
             *(OpenAnswers(part) for part in _split(opened)),
             *(SealAnswers(part) for part in _split(sealed)),
@@ -558,26 +565,26 @@ class Planner:
     def _take_inventory(
         self, state: EconomyState, duties: list[Duty], held: Iterable[tuple[bytes, Operation]]
     ) -> list[Held]:
-        asked = [duty for duty in duties if duty.kind == "inventory"]
-        if not asked:
+        inventory_duties = [duty for duty in duties if duty.kind == "inventory"]
+        if not inventory_duties:
             return []
-        speakers: dict[Said, list[bytes]] = {}
+        signers_by_duty: dict[Said, list[bytes]] = {}
         for signer, operation in list_executable(state, held):
-            for said in list_said((operation,)):
-                speakers.setdefault(said, []).append(signer)
+            for duty_key in list_said((operation,)):
+                signers_by_duty.setdefault(duty_key, []).append(signer)
         items = []
-        for duty in asked:
+        for duty in inventory_duties:
             task = state.books.tasks[duty.task]
             kinds = ANSWERS[duty.phase]
             if state.time_ms >= task.result_due_ms:
                 # the result is due, so a heartbeat no longer counts as a response
                 kinds = tuple(kind for kind in kinds if kind != "beat")
-            spoke = {
+            responders = {
                 signer
                 for kind in kinds
-                for signer in speakers.get((kind, duty.task, duty.round), ())
+                for signer in signers_by_duty.get((kind, duty.task, duty.round), ())
             }
-            parties = sorted(spoke.intersection(task.waiting))
+            parties = sorted(responders.intersection(task.waiting))
             items.append(Held(duty.task, duty.round, duty.phase, tuple(parties)))
         return items
 
@@ -587,8 +594,8 @@ class Planner:
         pending: Sequence[Operation],
         held: Iterable[tuple[bytes, Operation]],
     ) -> list[Held]:
-        said = _list_inventories(pending)
-        return inventories.list_held(state, self.me, said, list_executable(state, held))
+        submitted = _list_inventories(pending)
+        return inventories.list_held(state, self.me, submitted, list_executable(state, held))
 
 
 def _list_inventories(pending: Iterable[Operation]) -> Iterator[tuple[bytes, AnyPhase]]:
@@ -637,24 +644,32 @@ def make_offer(
     if not state.committee.rules.drawn_bidders:
         return Offer(capabilities)
     by_id = {quote.capability: quote for quote in quotes}
-    named = tuple(by_id[each.id] for each in capabilities if each.id in by_id)
-    lists = ((each.id, (buyers or {}).get(each.id, ())) for each in capabilities)
-    served = tuple(Served(id_, key) for id_, keys in lists for key in sorted(keys))
-    stated = resources if resources and capabilities else UNSET
-    return Offer(capabilities, quotes=named or UNSET, resources=stated, buyers=served or UNSET)
+    offered_quotes = tuple(
+        by_id[capability.id] for capability in capabilities if capability.id in by_id
+    )
+    buyer_lists = (
+        (capability.id, (buyers or {}).get(capability.id, ())) for capability in capabilities
+    )
+    served = tuple(Served(id_, key) for id_, keys in buyer_lists for key in sorted(keys))
+    stated_resources = resources if resources and capabilities else UNSET
+    return Offer(
+        capabilities,
+        quotes=offered_quotes or UNSET,
+        resources=stated_resources,
+        buyers=served or UNSET,
+    )
 
 
 def is_quoted(state: EconomyState, me: bytes, offer: Offer) -> bool:
     """Whether the committee has exactly this offer's quotes, buyers and resources for `me`."""
     agent = state.books.agents.get(me)
-    ids = {each.id for each in offer.capabilities}
-    held = (quote for quote in (agent.quotes if agent else ()) if quote.capability in ids)
-    served = (each for each in (agent.buyers if agent else ()) if each.capability in ids)
-    is_stated = not ids or (agent and agent.resources) == (offer.resources or None)
-    return is_stated and (set(held), set(served)) == (
-        set(offer.quotes or ()),
-        set(offer.buyers or ()),
-    )
+    ids = {entry.id for entry in offer.capabilities}
+    quotes = (quote for quote in (agent.quotes if agent else ()) if quote.capability in ids)
+    buyers = (entry for entry in (agent.buyers if agent else ()) if entry.capability in ids)
+    resources = agent.resources if agent else None
+    if ids and resources != (offer.resources or None):
+        return False
+    return set(quotes) == set(offer.quotes or ()) and set(buyers) == set(offer.buyers or ())
 
 
 def list_work(state: EconomyState, me: bytes, outcomes: Outcomes) -> list[Duty]:
@@ -696,9 +711,11 @@ def _count_sealed(state: EconomyState, me: bytes) -> Counter[bytes]:
     )
 
 
-def _give_up_delivery(duty: Duty, said: set[Said], findings: Findings) -> WorkCommitment | None:
+def _give_up_delivery(
+    duty: Duty, submitted: set[Said], findings: Findings
+) -> WorkCommitment | None:
     is_due = duty.kind == "deliver" and duty.task in findings.undelivered
-    if not is_due or ("work", duty.task, duty.round) in said:
+    if not is_due or ("work", duty.task, duty.round) in submitted:
         return None
     return WorkCommitment(duty.task, duty.round, None, NO_FILE)
 
@@ -707,7 +724,8 @@ def _plan_beat(duty: Duty, done: set[Said], findings: Findings) -> Beat | None:
     """A heartbeat, unless the result is being submitted: a later heartbeat would be refused."""
     is_due = duty.kind == "beat" and duty.task in findings.beats
     is_delivery = duty.phase == "delivery" and duty.task not in findings.undelivered
-    if not is_due or ("reveal_work" if is_delivery else "work", duty.task, duty.round) in done:
+    result_kind = "reveal_work" if is_delivery else "work"
+    if not is_due or (result_kind, duty.task, duty.round) in done:
         return None
     return Beat(duty.task, duty.round, findings.beats[duty.task])
 

@@ -95,10 +95,12 @@ class Trader:
         submitted again. `reserved`: units missing from `left` that a further bid in the same
         auction may use, as after a refused first bid.
         """
-        said = {word for operation in pending if (word := find_word(operation)) is not None}
+        submitted = {
+            response for operation in pending if (response := find_word(operation)) is not None
+        }
         plan = Plan()
-        plan.acts += self._open_seals(state, sealed, said)
-        self._bid(state, dict(left), reserved or {}, now_ms, said, plan)
+        plan.acts += self._open_seals(state, sealed, submitted)
+        self._bid(state, dict(left), reserved or {}, now_ms, submitted, plan)
         return plan
 
     def compute_seal(self, auction: bytes, bundles: Bundles) -> bytes:
@@ -117,10 +119,10 @@ class Trader:
     # --- revealing sealed bids ------------------------------------------------------------------
 
     def _open_seals(
-        self, state: EconomyState, sealed: SealedBids, said: set[Said]
+        self, state: EconomyState, sealed: SealedBids, submitted: set[Said]
     ) -> Iterator[Act]:
         for duty in state.auction_duties(self.me):
-            if duty.kind != "reveal" or (duty.phase, duty.auction) in said:
+            if duty.kind != "reveal" or (duty.phase, duty.auction) in submitted:
                 continue
             for bundles in sealed.get(duty.auction, ()):
                 if self.compute_seal(duty.auction, bundles) == duty.commitment:
@@ -133,107 +135,116 @@ class Trader:
     def _bid(
         self,
         state: EconomyState,
-        left: dict[str, int],
+        units_left: dict[str, int],
         reserved: Reserved,
         now_ms: int,
-        said: set[Said],
+        submitted: set[Said],
         plan: Plan,
     ) -> None:
         if not self.wants and not self.passes:
             return
         free = state.stake.get(self.me, "free")
-        for seen in state.auctions():
-            is_open = seen.stage in OPEN_PHASES and not seen.overdue
-            answered = (seen.stage, seen.auction) in said
-            if not is_open or answered or not state.may_speak(seen.auction, self.me):
+        for auction_view in state.auctions():
+            is_open = auction_view.stage in OPEN_PHASES and not auction_view.overdue
+            answered = (auction_view.stage, auction_view.auction) in submitted
+            if not is_open or answered or not state.may_speak(auction_view.auction, self.me):
                 continue
-            most = count_bidders_max(state.parameters, seen.terms, state.committee.semantics)
-            is_full = len(seen.bidders) >= most
-            if seen.stage == "auction_commit" and is_full:
+            bidders_max = count_bidders_max(
+                state.parameters, auction_view.terms, state.committee.semantics
+            )
+            is_full = len(auction_view.bidders) >= bidders_max
+            if auction_view.stage == "auction_commit" and is_full:
                 continue  # the auction is full: a bid would be refused, and still cost a fee
             fee = state.parameters.operation_fee * (len(plan.acts) + 1)
-            room = {name: n + reserved.get((seen.auction, name), 0) for name, n in left.items()}
-            act = self._answer(state, seen, room, now_ms, free - fee, plan)
+            available = {
+                name: units + reserved.get((auction_view.auction, name), 0)
+                for name, units in units_left.items()
+            }
+            act = self._answer(state, auction_view, available, now_ms, free - fee, plan)
             if act is not None:
                 free -= act.deposit
                 plan.acts.append(act)
                 if act.want is not None:
-                    _take_room(left, act.want, act.bundles)
+                    _take_room(units_left, act.want, act.bundles)
 
     def _answer(
         self,
         state: EconomyState,
-        seen: AuctionView,
-        left: dict[str, int],
+        auction_view: AuctionView,
+        units_left: dict[str, int],
         now_ms: int,
         free: int,
         plan: Plan,
     ) -> Act | None:
         # If the account has bid here before (english auction), its units are already reserved, so
-        # `left` does not limit a higher bid.
-        again = {} if self.me in seen.bidders else left
-        found = find_want(self.wants, seen.terms, again)
-        if found is not None:
-            want, worth = found
-            decision = self._decide(state, seen, want, worth, now_ms, free)
-            act = self._make_act(state, seen, want, decision, now_ms, plan)
+        # `units_left` does not limit a higher bid.
+        limits = {} if self.me in auction_view.bidders else units_left
+        match = find_want(self.wants, auction_view.terms, limits)
+        if match is not None:
+            want, worth = match
+            decision = self._decide(state, auction_view, want, worth, now_ms, free)
+            act = self._make_act(state, auction_view, want, decision, now_ms, plan)
             if act is not None and act.deposit <= free:
                 return act
             if decision.bundles and act is None:
                 return None  # a dutch auction: wait for a better price
-        if self.passes and self.me in seen.waiting and seen.stage == "auction_commit":
-            return Act(seen.auction, CommitAuctionBid(seen.auction, None))
+        if (
+            self.passes
+            and self.me in auction_view.waiting
+            and auction_view.stage == "auction_commit"
+        ):
+            return Act(auction_view.auction, CommitAuctionBid(auction_view.auction, None))
         return None
 
     def _decide(
         self,
         state: EconomyState,
-        seen: AuctionView,
+        auction_view: AuctionView,
         want: Want,
         worth: tuple[Worth, ...],
         now_ms: int,
         free: int,
     ) -> Decision:
-        terms = seen.terms
+        terms = auction_view.terms
         view = View(
             kind=terms.kind,
             direction=terms.direction,
-            auction=seen.auction,
+            auction=auction_view.auction,
             worth=worth[: state.parameters.auction_bundles_max],
             margin_ppm=want.margin_ppm,
             pricing=terms.pricing,
             cap=terms.cap,
             rivals=len(terms.bidders) - 1 if terms.bidders else None,
-            price=state.quote(seen.auction, self.me, now_ms),
-            leads=seen.standing == self.me,
+            price=state.quote(auction_view.auction, self.me, now_ms),
+            leads=auction_view.standing == self.me,
             free=free,
         )
-        return want.strategy.decide(view, SeededChance(self.derive(seen.auction, "rng")))
+        return want.strategy.decide(view, SeededChance(self.derive(auction_view.auction, "rng")))
 
     def _make_act(
         self,
         state: EconomyState,
-        seen: AuctionView,
+        auction_view: AuctionView,
         want: Want,
         decision: Decision,
         now_ms: int,
         plan: Plan,
     ) -> Act | None:
         bundles = decision.bundles
-        terms = seen.terms
-        auction = seen.auction
+        terms = auction_view.terms
+        auction = auction_view.auction
         if not bundles:
             return None
         price = bundles[0].price
         deposit = price
-        if terms.direction == "reverse" or seen.stage == "auction_commit":
+        if terms.direction == "reverse" or auction_view.stage == "auction_commit":
             deposit = compute_bid_deposit(state.parameters, terms)
-        if seen.stage == "auction_commit":
+        if auction_view.stage == "auction_commit":
             seal = self.compute_seal(auction, bundles)
             return Act(auction, CommitAuctionBid(auction, seal), bundles, want, deposit)
-        if seen.stage == "auction_bid":
+        if auction_view.stage == "auction_bid":
             return Act(auction, PlaceBid(auction, price), bundles, want, deposit)
-        due_ms = self._find_time(state, seen, price, now_ms)
+        due_ms = self._find_time(state, auction_view, price, now_ms)
         if due_ms is None:
             return None
         if due_ms <= now_ms:
@@ -243,27 +254,27 @@ class Trader:
         return None
 
     def _find_time(
-        self, state: EconomyState, seen: AuctionView, limit: int, now_ms: int
+        self, state: EconomyState, auction_view: AuctionView, limit: int, now_ms: int
     ) -> int | None:
         """The earliest time at which a dutch auction's price is `limit` or better for this account;
         None if that does not happen before the deadline.
         """
         first = now_ms
-        last = max(now_ms, seen.stage_deadline_ms - 1)
+        last = max(now_ms, auction_view.stage_deadline_ms - 1)
 
-        def is_right(time_ms: int) -> bool:
-            price = state.quote(seen.auction, self.me, time_ms)
+        def is_acceptable(time_ms: int) -> bool:
+            price = state.quote(auction_view.auction, self.me, time_ms)
             if price is None:
                 return False
-            if seen.terms.direction == "forward":
+            if auction_view.terms.direction == "forward":
                 return price <= limit
             return price >= limit
 
-        if not is_right(last):
+        if not is_acceptable(last):
             return None
         while first < last:
             middle = (first + last) // 2
-            if is_right(middle):
+            if is_acceptable(middle):
                 last = middle
             else:
                 first = middle + 1
@@ -288,5 +299,5 @@ def count_units(bundles: Bundles) -> int:
     return max((len(bundle.lots) for bundle in bundles), default=0)
 
 
-def _take_room(left: dict[str, int], want: Want, bundles: Bundles) -> None:
-    left[want.name] = left.get(want.name, want.units_max) - count_units(bundles)
+def _take_room(units_left: dict[str, int], want: Want, bundles: Bundles) -> None:
+    units_left[want.name] = units_left.get(want.name, want.units_max) - count_units(bundles)

@@ -44,8 +44,8 @@ def encode_prices(costs: Costs) -> bytes:
 def decode_prices(data: bytes) -> Costs:
     """Decode a price list into costs by capability id. Raises InvalidBytes."""
     return {
-        each.capability: Cost(
-            each.base, each.per_kib, each.margin_ppm, each.per_second, per_mib=each.per_mib
+        price.capability: Cost(
+            price.base, price.per_kib, price.margin_ppm, price.per_second, per_mib=price.per_mib
         )
-        for each in schema.decode(data, _PriceList, size_max=LIST_BYTES_MAX).prices
+        for price in schema.decode(data, _PriceList, size_max=LIST_BYTES_MAX).prices
     }

@@ -67,13 +67,13 @@ class Supply:
     ) -> list[int]:
         """The sellers' known asking prices for a task with this input size and lease, ascending."""
         return sorted(
-            compute_ask(each.cost, input_bytes, lease_ms)
-            for each in self.sellers
-            if each.cost is not None and (each.is_member or not only_members)
+            compute_ask(seller.cost, input_bytes, lease_ms)
+            for seller in self.sellers
+            if seller.cost is not None and (seller.is_member or not only_members)
         )
 
     def has_time_prices(self) -> bool:
-        return any(each.cost and each.cost.second_price for each in self.sellers)
+        return any(seller.cost and seller.cost.second_price for seller in self.sellers)
 
     def fix(self, input_bytes: int, terms: TaskTerms) -> "Supply":
         """A copy in which each seller has one flat price: its price for a whole task with these
@@ -82,7 +82,7 @@ class Supply:
         run_us = terms.run_us or 0
         items = terms.items or 1
 
-        def fix(seller: Seller) -> Seller:
+        def flatten(seller: Seller) -> Seller:
             if (cost := seller.cost) and run_us and cost.second_price:
                 cost = fix_cost(cost, input_bytes, run_us, items)
             elif cost:
@@ -92,14 +92,14 @@ class Supply:
         if not run_us and items == 1:
             return self
         recent = [items * price for price in self.recent]
-        return Supply(list(map(fix, self.sellers)), recent, self.is_fuelled)
+        return Supply(list(map(flatten, self.sellers)), recent, self.is_fuelled)
 
     def is_priced(self) -> bool:
         """Whether all sellers' prices are known, and at least one of the sellers is a member. A
         quote then need not guess any price.
         """
-        is_known = all(each.cost is not None for each in self.sellers)
-        return is_known and any(each.is_member for each in self.sellers)
+        is_known = all(seller.cost is not None for seller in self.sellers)
+        return is_known and any(seller.is_member for seller in self.sellers)
 
     def get_usual(self) -> int | None:
         """The median price of the recent auctions; None if there were none."""
@@ -172,16 +172,23 @@ def cut_budget(state: EconomyState, payer: bytes | None, supply: Supply, wanted:
     rules = state.parameters
     owned = U63_MAX if payer is None else _count_owned(state, payer, "escrow")
     deposits = compute_share(quote.budget, rules.deposit_ppm) * rules.awards_active_max
-    means = sorted(_count_owned(state, each.key, "locked") for each in supply.sellers)[-2:]
+    top_two_balances = sorted(
+        _count_owned(state, seller.key, "locked") for seller in supply.sellers
+    )[-2:]
     has_deposits = not state.committee.rules.deposits_by_price and not quote.terms.votes
     is_too_large = compute_most(state, quote.terms, quote.budget) > owned
-    if not quote.asks or not (is_too_large or (has_deposits and deposits > means[0])):
+    if not quote.asks:
         return quote
-    paid = count_paid(quote.terms)
+    sellers_lack_deposits = has_deposits and deposits > top_two_balances[0]
+    if not is_too_large and not sellers_lack_deposits:
+        return quote
+    sellers_paid = count_paid(quote.terms)
     supply = supply.fix(wanted.input_bytes, wanted.terms)
-    enough = max(quote.asks[-1] * paid, choose_budget(supply, wanted.input_bytes, wanted.terms))
+    enough = max(
+        quote.asks[-1] * sellers_paid, choose_budget(supply, wanted.input_bytes, wanted.terms)
+    )
     budget = min(quote.budget, enough, fit_budget(state, quote.terms, owned))
-    if budget < quote.asks[0] * paid:
+    if budget < quote.asks[0] * sellers_paid:
         return quote
     return Quote(budget, quote.duration_ms, quote.terms, quote.asks)
 
@@ -201,21 +208,23 @@ def quote_pack(
     """Like `multiply_quote`, but a price by time is rounded up once for the whole pack, instead of
     once for each item.
     """
-    whole = multiply_quote(quote, items)
+    multiplied = multiply_quote(quote, items)
     if not quote.terms.run_us:
-        return whole
+        return multiplied
     size = wanted.input_bytes
-    terms = whole.terms
+    terms = multiplied.terms
     supply = supply.fix(size, terms)
     if wanted.terms.check_fee is UNSET and terms.check_fee is not UNSET:
-        fine = add_check_fee(
+        pack_terms = add_check_fee(
             state, supply, size, replace(terms, check_fee=UNSET), state.committee.f
         )
-        terms = replace(terms, check_fee=min(terms.check_fee, fine.check_fee or 0))
+        terms = replace(terms, check_fee=min(terms.check_fee, pack_terms.check_fee or 0))
     budget = (
-        whole.budget if wanted.budget else min(whole.budget, choose_budget(supply, size, terms))
+        multiplied.budget
+        if wanted.budget
+        else min(multiplied.budget, choose_budget(supply, size, terms))
     )
-    return Quote(budget, whole.duration_ms, terms, tuple(supply.list_asks(size)))
+    return Quote(budget, multiplied.duration_ms, terms, tuple(supply.list_asks(size)))
 
 
 def choose_mechanism(state: EconomyState, supply: Supply) -> Mechanism:
@@ -249,10 +258,15 @@ def choose_budget(supply: Supply, input_bytes: int, terms: TaskTerms) -> int:
     # Prices by time may rise while the task waits, so even a lone seller's ask gets a margin. That
     # costs nothing, since a lone seller is paid only its bid.
     if terms.run_us:
-        return min(asks[:2][-1] * 3 // 2 + 1, U63_MAX)
+        return min(_get_second_lowest(asks) * 3 // 2 + 1, U63_MAX)
     if len(supply.sellers) == 1:
         return asks[0]
-    return min(asks[:2][-1] * 3 // 2, U63_MAX)
+    return min(_get_second_lowest(asks) * 3 // 2, U63_MAX)
+
+
+def _get_second_lowest(asks: Sequence[int]) -> int:
+    """The second of the ascending `asks`, or the only one."""
+    return asks[1] if len(asks) > 1 else asks[0]
 
 
 def _fit_least_bond(state: EconomyState, asks: Sequence[int], budget: int) -> int:
@@ -265,7 +279,7 @@ def _fit_least_bond(state: EconomyState, asks: Sequence[int], budget: int) -> in
     if not asks:
         return budget
     covered = state.parameters.bond_min // compute_spot_fine(1, 1)
-    second = asks[:2][-1]
+    second = _get_second_lowest(asks)
     return min(budget, covered if second <= covered else second * 3 // 2)
 
 
@@ -279,14 +293,14 @@ def add_check_fee(
     if not state.committee.rules.check_fees or not is_checked or terms.check_fee is not UNSET:
         return terms
     needed = state.books.agreeing_min
-    members = sum(each.is_member for each in supply.sellers)
-    is_open = terms.or_judged or bool(terms.checks)
-    only_members = WAYS[terms.verification].reruns and (members >= needed or not is_open)
-    checkers = [each for each in supply.sellers if each.is_member or not only_members]
+    members = sum(seller.is_member for seller in supply.sellers)
+    allows_non_members = terms.or_judged or bool(terms.checks)
+    only_members = WAYS[terms.verification].reruns and (members >= needed or not allows_non_members)
+    checkers = [seller for seller in supply.sellers if seller.is_member or not only_members]
     asks = supply.list_asks(input_bytes, terms.lease_ms, only_members=only_members)
     fee = _cover(Supply(checkers, supply.recent), asks, needed, input_bytes, terms)
     spare = [_add_tenth(ask) for ask in asks[needed : needed + spares]] if only_members else []
-    fee = max([fee, *(each for each in spare if each <= SPARE_FACTOR_MAX * fee)])
+    fee = max([fee, *(price for price in spare if price <= SPARE_FACTOR_MAX * fee)])
     return replace(terms, check_fee=fee)
 
 
@@ -325,11 +339,11 @@ def fit_budget(state: EconomyState, terms: TaskTerms, total: int) -> int:
     return bisect_right(range(1, total + 1), total, key=lambda n: compute_most(state, terms, n))
 
 
-def _count_owned(state: EconomyState, key: bytes, held: Literal["escrow", "locked"]) -> int:
-    """An account's free credits plus its credits in the bucket `held`, which it may get back."""
-    if held == "escrow":
+def _count_owned(state: EconomyState, key: bytes, bucket: Literal["escrow", "locked"]) -> int:
+    """An account's free credits plus its credits in the bucket `bucket`, which it may get back."""
+    if bucket == "escrow":
         return min(state.books.count_task_credits(key), U63_MAX)
-    return min(state.stake.get(key, "free") + state.stake.get(key, held), U63_MAX)
+    return min(state.stake.get(key, "free") + state.stake.get(key, bucket), U63_MAX)
 
 
 def _cover(
@@ -349,9 +363,9 @@ def _guess(supply: Supply, asks: Sequence[int], input_bytes: int, terms: TaskTer
     charge one credit for each KiB of input.
     """
     by_cards = (
-        compute_ask(Cost(each.hint, 1, 0, int(supply.is_fuelled)), input_bytes, terms.lease_ms)
-        for each in supply.sellers
-        if each.cost is None and each.hint
+        compute_ask(Cost(seller.hint, 1, 0, int(supply.is_fuelled)), input_bytes, terms.lease_ms)
+        for seller in supply.sellers
+        if seller.cost is None and seller.hint
     )
     by_others = 2 * asks[-1] if asks else UNKNOWN_ASK
     return min(max(by_others, supply.get_usual() or 0, min(by_cards, default=0)), U63_MAX)

@@ -59,7 +59,7 @@ def compute_surpluses(books: Books, me: bytes, earned: Mapping[bytes, int]) -> d
 
 def _count_prepaid(books: Books, payer: bytes, to: bytes) -> int:
     purposes = (PURPOSE, accounts.PURPOSE, tabs.PURPOSE)
-    return sum(count_prepaid(books.cells, payer, to, each) % SERIES_UNIT for each in purposes)
+    return sum(count_prepaid(books.cells, payer, to, purpose) % SERIES_UNIT for purpose in purposes)
 
 
 def discount_received(
@@ -92,12 +92,12 @@ def plan_returns(
     together, so credits that it was given are not paid out."""
     surpluses = compute_surpluses(books, me, earned)
     owed = {partner: credits for partner, credits in surpluses.items() if credits > 0}
-    whole = sum(owed.values())
-    kept = whole
+    total_owed = sum(owed.values())
+    retained = total_owed
     for _ in range(min(days, DAYS_MAX)):
-        kept -= kept * daily_ppm // PPM
+        retained -= retained * daily_ppm // PPM
     fee = books.parameters.operation_fee
     spare = books.stake.get(me, "free") - len(owed) * (fee + PREPAID_DEPOSIT)
-    total = min(whole - kept, sum(surpluses.values()), spare // FREE_PARTS)
-    shares = ((partner, total * credits // whole) for partner, credits in sorted(owed.items()))
+    total = min(total_owed - retained, sum(surpluses.values()), spare // FREE_PARTS)
+    shares = ((partner, total * credits // total_owed) for partner, credits in sorted(owed.items()))
     return [Prepay(to, PURPOSE, part) for to, part in shares if part >= FEES_MIN * max(1, fee)]

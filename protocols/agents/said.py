@@ -77,8 +77,8 @@ def list_said_in(bodies: Iterable[AnyBody]) -> Iterator[Said]:
                 yield from (("reveal_score", item.task, item.round) for item in scores)
             case AcceptWork(task, round_):
                 yield "accept", task, round_
-            case RevealWork(shows):
-                yield from (("reveal_work", item.task, item.round) for item in shows)
+            case RevealWork(work_openings):
+                yield from (("reveal_work", item.task, item.round) for item in work_openings)
             case SealAnswers(votes):
                 yield from (("work", item.task, item.round) for item in votes)
             case OpenAnswers(votes):
@@ -87,22 +87,22 @@ def list_said_in(bodies: Iterable[AnyBody]) -> Iterator[Said]:
                 yield from (("reveal_work", item.task, item.round) for item in samples)
             case OpenRechecks(rechecks):
                 yield from (("reveal_work", item.task, item.round) for item in rechecks)
-            case AskVoters(asked):
-                yield from (("ask", item.task, item.round) for item in asked)
+            case AskVoters(requests):
+                yield from (("ask", item.task, item.round) for item in requests)
             case Inventory(held):
                 yield from (("inventory", item.task, item.round) for item in held)
 
 
 def list_executable(
-    state: EconomyState, held: Iterable[tuple[bytes, Operation]]
+    state: EconomyState, pending: Iterable[tuple[bytes, Operation]]
 ) -> Iterator[tuple[bytes, Operation]]:
-    """Yield the `held` operations whose nonces follow their signer's last executed one without a
+    """Yield the `pending` operations whose nonces follow their signer's last executed one without a
     gap.
 
     Only these can be executed, so only for these can a signer claim that the primary left them out.
     """
     by_signer: dict[bytes, dict[int, Operation]] = {}
-    for signer, operation in held:
+    for signer, operation in pending:
         by_signer.setdefault(signer, {})[operation.nonce] = operation
     for signer, operations in sorted(by_signer.items()):
         nonce = state.next_nonce(signer)

@@ -39,5 +39,5 @@ def encode_samples(samples: Mapping[bytes, Sample]) -> bytes:
 
 def decode_samples(data: bytes) -> dict[bytes, Sample]:
     """Decode a published list into samples by capability id. Raises InvalidBytes."""
-    found = schema.decode(data, _SampleList, size_max=LIST_BYTES_MAX)
-    return {each.capability: each for each in found.samples}
+    decoded = schema.decode(data, _SampleList, size_max=LIST_BYTES_MAX)
+    return {sample.capability: sample for sample in decoded.samples}

@@ -73,7 +73,7 @@ class VotePacer:
         """Whether to cast `vote` now. A changed vote is cast at once. An unchanged vote is repeated
         after the pause, or as soon as another member begins to vote for a candidate.
         """
-        voters = {key for key, each in books.seating.votes.items() if each.joining}
+        voters = {key for key, cast in books.seating.votes.items() if cast.joining}
         if vote != self._vote:
             self._vote = vote
             self._voters = set()
@@ -81,7 +81,8 @@ class VotePacer:
         elif voters <= self._voters and now_ms < self._next_ms:
             return False
         self._voters |= voters
-        self._pause_ms = min(2 * self._pause_ms or VOTE_MS, PAUSE_MS_MAX)
+        next_pause_ms = 2 * self._pause_ms if self._pause_ms else VOTE_MS
+        self._pause_ms = min(next_pause_ms, PAUSE_MS_MAX)
         # Align repeats to multiples of the pause. Votes expire, so members must repeat theirs at
         # about the same time for a quorum of them to be valid at once.
         self._next_ms = (now_ms // self._pause_ms + 1) * self._pause_ms
@@ -95,10 +96,10 @@ def choose_step(books: Books, observer: Observer) -> ConsentSeat | VoteSeats | N
             return ConsentSeat(applicant.account, consents)
     wanted = _plan_seats(books, observer)
     cast = books.seating.votes.get(observer.me)
-    standing = (
+    current_vote = (
         (cast.joining, cast.replaced) if cast and cast.until_ms > observer.now_ms else ((), ())
     )
-    if wanted == standing:
+    if wanted == current_vote:
         return None
     return VoteSeats(books.committee.epoch, *wanted)
 
@@ -110,13 +111,13 @@ def list_ready(books: Books, observer: Observer) -> list[Applicant]:
     """
     present = observer.linked & set(books.committee.members)
     return [
-        each
-        for each in list_candidates(books)
-        if observer.decisions.get(each.account, True)
-        and each.account in observer.linked
-        and (report := observer.reports.get(each.account)) is not None
+        candidate
+        for candidate in list_candidates(books)
+        if observer.decisions.get(candidate.account, True)
+        and candidate.account in observer.linked
+        and (report := observer.reports.get(candidate.account)) is not None
         and present <= set(report.linked)
-        and (not each.is_volunteer or observer.is_steady(each))
+        and (not candidate.is_volunteer or observer.is_steady(candidate))
     ]
 
 
@@ -133,7 +134,7 @@ def _choose_consent(books: Books, observer: Observer, applicant: Applicant) -> b
         return True
     is_backed = bool(applicant.consents) and not applicant.is_admitted
     if observer.has_standing_consent and is_backed and observer.is_steady(applicant):
-        return _keeps_balance(books, observer, [applicant], ()) or None
+        return True if _keeps_balance(books, observer, [applicant], ()) else None
     return None
 
 
@@ -142,31 +143,37 @@ def _plan_seats(books: Books, observer: Observer) -> tuple[tuple[bytes, ...], tu
     ready = list_ready(books, observer)
     n = books.committee.n
     if not observer.has_standing_consent:
-        ready = [each for each in ready if observer.decisions.get(each.account)]
+        ready = [candidate for candidate in ready if observer.decisions.get(candidate.account)]
     if not ready:
         return (), ()
     # Members may find different candidates acceptable. To converge, each member prefers the
     # candidates that already have the most votes.
-    votes = Counter(key for each in books.seating.votes.values() for key in each.joining)
-    ready.sort(key=lambda each: -votes[each.account])
+    votes = Counter(key for vote in books.seating.votes.values() for key in vote.joining)
+    ready.sort(key=lambda candidate: -votes[candidate.account])
     silent = observer.attendance.list_silent(observer.now_ms)
     for member in silent if observer.has_standing_consent else ():
         group = _find_group(books, observer, ready, 1, (member,))
         if group and not _is_being_replaced(books, member):
             return group, (member,)
     if n >= BYZANTINE_MEMBERS_MIN:
-        asking = [x for x in ready if not x.is_volunteer and observer.decisions.get(x.account)]
+        asking = [
+            candidate
+            for candidate in ready
+            if not candidate.is_volunteer and observer.decisions.get(candidate.account)
+        ]
         if group := _find_group(books, observer, asking, 1, ()):
             return group, ()
-    size = next((each for each in GROWN_SIZES if each > n), None)
-    return (() if size is None else _find_group(books, observer, ready, size - n, ())), ()
+    for size in GROWN_SIZES:
+        if size > n:
+            return _find_group(books, observer, ready, size - n, ()), ()
+    return (), ()
 
 
 def _is_being_replaced(books: Books, member: bytes) -> bool:
     """Whether members are voting to replace this member's lost key with a new one. The new key
     inherits the seat, so the seat must not go to a candidate.
     """
-    is_voted_on = any(about == member and wanted for (_, about), wanted in books.votes.items())
+    is_voted_on = any(subject == member and wanted for (_, subject), wanted in books.votes.items())
     return is_voted_on and member not in books.seating.successions
 
 
@@ -181,7 +188,7 @@ def _find_group(
     sponsor too many seats. Empty if there is no such group.
     """
     for group in combinations(ready[:COMPARED_MAX], size):
-        keys = tuple(sorted(each.account for each in group))
+        keys = tuple(sorted(candidate.account for candidate in group))
         is_connected = all(
             one == other or other in observer.reports[one].linked for one in keys for other in keys
         )
@@ -197,8 +204,10 @@ def _keeps_balance(
     Candidates that this node's owner has admitted are exempt.
     """
     staying = (key for key in books.committee.members if key not in replaced)
-    seats = Counter([*map(books.seating.get_sponsor, staying), *(each.sponsor for each in group)])
+    seats = Counter(
+        [*map(books.seating.get_sponsor, staying), *(candidate.sponsor for candidate in group)]
+    )
     return all(
-        seats[each.sponsor] <= SPONSORED_MAX or observer.decisions.get(each.account)
-        for each in group
+        seats[candidate.sponsor] <= SPONSORED_MAX or observer.decisions.get(candidate.account)
+        for candidate in group
     )

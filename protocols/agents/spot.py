@@ -81,7 +81,8 @@ class Sample:
 def name_run(task: Task) -> RunName:
     if task.checking.compares_values and task.stage == "acceptance":
         return task.id, task.round, 2 + len(task.spot.checks)
-    return task.id, task.round, bool(task.spot.disputed) or task.stage == "acceptance"
+    is_dispute = bool(task.spot.disputed) or task.stage == "acceptance"
+    return task.id, task.round, is_dispute
 
 
 def find_form_leaf(task: Task, claimed: Sequence[bytes]) -> bytes:
@@ -98,13 +99,13 @@ def make_opening(task: Task, salt: bytes, sample: Sample) -> SampleOpening | Rec
     """The reveal of a committed sample; None until the seller's output has been read."""
     if task.checking.is_recheck(task):
         return RecheckOpening(task.id, task.round, salt, sample.leaves)
-    own = make_claimed_leaf(task)
-    claimed = sample.claimed if task.terms.items else (own,)
+    seller_leaf = make_claimed_leaf(task)
+    claimed = sample.claimed if task.terms.items else (seller_leaf,)
     if claimed is None:
         return None
-    if task.terms.items and (form := find_form_leaf(task, claimed)) != own:
+    if task.terms.items and (form := find_form_leaf(task, claimed)) != seller_leaf:
         return SampleOpening(
-            task.id, task.round, salt, sample.root, ComparedItem(task.items, form, own)
+            task.id, task.round, salt, sample.root, ComparedItem(task.items, form, seller_leaf)
         )
     if task.checking.compares_values:
         finding = sample.finding
@@ -124,9 +125,11 @@ def choose_shown(task: Task, salt: bytes, differing: Sequence[int]) -> int:
     numbers = task.checking.list_run(task, salt)
     result = get_result(task)
     assert result is not None
-    proven = {each.item for each in list_dissents(task)}
+    proven = {dissent.item for dissent in list_dissents(task)}
     challenged = sampling.choose_challenge(result[0], salt, len(numbers))
-    return min(differing, key=lambda at: (numbers[at] not in proven, at), default=challenged)
+    return min(
+        differing, key=lambda index: (numbers[index] not in proven, index), default=challenged
+    )
 
 
 def _open_finding(
@@ -135,20 +138,20 @@ def _open_finding(
     opening = SampleOpening(task.id, task.round, salt, sample.root)
     numbers = task.checking.list_run(task, salt)
     leaves = sample.leaves
-    at = finding.shown
+    shown = finding.shown
     if not numbers:
         return opening
     comparison = Comparison(
-        encode_item_set(numbers[each] for each in finding.differing),
+        encode_item_set(numbers[index] for index in finding.differing),
         encode_item_set(n for n, leaf in zip(numbers, leaves, strict=True) if leaf[0] == LEFT_OUT),
         finding.shown_bytes,
         finding.near or UNSET,
     )
     return replace(
         opening,
-        compared=ComparedItem(numbers[at], leaves[at], claimed[numbers[at]]),
-        found_path=compute_path(leaves, at),
-        claimed_path=compute_path(claimed, numbers[at]),
+        compared=ComparedItem(numbers[shown], leaves[shown], claimed[numbers[shown]]),
+        found_path=compute_path(leaves, shown),
+        claimed_path=compute_path(claimed, numbers[shown]),
         comparison=UNSET if comparison == Comparison() else comparison,
     )
 
@@ -156,39 +159,46 @@ def _open_finding(
 def open_sample(
     task: Task,
     salt: bytes,
-    found: Sequence[bytes],
+    own_leaves: Sequence[bytes],
     claimed: Sequence[bytes],
     *,
     disputes: bool = True,
 ) -> SampleOpening:
-    """The opening of a sample with the leaves `found`.
+    """The opening of a sample with the leaves `own_leaves`.
 
     If `disputes` is set and an item differs from the seller's leaves `claimed`, the opening proves
     that item. Otherwise it proves the challenged item, which the seller's output and the salt
     select.
     """
-    opened = (task.id, task.round, salt, compute_root(found))
+    fields = (task.id, task.round, salt, compute_root(own_leaves))
     result = get_result(task)
     numbers = sampling.list_sample(salt, task.items)
     if not numbers:
-        return SampleOpening(*opened)
+        return SampleOpening(*fields)
     assert result is not None
-    pairs = [(leaf, claimed[number]) for leaf, number in zip(found, numbers, strict=True)]
+    pairs = [(leaf, claimed[number]) for leaf, number in zip(own_leaves, numbers, strict=True)]
     differing = [
-        at for at, pair in enumerate(pairs) if disputes and sampling.is_contradiction(*pair)
+        position
+        for position, pair in enumerate(pairs)
+        if disputes and sampling.is_contradiction(*pair)
     ]
-    challenged = sampling.choose_challenge(result[0], salt, len(found))
+    challenged = sampling.choose_challenge(result[0], salt, len(own_leaves))
+
     # Prefer an item for which the checker got an output to one whose input it rejected: only an
     # output can prove that the seller lied.
-    index = min(differing, key=lambda at: (pairs[at][0][0], pairs[at][1][0]), default=challenged)
-    paths = compute_path(found, index), compute_path(claimed, numbers[index])
-    return SampleOpening(*opened, ComparedItem(numbers[index], *pairs[index]), *paths)
+    def get_leaf_kinds(position: int) -> tuple[int, int]:
+        own_leaf, claimed_leaf = pairs[position]
+        return own_leaf[0], claimed_leaf[0]
+
+    index = min(differing, key=get_leaf_kinds, default=challenged)
+    paths = compute_path(own_leaves, index), compute_path(claimed, numbers[index])
+    return SampleOpening(*fields, ComparedItem(numbers[index], *pairs[index]), *paths)
 
 
 def join_openings(openings: Sequence[SampleOpening | RecheckOpening]) -> list[AnyBody]:
     """The fewest operations that hold these openings."""
-    samples = [each for each in openings if isinstance(each, SampleOpening)]
-    rechecks = [each for each in openings if isinstance(each, RecheckOpening)]
+    samples = [opening for opening in openings if isinstance(opening, SampleOpening)]
+    rechecks = [opening for opening in openings if isinstance(opening, RecheckOpening)]
     return [
         *map(OpenSamples, split(samples, OPENINGS_MAX)),
         *map(OpenRechecks, split(rechecks, OPENINGS_MAX)),
@@ -202,13 +212,15 @@ def settle_dispute(task: Task, own: Sample | None) -> AcceptWork:
     for each item must match the buyer's, or else that of the majority who ran it.
     """
     disputes = list_disputes(task)
-    found = dict(zip(disputes, own.leaves, strict=True)) if own else {}
+    own_leaves = dict(zip(disputes, own.leaves, strict=True)) if own else {}
     is_right = True
     for number, leaves in disputes.items():
         counted = [leaf for leaf in leaves.values() if leaf[0] != LEFT_OUT]
-        if number in found and found[number][0] != LEFT_OUT:
-            counted = [found[number]]
-        is_right &= 2 * counted.count(leaves.get(task.executor or b"", b"")) > len(counted)
+        if number in own_leaves and own_leaves[number][0] != LEFT_OUT:
+            counted = [own_leaves[number]]
+        seller_leaf = leaves.get(task.executor or b"", b"")
+        if 2 * counted.count(seller_leaf) <= len(counted):
+            is_right = False
     return AcceptWork(task.id, task.round, PPM if is_right else 0)
 
 

@@ -178,8 +178,11 @@ STRATEGIES: dict[str, Strategy] = {
 
 def compute_cost(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
     """The seller's cost of one run, without its margin. `lease_ms` is the task's allowed time."""
-    spent = cost.base + cost.per_kib * -(-input_bytes // KIB) + cost.per_mib * (input_bytes // MIB)
-    return spent + cost.per_second * max(0, -(-lease_ms // 1_000) - INCLUDED_S)
+    started_kib = -(-input_bytes // KIB)
+    started_seconds = -(-lease_ms // 1_000)
+    by_size = cost.per_kib * started_kib + cost.per_mib * (input_bytes // MIB)
+    by_time = cost.per_second * max(0, started_seconds - INCLUDED_S)
+    return cost.base + by_size + by_time
 
 
 def fix_cost(cost: Cost, input_bytes: int, run_us: int, items: int = 1) -> Cost:
@@ -203,8 +206,8 @@ def count_lots(duty: Duty, cost: Cost) -> int:
 
 def compute_ask(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
     """The price that `cost_plus` bids for such a run. No other strategy asks for more."""
-    spent = compute_cost(cost, input_bytes, lease_ms)
-    return min(max(1, spent + spent * cost.margin_ppm // PPM), U63_MAX)
+    run_cost = compute_cost(cost, input_bytes, lease_ms)
+    return min(max(1, run_cost + run_cost * cost.margin_ppm // PPM), U63_MAX)
 
 
 def make_offered_quote(capability: bytes, cost: Cost, strategy: Strategy) -> OfferedQuote | None:
@@ -226,14 +229,14 @@ def view_duty(duty: Duty, cost: Cost) -> View:
     """
     is_charged = cost.sells_fuel or not duty.is_lease_chosen
     size = compute_item_bytes(duty.input_bytes, duty.items)
-    spent = compute_cost(
+    run_cost = compute_cost(
         fix_cost(cost, size, duty.run_us, duty.items), size, duty.lease_ms if is_charged else 0
     )
     return View(
         kind="vickrey",
         direction="reverse",
         auction=duty.task,
-        worth=(Worth(ONE_LOT, spent, duty.budget // count_lots(duty, cost)),),
+        worth=(Worth(ONE_LOT, run_cost, duty.budget // count_lots(duty, cost)),),
         margin_ppm=cost.margin_ppm,
         capability=duty.capability,
         input_bytes=size,
@@ -267,18 +270,18 @@ def _add_margin(view: View, worth: Worth) -> int:
 
 
 def _pays_own_price(view: View) -> bool:
-    own = view.kind in ("first_price", "dutch")
-    return own or (view.kind == "combinatorial" and view.pricing == "pay_as_bid")
+    is_first_price = view.kind in ("first_price", "dutch")
+    return is_first_price or (view.kind == "combinatorial" and view.pricing == "pay_as_bid")
 
 
 def _shade(view: View, worth: Worth) -> int:
     """The own value or cost moved a share of 1/n towards the limit, in the agent's favour."""
     rivals = RIVALS_UNKNOWN if view.rivals is None else view.rivals
     distance = abs(worth.amount - worth.limit)
-    kept = distance // (rivals + 1)
+    shading = distance // (rivals + 1)
     if view.direction == "forward":
-        return worth.amount - kept
-    return worth.amount + kept
+        return worth.amount - shading
+    return worth.amount + shading
 
 
 def _bid(view: View, choose: Callable[[Worth], int]) -> Decision:
@@ -296,12 +299,12 @@ def _bid(view: View, choose: Callable[[Worth], int]) -> Decision:
         elif price > worth.limit:
             continue
         if view.kind == "english":
-            following = view.price
-            if following is None or view.leads or following < 1:
+            next_price = view.price
+            if next_price is None or view.leads or next_price < 1:
                 continue
-            too_far = following > price if view.direction == "forward" else following < price
+            too_far = next_price > price if view.direction == "forward" else next_price < price
             if too_far:
                 continue
-            price = following
+            price = next_price
         bundles.append(BundleBid(worth.lots, price))
     return Decision(tuple(bundles))

@@ -109,8 +109,8 @@ class TaskPlan:
 
 def make_demand(capability: bytes, count: int, quote: Quote) -> Demand:
     terms = quote.terms
-    named = (quote.budget, quote.duration_ms, terms.verification, terms.votes or None)
-    return Demand(capability, count, *named, terms, quote.asks)
+    fields = (quote.budget, quote.duration_ms, terms.verification, terms.votes or None)
+    return Demand(capability, count, *fields, terms, quote.asks)
 
 
 def plan_tasks(
@@ -133,19 +133,23 @@ def plan_tasks(
     choices = list_choices(state.books, *tasks)
     if not terms.checks:
         return replace(plan, choices=choices)
-    spot = choices[0 if terms.checks == "all_within_tolerance" else -1]
-    others = [each for each in plan.obstacles if not each.startswith("too_few_")]
-    obstacles = (*filter(None, [spot.obstacle]), *others)
-    why = tuple(spot.promise if at == _CHECKS_LINE else line for at, line in enumerate(plan.why))
-    plan = replace(plan, checks=spot.checks, choices=choices, obstacles=obstacles, why=why)
-    if spot.checks == "spot":
+    choice = choices[0 if terms.checks == "all_within_tolerance" else -1]
+    others = [obstacle for obstacle in plan.obstacles if not obstacle.startswith("too_few_")]
+    obstacles = (*filter(None, [choice.obstacle]), *others)
+    explanation = tuple(
+        choice.promise if index == _CHECKS_LINE else line for index, line in enumerate(plan.why)
+    )
+    plan = replace(
+        plan, checks=choice.checks, choices=choices, obstacles=obstacles, why=explanation
+    )
+    if choice.checks == "spot":
         return plan
     drawn = min(WORKERS_DRAWN, max(0, len(plan.bidders) - 1))
     plan = replace(plan, verifiers=drawn, verifiers_eligible=len(plan.bidders))
     has_member = any(map(state.committee.is_member, plan.bidders))
-    first = WAYS[spot.checks].count_first(state.books.agreeing_min - 1)
-    least = min(drawn, first) if has_member else drawn
-    return replace(plan, verifiers_min=least, verifiers_max=drawn)
+    first = WAYS[choice.checks].count_first(state.books.agreeing_min - 1)
+    verifiers_min = min(drawn, first) if has_member else drawn
+    return replace(plan, verifiers_min=verifiers_min, verifiers_max=drawn)
 
 
 def _plan_auctions(
@@ -161,18 +165,26 @@ def _plan_auctions(
     ]
     needed = _count_needed(demand.verification, terms, committee.f)
     verifiers = min(needed, max(0, len(eligible) - 1))
-    least = most = verifiers
+    verifiers_min = verifiers_max = verifiers
     if WAYS[demand.verification].reruns:
-        least = min(needed - 1, verifiers)
-        most = min(needed, len(eligible)) if len(bidders) > len(eligible) else least
-    packs = -(-demand.count // ITEMS_MAX)
+        verifiers_min = min(needed - 1, verifiers)
+        verifiers_max = (
+            min(needed, len(eligible)) if len(bidders) > len(eligible) else verifiers_min
+        )
+    groups = -(-demand.count // ITEMS_MAX)
     is_drawn = committee.rules.drawn_bidders
     invited = min(len(bidders), BIDDERS_DRAWN) if is_drawn else len(bidders)
-    speakers = 1 + 2 * invited + 1 + verifiers + (verifiers + 1)
+    # The buyer opens the task. Each bidder, the seller and each checker commit and reveal.
+    operations_per_task = 1 + 2 * (invited + 1 + verifiers)
     n = committee.n
-    per_batch = (n - 1) + (n - 1) ** 2 + 2 * n * (n - 1)
+    per_batch = _count_batch_messages(n)
     escrow = demand.count * compute_escrow(rules, n, demand.budget, terms)
     price, source = _expect_price(demand, terms, recent_prices, is_drawn=is_drawn)
+    if committee.rules.deposits_by_price:
+        deposit = rules.bond_min // BID_DEPOSITS_PER_BOND
+    else:
+        deposit = compute_share(demand.budget, rules.deposit_ppm)
+    slots = sum(map(state.books.count_awards_max, bidders))
     return TaskPlan(
         kind=terms.mechanism,
         direction="reverse",
@@ -181,26 +193,29 @@ def _plan_auctions(
         verifiers=verifiers,
         verifiers_eligible=len(eligible),
         escrow=escrow,
-        deposit=rules.bond_min // BID_DEPOSITS_PER_BOND
-        if committee.rules.deposits_by_price
-        else compute_share(demand.budget, rules.deposit_ppm),
-        fees=packs * rules.operation_fee,
-        operations_min=packs * speakers,
-        operations_max=packs + demand.count * (speakers - 1),
+        deposit=deposit,
+        fees=groups * rules.operation_fee,
+        operations_min=groups * operations_per_task,
+        operations_max=groups + demand.count * (operations_per_task - 1),
         messages_per_batch=per_batch,
-        messages_min=packs * speakers * (n - 1) + STAGES * packs * per_batch,
-        waves=-(-demand.count // (sum(map(state.books.count_awards_max, bidders))))
-        if bidders
-        else 0,
+        messages_min=groups * operations_per_task * (n - 1) + STAGES * groups * per_batch,
+        waves=-(-demand.count // slots) if bidders else 0,
         price=price,
         price_from=source,
         shortest_ms=2 * rules.bid_phase_ms + rules.work_phase_ms,
         round_ms_max=2 * rules.bid_phase_ms + 2 * rules.work_phase_ms + rules.reveal_phase_ms,
         obstacles=tuple(_list_obstacles(state, requester, demand, escrow, len(eligible), needed)),
         check_fee=find_check_fee(rules, terms, demand.budget),
-        verifiers_min=least,
-        verifiers_max=most,
+        verifiers_min=verifiers_min,
+        verifiers_max=verifiers_max,
     )
+
+
+def _count_batch_messages(n: int) -> int:
+    """The peer messages for one batch among `n` members: the primary's proposal, the others' votes
+    on it, and two rounds from all to all.
+    """
+    return (n - 1) + (n - 1) ** 2 + 2 * n * (n - 1)
 
 
 def _plan_votes(
@@ -210,42 +225,48 @@ def _plan_votes(
     rules = state.parameters
     n = state.committee.n
     terms = demand.terms or TaskTerms(verification="votes")
-    able = list_fitting(state, demand.capability, requester, terms)
-    voters = list(filter(votes.admits, able))
+    sellers = list_fitting(state, demand.capability, requester, terms)
+    voters = list(filter(votes.admits, sellers))
     chosen = "invited agents vote" if votes.invited else "agents are drawn"
     price = demand.budget // votes.seats_max
-    packs = -(-demand.count // ITEMS_MAX)
-    speakers = 1 + 2 * votes.seats + (votes.seats_max > votes.seats)
-    per_batch = (n - 1) + (n - 1) ** 2 + 2 * n * (n - 1)
+    groups = -(-demand.count // ITEMS_MAX)
+    operations_per_task = 1 + 2 * votes.seats
+    if votes.seats_max > votes.seats:
+        operations_per_task += 1
+    per_batch = _count_batch_messages(n)
     escrow = demand.count * demand.budget
     obstacles = _list_obstacles(state, requester, demand, escrow, len(voters), votes.seats)
     fault = find_fault(votes) or ("budget_too_small" if not price else None)
-    why = [
+    if fault:
+        obstacles.append(fault)
+    explanation = [
         f"{votes.seats} of {len(voters)} {chosen}; none sees what another answers",
         f"each is paid {price} credits at most, for as much as the others agree with it",
     ]
     if votes.seats_max > votes.seats:
-        why.append(f"while the answers are unsure more are asked, {votes.seats_max} in all at most")
+        explanation.append(
+            f"while the answers are unsure more are asked, {votes.seats_max} in all at most"
+        )
     return TaskPlan(
         kind="draw",
         direction="reverse",
-        why=tuple(why),
+        why=tuple(explanation),
         bidders=tuple(voters),
         verifiers=votes.seats,
         verifiers_eligible=len(voters),
         escrow=escrow,
         deposit=0,
-        fees=packs * rules.operation_fee,
-        operations_min=packs * speakers,
-        operations_max=packs + demand.count * (speakers - 1),
+        fees=groups * rules.operation_fee,
+        operations_min=groups * operations_per_task,
+        operations_max=groups + demand.count * (operations_per_task - 1),
         messages_per_batch=per_batch,
-        messages_min=packs * speakers * (n - 1) + VOTE_STAGES * packs * per_batch,
+        messages_min=groups * operations_per_task * (n - 1) + VOTE_STAGES * groups * per_batch,
         waves=1 if voters else 0,
         price=price * votes.seats,
         price_from="terms",
         shortest_ms=2 * rules.bid_phase_ms + rules.work_phase_ms,
         round_ms_max=rules.work_phase_ms + rules.delivery_phase_ms + rules.reveal_phase_ms,
-        obstacles=(*obstacles, *([fault] if fault else [])),
+        obstacles=tuple(obstacles),
     )
 
 
@@ -312,25 +333,25 @@ def _count_needed(verification: Verification, terms: TaskTerms, faults: int) -> 
 def _explain(
     terms: TaskTerms, bidders: int, verifiers: int, needed: int, market: Market | None
 ) -> tuple[str, ...]:
-    checked = {
+    check_texts = {
         "exact": f"{needed} equal results of members count, the executor's too if it is a member",
         "judged": f"{verifiers} judges score the result under seal; the median decides",
         "accepted": "the requester says what the result is worth; its silence pays in full",
         "votes": "agents vote",
     }
-    paid = {
+    payment_texts = {
         "vickrey": "the second price: asking for the true cost is best",
         "first_price": "its own bid",
     }
-    found = [
+    lines = [
         "reverse: the requester buys; the lowest bid wins, weighed by reputation",
-        f"{terms.mechanism}: sealed, the winner is paid {paid[terms.mechanism]}",
+        f"{terms.mechanism}: sealed, the winner is paid {payment_texts[terms.mechanism]}",
         f"{bidders} agents are invited; each phase ends as soon as all of them have spoken",
-        checked[terms.verification],
+        check_texts[terms.verification],
     ]
     if market is not None and market.halted_until_ms is not None:
-        found.append("the market is halted: tasks wait until it reopens")
-    return tuple(found)
+        lines.append("the market is halted: tasks wait until it reopens")
+    return tuple(lines)
 
 
 def _list_obstacles(
@@ -342,21 +363,21 @@ def _list_obstacles(
     needed: int,
 ) -> list[str]:
     rules = state.parameters
-    found = []
+    obstacles = []
     is_exact = WAYS[demand.verification].reruns and not (demand.terms and demand.terms.or_judged)
     if is_exact and eligible < needed:
-        found.append("too_few_verifiers")
+        obstacles.append("too_few_verifiers")
     if WAYS[demand.verification].is_scored and eligible <= needed:
-        found.append("too_few_judges")
+        obstacles.append("too_few_judges")
     if WAYS[demand.verification].is_voted and eligible < needed:
-        found.append("too_few_voters")
+        obstacles.append("too_few_voters")
     if demand.duration_ms < 2 * rules.bid_phase_ms + rules.work_phase_ms:
-        found.append("duration_too_short")
+        obstacles.append("duration_too_short")
     if demand.duration_ms > DURATION_MS_MAX:
-        found.append("duration_too_long")
-    packs = -(-demand.count // ITEMS_MAX)
-    if state.stake.get(requester, "free") < escrow + packs * rules.operation_fee:
-        found.append("insufficient_credits")
+        obstacles.append("duration_too_long")
+    groups = -(-demand.count // ITEMS_MAX)
+    if state.stake.get(requester, "free") < escrow + groups * rules.operation_fee:
+        obstacles.append("insufficient_credits")
     if sum(1 for _ in state.tasks()) + demand.count > rules.tasks_open_max:
-        found.append("too_many_tasks")
-    return found
+        obstacles.append("too_many_tasks")
+    return obstacles

@@ -40,34 +40,34 @@ def find_want(
     that each want may still trade, by its name.
     """
     for want in wants:
-        room = left.get(want.name, want.units_max)
-        if want.direction != terms.direction or room < 1:
+        units_left = left.get(want.name, want.units_max)
+        if want.direction != terms.direction or units_left < 1:
             continue
-        worth = tuple(_list_worth(want, terms, room))
+        worth = tuple(_list_worth(want, terms, units_left))
         if worth:
             return want, worth
     return None
 
 
-def _list_worth(want: Want, terms: AuctionTerms, room: int) -> Iterator[Worth]:
+def _list_worth(want: Want, terms: AuctionTerms, units_left: int) -> Iterator[Worth]:
     if terms.kind != "combinatorial":
         if len(want.lots) == 1:
             for index in _match(want.lots[0], terms, range(len(terms.lots))):
                 yield Worth(bytes((index,)), want.amount, terms.lots[index].limit)
         return
     if len(want.lots) == 1:
-        yield from _combine(want, terms, room)
-    elif (chosen := _choose_each(want, terms)) is not None and len(chosen) <= room:
+        yield from _combine(want, terms, units_left)
+    elif (chosen := _choose_each(want, terms)) is not None and len(chosen) <= units_left:
         yield Worth(bytes(chosen), want.amount, _add_limits(terms, chosen))
 
 
-def _combine(want: Want, terms: AuctionTerms, room: int) -> Iterator[Worth]:
-    """Yield a bundle for every set of up to `room` matching lots, the smallest first. Each set
-    needs a bundle of its own, because a bidder wins at most one bundle.
+def _combine(want: Want, terms: AuctionTerms, units_left: int) -> Iterator[Worth]:
+    """Yield a bundle for every set of up to `units_left` matching lots, the smallest first. Each
+    set needs a bundle of its own, because a bidder wins at most one bundle.
     """
-    found = list(_match(want.lots[0], terms, range(len(terms.lots))))
-    for count in range(1, min(len(found), room) + 1):
-        for lots in combinations(found, count):
+    matching = list(_match(want.lots[0], terms, range(len(terms.lots))))
+    for count in range(1, min(len(matching), units_left) + 1):
+        for lots in combinations(matching, count):
             yield Worth(bytes(lots), want.amount * count, _add_limits(terms, lots))
 
 

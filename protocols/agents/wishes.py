@@ -42,7 +42,7 @@ class WishList(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def list_valid(self, committee: bytes, now_ms: int) -> list[Wish]:
         is_valid = now_ms < self.expires_ms <= now_ms + LIFE_MS_MAX
-        return [each for each in self.wishes if is_valid and each.committee == committee]
+        return [wish for wish in self.wishes if is_valid and wish.committee == committee]
 
 
 def encode_wishes(wishes: Iterable[Wish], expires_ms: int) -> bytes:
@@ -98,6 +98,7 @@ class Linger:
             self.is_offered = True
             self._needed_ms = now_ms
         elif was_offered and now_ms >= self._needed_ms + self.stay_ms:
-            self._in_vain += not self._has_worked
+            if not self._has_worked:
+                self._in_vain += 1
             self.is_offered = self._has_worked = False
         return self.is_offered != was_offered

@@ -81,7 +81,8 @@ def narrow(load: Load, needs: Needs | UnsetType) -> Load:
     if not needs or load.whole is None:
         return load
     pairs = zip(load.whole, needs.amounts, strict=True)
-    workers = max(1, min([load.workers, *(has // need for has, need in pairs if need)]))
+    runs_per_resource = [total // need for total, need in pairs if need]
+    workers = max(1, min([load.workers, *runs_per_resource]))
     if not is_within(needs.amounts, load.left):
         return replace(load, workers=workers, held=max(load.held, workers))
     if load.held < load.workers:  # a worker is idle, so the task would start at once

@@ -64,14 +64,18 @@ class Rates:
             usual_ppm = usual_ppm * share_ppm // PPM
             hits = sum(is_hit for _, is_hit in trials)
             if is_too_few(hits, len(trials), usual_ppm):
-                yield Unusual(subject, hits, len(trials), usual_ppm, trials[0][0])
+                since_ms, _ = trials[0]
+                yield Unusual(subject, hits, len(trials), usual_ppm, since_ms)
 
     def _compare(self, trials_min: int) -> Iterator[tuple[bytes, deque[tuple[int, bool]], int]]:
         """Yield each subject that has at least `trials_min` trials, with its trials and the median
         rate of all other such subjects (0 if there are none).
         """
-        counted = {s: t for s, t in self._trials.items() if len(t) >= trials_min}
-        rates = {s: sum(hit for _, hit in t) * PPM // len(t) for s, t in counted.items()}
+        counted = {key: trials for key, trials in self._trials.items() if len(trials) >= trials_min}
+        rates = {
+            key: sum(hit for _, hit in trials) * PPM // len(trials)
+            for key, trials in counted.items()
+        }
         ranked = sorted(rates.values())
         for subject in sorted(counted):
             middle = (len(ranked) - 2) // 2
@@ -79,5 +83,7 @@ class Rates:
             if middle >= 0:
                 # Take the median without this subject: if its own rate sorts at or before that
                 # index, the median is one position later.
-                usual_ppm = ranked[middle + (bisect_left(ranked, rates[subject]) <= middle)]
+                if bisect_left(ranked, rates[subject]) <= middle:
+                    middle += 1
+                usual_ppm = ranked[middle]
             yield subject, counted[subject], usual_ppm

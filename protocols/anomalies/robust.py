@@ -32,8 +32,8 @@ def find_high(values: Sequence[int], *, slack: int, slack_ppm: int) -> int:
     """
     median = compute_median(values)
     deviation = compute_median([abs(value - median) for value in values])
-    wide = SPREADS * deviation * 14_826 // 10_000
-    return median + max(wide, slack, median * slack_ppm // PPM)
+    margin = SPREADS * deviation * 14_826 // 10_000
+    return median + max(margin, slack, median * slack_ppm // PPM)
 
 
 def find_low(values: Sequence[int], *, slack: int, slack_ppm: int) -> int:

@@ -177,10 +177,12 @@ class Watch:
         """Record which `members` signed the commit proof of a batch (`voters`), and in
         which view.
         """
-        if self._place is not None and self._place[0] != epoch:
-            self._votes = Rates()  # former members cannot vote, and views restart at 0
-        elif self._place is not None:
-            self._views.note(b"", time_ms, view > self._place[1])
+        if self._place is not None:
+            last_epoch, last_view = self._place
+            if last_epoch != epoch:
+                self._votes = Rates()  # former members cannot vote, and views restart at 0
+            else:
+                self._views.note(b"", time_ms, view > last_view)
         self._place = (epoch, view)
         for member in members:
             self._votes.note(member, time_ms, member in voters)
@@ -189,9 +191,11 @@ class Watch:
         """The current anomalies, in a fixed order. `balances` holds each account's total
         credits.
         """
-        found = [*self._list_rates(), *self._list_times(), *self._list_prices()]
-        found += self._list_drains(balances)
-        return sorted(found, key=lambda each: (each.kind, each.subject, each.about or b""))
+        anomalies = [*self._list_rates(), *self._list_times(), *self._list_prices()]
+        anomalies += self._list_drains(balances)
+        return sorted(
+            anomalies, key=lambda anomaly: (anomaly.kind, anomaly.subject, anomaly.about or b"")
+        )
 
     # --- counting ----------------------------------------------------------------------------
 
@@ -240,10 +244,10 @@ class Watch:
     def _count_verdicts(self, task: _Task, time_ms: int) -> None:
         """Record for each checker whether its output differed from the seller's."""
         outputs = task.outputs or {}
-        said = outputs.get(task.executor)
+        seller_output = outputs.get(task.executor)
         for party, output in sorted(outputs.items()):
-            if party != task.executor and said is not None:
-                self._verdicts.note(party, time_ms, output != said)
+            if party != task.executor and seller_output is not None:
+                self._verdicts.note(party, time_ms, output != seller_output)
 
     def _count_moves(self, fact: Fact, time_ms: int) -> None:
         for move in fact.moves:
@@ -256,17 +260,21 @@ class Watch:
                 if move.target != COMMON:  # not a fee
                     self._note_passing(account, fact)
                 net = self._net.get(account, 0) + gain
-                most = self._most.get(account, (0, time_ms))
+                peak, peak_ms = self._most.get(account, (0, time_ms))
                 put_newest(self._net, account, net, ACCOUNTS_MAX)
-                most = (net, time_ms) if net >= most[0] else most
-                put_newest(self._most, account, most, ACCOUNTS_MAX)
+                if net >= peak:
+                    peak = net
+                    peak_ms = time_ms
+                put_newest(self._most, account, (peak, peak_ms), ACCOUNTS_MAX)
 
     def _note_passing(self, account: bytes, fact: Fact) -> None:
         has_paid = self._passing.pop(account, True)
         if isinstance(fact, Paid):
-            pays = account == fact.account
-            if (pays and not has_paid) or (not pays and account not in self._net):
-                put_newest(self._passing, account, pays and fact.to in self._net, ACCOUNTS_MAX)
+            is_payer = account == fact.account
+            if is_payer and not has_paid:
+                put_newest(self._passing, account, fact.to in self._net, ACCOUNTS_MAX)
+            elif not is_payer and account not in self._net:
+                put_newest(self._passing, account, False, ACCOUNTS_MAX)
 
     # --- reporting ---------------------------------------------------------------------------
 
@@ -278,13 +286,13 @@ class Watch:
             ("view_changes", self._views, PROOFS_MIN, VIEW_FLOOR_PPM),
         )
         for kind, rates, trials_min, floor_ppm in high:
-            for found in rates.find_high(trials_min=trials_min, floor_ppm=floor_ppm):
-                yield _make(kind, found, is_high=True)
-        for found in self._verdicts.find_low(trials_min=VERDICTS_MIN):
-            if found.hits == 0:
-                yield _make("never_disagrees", found, is_high=False)
-        for found in self._votes.find_low(trials_min=PROOFS_MIN, share_ppm=VOTES_SHARE_PPM):
-            yield _make("seldom_votes", found, is_high=False)
+            for unusual in rates.find_high(trials_min=trials_min, floor_ppm=floor_ppm):
+                yield _make(kind, unusual, is_high=True)
+        for unusual in self._verdicts.find_low(trials_min=VERDICTS_MIN):
+            if unusual.hits == 0:
+                yield _make("never_disagrees", unusual, is_high=False)
+        for unusual in self._votes.find_low(trials_min=PROOFS_MIN, share_ppm=VOTES_SHARE_PPM):
+            yield _make("seldom_votes", unusual, is_high=False)
 
     def _list_times(self) -> Iterator[Anomaly]:
         by_capability: dict[bytes, dict[bytes, int]] = {}
@@ -298,7 +306,7 @@ class Watch:
                 yield from self._compare_time("slower_than_before", capability, executor, high)
         for capability, medians in by_capability.items():
             for executor in medians:
-                others = [each for key, each in medians.items() if key != executor]
+                others = [median for key, median in medians.items() if key != executor]
                 if len(others) >= 2:
                     high = find_high(others, slack=SLOW_SLACK_MS, slack_ppm=PPM)
                     yield from self._compare_time("slower_than_others", capability, executor, high)
@@ -325,15 +333,15 @@ class Watch:
             observed = compute_median(newest)
             if not low <= observed <= high:
                 times = [at_ms for at_ms, price in points if not low <= price <= high]
-                found = (observed, low, high, len(newest), times[0])
-                yield Anomaly("price_jump", b"", capability, "credits", *found)
+                figures = (observed, low, high, len(newest), times[0])
+                yield Anomaly("price_jump", b"", capability, "credits", *figures)
 
     def _list_drains(self, balances: Mapping[bytes, int]) -> Iterator[Anomaly]:
-        for account, (most, at_ms) in self._most.items():
+        for account, (peak_gain, at_ms) in self._most.items():
             owned = balances.get(account, 0)
             if account in self._passing and owned == self._net[account]:
                 continue  # the account only passed on a sum that it was given
-            peak = owned + most - self._net[account]
+            peak = owned + peak_gain - self._net[account]
             low = peak * DRAINED_PPM // PPM
             if peak >= DRAIN_MIN and owned < low:
                 yield Anomaly("drains", account, None, "credits", owned, low, None, 1, at_ms)
@@ -348,8 +356,8 @@ def count_owned(balances: Iterable[tuple[bytes, str, int]]) -> dict[bytes, int]:
     return owned
 
 
-def _make(kind: Kind, found: Unusual, *, is_high: bool) -> Anomaly:
-    observed = found.hits * PPM // found.trials
-    low, high = (None, found.usual_ppm) if is_high else (found.usual_ppm, None)
-    bounds = (observed, low, high, found.trials, found.since_ms)
-    return Anomaly(kind, found.subject, None, "ppm", *bounds)
+def _make(kind: Kind, unusual: Unusual, *, is_high: bool) -> Anomaly:
+    observed = unusual.hits * PPM // unusual.trials
+    low, high = (None, unusual.usual_ppm) if is_high else (unusual.usual_ppm, None)
+    bounds = (observed, low, high, unusual.trials, unusual.since_ms)
+    return Anomaly(kind, unusual.subject, None, "ppm", *bounds)

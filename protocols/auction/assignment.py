@@ -20,6 +20,8 @@ from protocols.auction.combinatorial.bids import Direction, compute_gain, comput
 from protocols.auction.combinatorial.canonical import TIE_BITS, compute_tie
 from protocols.auction.combinatorial.vcg import compute_price
 
+_INFINITE_COST = 1 << 200
+
 
 @dataclass(frozen=True, slots=True)
 class LotPrices:
@@ -51,23 +53,26 @@ def assign(
     """
     shift = TIE_BITS + (min(len(limits), len(bids)) + 1).bit_length() + 1
     values = [[-1] * len(bids) for _ in limits]
-    for a, bid in enumerate(bids):
+    for bidder, bid in enumerate(bids):
         for lot, price in bid.prices:
             gain = compute_gain(direction, limits[lot], bid.weight_ppm, price)
             if gain >= 0:
                 tie = compute_tie(seed, auction, bid.bidder, 1 << lot)
-                values[lot][a] = (gain << shift) + tie
+                values[lot][bidder] = (gain << shift) + tie
     winner_of, lot_costs, bidder_costs = _match(values)
     losses = _find_losses(values, winner_of, lot_costs, bidder_costs)
-    found = []
+    assigned = []
     for lot, winner in enumerate(winner_of):
         if winner is not None:
             # Round away the low, tie-breaking bits. They differ between two allocations by less
             # than half a unit of gain.
-            loss = losses[lot] + (1 << shift - 1) >> shift
+            half_unit = 1 << (shift - 1)
+            loss = (losses[lot] + half_unit) >> shift
             factor = compute_multiplier(direction, bids[winner].weight_ppm)
-            found.append(Assigned(winner, lot, compute_price(direction, limits[lot], factor, loss)))
-    return found
+            assigned.append(
+                Assigned(winner, lot, compute_price(direction, limits[lot], factor, loss))
+            )
+    return assigned
 
 
 def _match(values: list[list[int]]) -> tuple[list[int | None], list[int], list[int]]:
@@ -79,63 +84,63 @@ def _match(values: list[list[int]]) -> tuple[list[int | None], list[int], list[i
     """
     lots = len(values)
     bidders = len(values[0]) if values else 0
-    u = [0] * lots
-    v = [0] * (bidders + 1)
+    lot_costs = [0] * lots
+    bidder_costs = [0] * (bidders + 1)
     # each bidder's lot; paths start at the last slot
-    holder: list[int | None] = [None] * (bidders + 1)
+    lot_of: list[int | None] = [None] * (bidders + 1)
     start = bidders
     for lot in range(lots):
-        holder[start] = lot
-        best = [1 << 200] * bidders
-        way = [start] * bidders
-        free = list(range(bidders))
-        path = [start]
-        leave_cost = 1 << 200
+        lot_of[start] = lot
+        distances = [_INFINITE_COST] * bidders
+        previous = [start] * bidders
+        unvisited = list(range(bidders))
+        visited = [start]
+        leave_cost = _INFINITE_COST
         leave_at = start
-        at = start
+        current = start
         while True:
-            here = holder[at]
-            if here is None:
+            current_lot = lot_of[current]
+            if current_lot is None:
                 break
-            row = values[here]
-            base = u[here]
+            row = values[current_lot]
+            base = lot_costs[current_lot]
             if -base < leave_cost:
                 leave_cost = -base
-                leave_at = at
+                leave_at = current
             delta = leave_cost
             nearest = -1
-            for j in free:
-                cost = -row[j] - base - v[j]
-                if cost < best[j]:
-                    best[j] = cost
-                    way[j] = at
-                if best[j] < delta:
-                    delta = best[j]
+            for j in unvisited:
+                cost = -row[j] - base - bidder_costs[j]
+                if cost < distances[j]:
+                    distances[j] = cost
+                    previous[j] = current
+                if distances[j] < delta:
+                    delta = distances[j]
                     nearest = j
             if delta:
-                for j in path:
-                    held = holder[j]
-                    assert held is not None
-                    u[held] += delta
-                    v[j] -= delta
-                for j in free:
-                    best[j] -= delta
+                for j in visited:
+                    matched_lot = lot_of[j]
+                    assert matched_lot is not None
+                    lot_costs[matched_lot] += delta
+                    bidder_costs[j] -= delta
+                for j in unvisited:
+                    distances[j] -= delta
                 leave_cost -= delta
             if nearest < 0:  # it is cheapest to leave this lot unassigned
-                at = leave_at
+                current = leave_at
                 break
-            free.remove(nearest)
-            path.append(nearest)
-            at = nearest
-        while at != start:
-            holder[at] = holder[way[at]]
-            at = way[at]
+            unvisited.remove(nearest)
+            visited.append(nearest)
+            current = nearest
+        while current != start:
+            lot_of[current] = lot_of[previous[current]]
+            current = previous[current]
     winner_of: list[int | None] = [None] * lots
-    for a in range(bidders):
-        held = holder[a]
-        if held is not None:
-            winner_of[held] = a
-    return winner_of, u, v[:bidders]
+    for bidder in range(bidders):
+        matched_lot = lot_of[bidder]
+        if matched_lot is not None:
+            winner_of[matched_lot] = bidder
+    return winner_of, lot_costs, bidder_costs[:bidders]
 
 
 def _find_losses(
@@ -150,19 +155,25 @@ def _find_losses(
     allow: the price stays at least 0, no bidder without a lot comes to want the lot, and no winner
     of another lot comes to prefer it, given that lot's own lowered price.
     """
-    winners = {a for a in winner_of if a is not None}
-    losers = [a for a in range(len(bidder_costs)) if a not in winners]
-    falls = []
-    for row, u in zip(values, lot_costs, strict=True):
-        falls.append(min([-u, *(-row[a] - u - bidder_costs[a] for a in losers)]))
+    winners = {bidder for bidder in winner_of if bidder is not None}
+    losers = [bidder for bidder in range(len(bidder_costs)) if bidder not in winners]
+    reductions = []
+    for row, lot_cost in zip(values, lot_costs, strict=True):
+        reductions.append(
+            min([-lot_cost, *(-row[bidder] - lot_cost - bidder_costs[bidder] for bidder in losers)])
+        )
     open_lots = set(range(len(values)))
     while open_lots:
-        lot = min(open_lots, key=lambda t: (falls[t], t))
+        lot = min(open_lots, key=lambda index: (reductions[index], index))
         open_lots.remove(lot)
-        a = winner_of[lot]
-        if a is None:
+        bidder = winner_of[lot]
+        if bidder is None:
             continue
         for other in open_lots:
-            fall = falls[lot] - values[other][a] - lot_costs[other] - bidder_costs[a]
-            falls[other] = min(falls[other], fall)
-    return [-u - fall for u, fall in zip(lot_costs, falls, strict=True)]
+            reduction = (
+                reductions[lot] - values[other][bidder] - lot_costs[other] - bidder_costs[bidder]
+            )
+            reductions[other] = min(reductions[other], reduction)
+    return [
+        -lot_cost - reduction for lot_cost, reduction in zip(lot_costs, reductions, strict=True)
+    ]

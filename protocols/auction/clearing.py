@@ -62,12 +62,12 @@ def _clear_one_lot(contest: Contest) -> Outcome:
     bids = [
         mechanisms.Bid(bid.bidder, bid.bundles[0].price, bid.weight_ppm) for bid in contest.bids
     ]
-    first = terms.kind == "first_price"
-    rules = mechanisms.FIRST_PRICE if first else mechanisms.SECOND_PRICE
-    found = rules[terms.direction](
+    is_first_price = terms.kind == "first_price"
+    rules = mechanisms.FIRST_PRICE if is_first_price else mechanisms.SECOND_PRICE
+    winners = rules[terms.direction](
         bids, terms.lots[0].limit, contest.seed, contest.auction, terms.units
     )
-    return Outcome(tuple(AuctionAward(each.bidder, ONE_LOT, each.price) for each in found))
+    return Outcome(tuple(AuctionAward(winner.bidder, ONE_LOT, winner.price) for winner in winners))
 
 
 def _clear_open(contest: Contest) -> Outcome:

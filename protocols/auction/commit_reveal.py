@@ -70,7 +70,9 @@ def compute_pack_digest(output: bytes, pack: PackRoot) -> bytes:
     """The digest that is sealed instead of `output` for a pack (a task with many inputs). It also
     covers the Merkle root over the pack's individual results.
     """
-    content = ["econode/pack", output, pack.root, pack.left_out, *filter(None, [pack.gaps])]
+    content = ["econode/pack", output, pack.root, pack.left_out]
+    if pack.gaps:
+        content.append(pack.gaps)
     return hashlib.sha256(cbor.encode(content)).digest()
 
 

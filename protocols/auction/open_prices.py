@@ -77,12 +77,12 @@ def find_dutch_step(terms: AuctionTerms, limit: int, weight_ppm: int) -> int | N
     `limit` or better for a bidder of this weight; None if that is not within `bid_ms`.
     """
 
-    def is_good(elapsed_ms: int) -> bool:
+    def meets_limit(elapsed_ms: int) -> bool:
         price = compute_dutch_price(terms, elapsed_ms, weight_ppm)
         if terms.direction == "forward":
             return price <= limit
         return price >= limit
 
     steps = range(0, terms.bid_ms, terms.step_ms)
-    index = bisect_left(steps, True, key=is_good)
+    index = bisect_left(steps, True, key=meets_limit)
     return steps[index] if index < len(steps) else None

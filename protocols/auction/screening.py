@@ -105,9 +105,9 @@ class Screening:
                 self._tasks.pop(fact.task, None)
             case Awarded():
                 prices = {bid.bidder: bid.price for bid in fact.bids}
-                about = self._tasks.get(fact.task)
-                if about is not None:
-                    self._count_result(about, fact.winner, prices, forward=False)
+                market = self._tasks.get(fact.task)
+                if market is not None:
+                    self._count_result(market, fact.winner, prices, forward=False)
             case AuctionBegan() if fact.terms.kind == "english":
                 put_newest(self._english, fact.auction, _English(fact.opener, fact.terms), OPEN_MAX)
             case BidPlaced():
@@ -121,26 +121,28 @@ class Screening:
 
     def list_evidence(self, *, only_suspicious: bool = True) -> list[Evidence]:
         """The screens' findings about all facts applied so far, in a fixed order."""
-        found = self._list_covers() + self._list_rotations() + self._list_shills()
+        evidence = self._list_covers() + self._list_rotations() + self._list_shills()
         for wash in screen_wash_trading(self._edges):
             numbers = asdict(wash)
             del numbers["accounts"]
-            found.append(Evidence("wash_trading", wash.accounts, None, wash.is_suspicious, numbers))
-        return [each for each in found if each.suspicious or not only_suspicious]
+            evidence.append(
+                Evidence("wash_trading", wash.accounts, None, wash.is_suspicious, numbers)
+            )
+        return [finding for finding in evidence if finding.suspicious or not only_suspicious]
 
     # --- counting ----------------------------------------------------------------------------
 
     def _count_result(
-        self, about: bytes, winner: bytes, prices: dict[bytes, int], *, forward: bool
+        self, market: bytes, winner: bytes, prices: dict[bytes, int], *, forward: bool
     ) -> None:
         """Count the result of a sealed auction of one lot, if it had two bids or more."""
         if len(prices) < 2:
             return
-        key = (about, winner)
+        key = (market, winner)
         spreads = self._spreads.get(key) or deque(maxlen=AUCTIONS_KEPT_MAX)
         spreads.append(measure_spread(list(prices.values()), forward=forward))
         put_newest(self._spreads, key, spreads, GROUPS_MAX)
-        group = (about, tuple(sorted(prices)))
+        group = (market, tuple(sorted(prices)))
         winners = self._winners.get(group) or deque(maxlen=AUCTIONS_KEPT_MAX)
         winners.append(winner)
         put_newest(self._winners, group, winners, GROUPS_MAX)
@@ -153,20 +155,19 @@ class Screening:
             auction.bidders = {}
         before = auction.bidders.get(fact.bidder)
         if before is None:
-            now = Shill(auctions=1, others=0, offered=0, won=0, bids=1, rebids=0, quick=0)
+            updated = Shill(auctions=1, others=0, offered=0, won=0, bids=1, rebids=0, quick=0)
         else:
             standing = (auction.price, auction.weight_ppm)
-            is_least = not beats(auction.terms, fact.price - 1, fact.weight_ppm, standing)
-            if auction.terms.direction == "reverse":
-                is_least = not beats(auction.terms, fact.price + 1, fact.weight_ppm, standing)
-            is_quick = is_least and time_ms - auction.time_ms <= QUICK_MS
-            now = replace(
+            weaker = fact.price + 1 if auction.terms.direction == "reverse" else fact.price - 1
+            is_minimal = not beats(auction.terms, weaker, fact.weight_ppm, standing)
+            is_quick = is_minimal and time_ms - auction.time_ms <= QUICK_MS
+            updated = replace(
                 before,
                 bids=before.bids + 1,
                 rebids=before.rebids + 1,
                 quick=before.quick + is_quick,
             )
-        auction.bidders[fact.bidder] = now
+        auction.bidders[fact.bidder] = updated
         auction.price = fact.price
         auction.weight_ppm = fact.weight_ppm
         auction.time_ms = time_ms
@@ -175,9 +176,10 @@ class Screening:
         winners = {award.winner for award in fact.awards}
         auction = self._english.pop(fact.auction, None)
         if auction is not None:
-            held = self._held.get(fact.opener, 0) + 1
-            put_newest(self._held, fact.opener, held, PAIRS_MAX)
-        for bidder, said in ((auction and auction.bidders) or {}).items():
+            auction_count = self._held.get(fact.opener, 0) + 1
+            put_newest(self._held, fact.opener, auction_count, PAIRS_MAX)
+        bidders = auction.bidders if auction and auction.bidders else {}
+        for bidder, record in bidders.items():
             key = (fact.opener, bidder)
             before = self._shills.get(key) or Shill(0, 0, 0, 0, 0, 0, 0)
             total = Shill(
@@ -185,9 +187,9 @@ class Screening:
                 others=0,
                 offered=0,
                 won=before.won + (bidder in winners),
-                bids=before.bids + said.bids,
-                rebids=before.rebids + said.rebids,
-                quick=before.quick + said.quick,
+                bids=before.bids + record.bids,
+                rebids=before.rebids + record.rebids,
+                quick=before.quick + record.quick,
             )
             put_newest(self._shills, key, total, PAIRS_MAX)
         if fact.terms.kind in ("first_price", "vickrey") and len(winners) == 1:
@@ -207,30 +209,36 @@ class Screening:
     # --- reporting ---------------------------------------------------------------------------
 
     def _list_covers(self) -> list[Evidence]:
-        found = []
-        for (about, winner), spreads in sorted(self._spreads.items()):
+        evidence = []
+        for (market, winner), spreads in sorted(self._spreads.items()):
             cover = screen_cover_bids(spreads)
-            found.append(
-                Evidence("cover_bids", (winner,), about, cover.is_suspicious, asdict(cover))
+            evidence.append(
+                Evidence("cover_bids", (winner,), market, cover.is_suspicious, asdict(cover))
             )
-        return found
+        return evidence
 
     def _list_rotations(self) -> list[Evidence]:
-        found = []
-        for (about, bidders), winners in sorted(self._winners.items()):
-            turns = screen_rotation(tuple(winners))
-            found.append(Evidence("rotation", bidders, about, turns.is_suspicious, asdict(turns)))
-        return found
+        evidence = []
+        for (market, bidders), winners in sorted(self._winners.items()):
+            rotation = screen_rotation(tuple(winners))
+            evidence.append(
+                Evidence("rotation", bidders, market, rotation.is_suspicious, asdict(rotation))
+            )
+        return evidence
 
     def _list_shills(self) -> list[Evidence]:
-        bid_in: dict[bytes, int] = {}
-        for (_, bidder), said in self._shills.items():
-            bid_in[bidder] = bid_in.get(bidder, 0) + said.auctions
-        held = sum(self._held.values())
-        found = []
-        for (seller, bidder), said in sorted(self._shills.items()):
-            offered = held - self._held.get(seller, 0)
-            shill = replace(said, others=bid_in[bidder] - said.auctions, offered=offered)
+        auctions_by_bidder: dict[bytes, int] = {}
+        for (_, bidder), record in self._shills.items():
+            auctions_by_bidder[bidder] = auctions_by_bidder.get(bidder, 0) + record.auctions
+        auction_count = sum(self._held.values())
+        evidence = []
+        for (seller, bidder), record in sorted(self._shills.items()):
+            offered = auction_count - self._held.get(seller, 0)
+            shill = replace(
+                record, others=auctions_by_bidder[bidder] - record.auctions, offered=offered
+            )
             numbers = asdict(shill) | {"score_ppm": shill.score_ppm}
-            found.append(Evidence("shill", (seller, bidder), seller, shill.is_suspicious, numbers))
-        return found
+            evidence.append(
+                Evidence("shill", (seller, bidder), seller, shill.is_suspicious, numbers)
+            )
+        return evidence

@@ -193,8 +193,8 @@ class Wash:
         """Whether the credits mostly returned to their payers, with little outside business. (Two
         honest sellers that work only for each other, for equal pay, look the same.)
         """
-        is_round = self.net * PPM <= WASH_NET_PPM * self.volume
-        return self.trades >= WASH_TRADES_MIN and is_round and self.outside < self.volume
+        is_balanced = self.net * PPM <= WASH_NET_PPM * self.volume
+        return self.trades >= WASH_TRADES_MIN and is_balanced and self.outside < self.volume
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,8 +228,8 @@ def screen_wash_trading(edges: Edges) -> list[Wash]:
             if account in group:
                 outside[group[account]] += payments.total
     return [
-        Wash(each, trades[i], volume[i], sum(abs(gained[key]) for key in each), outside[i])
-        for i, each in enumerate(components)
+        Wash(accounts, trades[i], volume[i], sum(abs(gained[key]) for key in accounts), outside[i])
+        for i, accounts in enumerate(components)
     ]
 
 
@@ -246,13 +246,13 @@ def find_components(edges: Edges) -> list[tuple[bytes, ...]]:
     for start in sorted({*forward, *backward}):
         _walk(start, forward, seen, finished)
     seen = set()
-    found = []
+    components = []
     for start in reversed(finished):
         component: list[bytes] = []
         _walk(start, backward, seen, component)
         if len(component) > 1:
-            found.append(tuple(sorted(component)))
-    return sorted(found)
+            components.append(tuple(sorted(component)))
+    return sorted(components)
 
 
 def _walk(
@@ -264,11 +264,11 @@ def _walk(
     seen.add(start)
     path = [(start, iter(edges.get(start, ())))]
     while path:
-        node, following = path[-1]
-        nearest = next((each for each in following if each not in seen), None)
-        if nearest is None:
+        node, neighbours = path[-1]
+        unseen = next((neighbour for neighbour in neighbours if neighbour not in seen), None)
+        if unseen is None:
             finished.append(node)
             path.pop()
         else:
-            seen.add(nearest)
-            path.append((nearest, iter(edges.get(nearest, ()))))
+            seen.add(unseen)
+            path.append((unseen, iter(edges.get(unseen, ()))))

@@ -58,7 +58,7 @@ def pose(terms: AuctionTerms, bids: Sequence[AuctionBid]) -> Problem:
         Offer(
             bid.bidder,
             bid.weight_ppm,
-            tuple((sum(1 << lot for lot in b.lots), b.price) for b in bid.bundles),
+            tuple((sum(1 << lot for lot in bundle.lots), bundle.price) for bundle in bid.bundles),
         )
         for bid in bids
     ]
@@ -67,11 +67,11 @@ def pose(terms: AuctionTerms, bids: Sequence[AuctionBid]) -> Problem:
 
 def find_winners(problem: Problem, chosen: Chosen) -> tuple[int, ...] | None:
     """The indexes in `problem.entries` of the chosen bundles; None unless they can all win."""
-    places = {
+    indexes = {
         (problem.offers[entry.offer].bidder, bytes(list_bits(entry.lots))): j
         for j, entry in enumerate(problem.entries)
     }
-    winners = [places.get((each.bidder, each.lots)) for each in chosen]
+    winners = [indexes.get((bundle.bidder, bundle.lots)) for bundle in chosen]
     known = sorted(j for j in winners if j is not None)
     if len(known) < len(winners) or not problem.is_feasible(known):
         return None
@@ -107,13 +107,16 @@ def judge(
     the candidate's winners cannot all win. `place` is the seed and the auction's id.
     """
     problem = pose(terms, bids)
-    winners, former = (find_winners(problem, each.winners) for each in (candidate, standing))
+    winners = find_winners(problem, candidate.winners)
+    former = find_winners(problem, standing.winners)
     if winners is None:
         return None
     ties = compute_ties(problem, *place)
     better = former is None or order_key(problem, ties, winners) > order_key(problem, ties, former)
-    bound, known = (_bound(problem, each.proof) for each in (candidate, standing))
-    return Verdict(better, bound is not None and (known is None or bound < known))
+    bound = _bound(problem, candidate.proof)
+    former_bound = _bound(problem, standing.proof)
+    is_tighter = bound is not None and (former_bound is None or bound < former_bound)
+    return Verdict(better, is_tighter)
 
 
 def resolve(
@@ -137,30 +140,29 @@ def resolve(
     winners = solution.winners
     bound = solution.bound
     if solution.gap_ppm and submitted is not None:
-        given = find_winners(problem, submitted.winners)
+        submitted_winners = find_winners(problem, submitted.winners)
         ties = clearing.ties
-        if given and order_key(problem, ties, given) > order_key(problem, ties, winners):
-            winners = given
-        shown = _bound(problem, submitted.proof)
-        bound = bound if shown is None else min(bound, shown)
+        if submitted_winners and order_key(problem, ties, submitted_winners) > order_key(
+            problem, ties, winners
+        ):
+            winners = submitted_winners
+        proven_bound = _bound(problem, submitted.proof)
+        bound = bound if proven_bound is None else min(bound, proven_bound)
     payments = clearing.price(winners, terms.pricing, Work(work_max))
-    awards = tuple(
-        AuctionAward(
-            problem.offers[problem.entries[each.entry].offer].bidder,
-            bytes(list_bits(problem.entries[each.entry].lots)),
-            each.price,
-            each.approximate,
-        )
-        for each in payments
-    )
-    return awards, compute_gap_ppm(problem.sum_gains(winners), bound)
+    awards = []
+    for payment in payments:
+        entry = problem.entries[payment.entry]
+        bidder = problem.offers[entry.offer].bidder
+        lots = bytes(list_bits(entry.lots))
+        awards.append(AuctionAward(bidder, lots, payment.price, payment.approximate))
+    return tuple(awards), compute_gap_ppm(problem.sum_gains(winners), bound)
 
 
 def _bound(problem: Problem, proof: SolutionProof | None) -> int | None:
     if proof is None:
         return None
-    lots = tuple((each.lot, each.price) for each in proof.lots)
-    cliques = tuple((each.entries, each.price) for each in proof.cliques)
+    lots = tuple((priced.lot, priced.price) for priced in proof.lots)
+    cliques = tuple((priced.entries, priced.price) for priced in proof.cliques)
     return compute_bound(problem, Certificate(lots, cliques))
 
 
@@ -172,6 +174,6 @@ def make_proof(certificate: Certificate) -> SolutionProof | None:
     if not fits:
         return None
     return SolutionProof(
-        tuple(LotPrice(*each) for each in certificate.lots),
-        tuple(CliquePrice(*each) for each in certificate.cliques),
+        tuple(LotPrice(*pair) for pair in certificate.lots),
+        tuple(CliquePrice(*pair) for pair in certificate.cliques),
     )

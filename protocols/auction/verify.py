@@ -53,7 +53,7 @@ def verify_auction(fact: AuctionEnded) -> Outcome:
     contest = Contest(fact.auction, terms, fact.opened_ms, fact.bids, fact.seed, fact.work_max)
     outcome = clear(contest)
     if isinstance(outcome, NeedsSolution):
-        chosen = tuple(ChosenBundle(each.winner, each.lots) for each in fact.awards)
+        chosen = tuple(ChosenBundle(award.winner, award.lots) for award in fact.awards)
         outcome = clear(replace(contest, submitted=Candidate(chosen, fact.proof)))
     elif fact.proof is not None:
         raise InvalidResult("a proof where none was asked for")
@@ -70,9 +70,8 @@ def verify_award(fact: Awarded) -> mechanisms.Award:
     the recorded ones.
     """
     bids = [mechanisms.Bid(bid.bidder, bid.price, bid.weight_ppm) for bid in fact.bids]
-    if len({bid.bidder for bid in bids}) < len(bids) or not all(
-        1 <= bid.weight_ppm <= PPM for bid in bids
-    ):
+    has_duplicates = len({bid.bidder for bid in bids}) < len(bids)
+    if has_duplicates or not all(1 <= bid.weight_ppm <= PPM for bid in bids):
         raise InvalidResult("a bid without a weight, or somebody bid twice")
     rule = mechanisms.award_first_price_reverse if fact.at_bid else mechanisms.award_reverse
     result = rule(bids, fact.budget, fact.seed, fact.task)

@@ -103,8 +103,8 @@ class Briefer:
             for task in self._state.books.tasks.values():
                 self._hold(task.id, {peer}.intersection(list_parties(task)))
         subscriber.heard_ms = now_ms
-        told = Subscribed(committee.epoch, subscriber.after, clock_ms, committee=committee.id)
-        sends = [Send(peer, told)]
+        reply = Subscribed(committee.epoch, subscriber.after, clock_ms, committee=committee.id)
+        sends = [Send(peer, reply)]
         if not want.whole:
             self._seekers.discard(peer)
         elif now_ms >= subscriber.whole_due_ms:
@@ -132,14 +132,15 @@ class Briefer:
         self._encoded.clear()
         sends = []
         head = header.hash()
-        for peer, news in self._collect(requests, entry, facts).items():
-            part = BriefedEntry(header, digest, tuple(news.operations), tuple(news.facts))
-            brief = self._make_brief(peer, head, news.tasks, tuple(sorted(news.gone)), part)
+        for peer, changes in self._collect(requests, entry, facts).items():
+            part = BriefedEntry(header, digest, tuple(changes.operations), tuple(changes.facts))
+            brief = self._make_brief(peer, head, changes.tasks, tuple(sorted(changes.gone)), part)
             subscriber = self._subscribers[peer]
             sends += self._tell(peer, "brief", subscriber.after, brief)
             subscriber.after = header.position
-        is_due = self._seekers and header.position % WHOLE_POSITIONS == 0
-        for peer, tasks in self._list_held(self._seekers).items() if is_due else ():
+        if not self._seekers or header.position % WHOLE_POSITIONS != 0:
+            return sends
+        for peer, tasks in self._list_held(self._seekers).items():
             sends += self._tell(peer, "whole", 0, self._make_brief(peer, head, tasks))
             self._subscribers[peer].wholes -= 1
             if not self._subscribers[peer].wholes:
@@ -149,14 +150,14 @@ class Briefer:
     def _move_to(self, position: int, expected: int) -> None:
         """Advance to `position`. If a state transfer skipped batches, all subscriptions end."""
         if position != expected or not self._subscribers:
-            for known in (
+            for table in (
                 self._subscribers,
                 self._holders,
                 self._buyers,
                 self._stages,
                 self._encoded,
             ):
-                known.clear()
+                table.clear()
             self._seekers.clear()
         self._position = position
 
@@ -165,47 +166,50 @@ class Briefer:
     ) -> dict[bytes, _News]:
         books = self._state.books
         subscribers = self._subscribers
-        news: defaultdict[bytes, _News] = defaultdict(_News)
+        changes: defaultdict[bytes, _News] = defaultdict(_News)
         subjects = [fact.subject if fact.topic == "task" else None for fact in facts]
-        moved = {
-            id_ for id_, x in zip(subjects, facts, strict=True) if id_ and type(x) not in _WORDS
+        changed_tasks = {
+            id_
+            for id_, fact in zip(subjects, facts, strict=True)
+            if id_ and type(fact) not in _WORDS
         }
         for id_, stage in self._stages.items():
             if id_ in books.tasks and books.tasks[id_].stage != stage:
-                moved.add(id_)
+                changed_tasks.add(id_)
         if any(isinstance(fact, DeadlinesPostponed | TimeCorrected) for fact in facts):
-            moved.update(self._holders)
-            news.update((peer, _News()) for peer in subscribers)  # their tabs have moved, too
+            changed_tasks.update(self._holders)
+            changes.update((peer, _News()) for peer in subscribers)  # their tabs have moved, too
         ended = []
-        for id_ in moved:
+        for id_ in changed_tasks:
             former = self._holders.pop(id_, set())
             task = books.tasks.get(id_)
             self._stages.pop(id_, None)
             parties = subscribers.keys() & list_parties(task) if task else set()
             self._hold(id_, parties)
             for peer in parties:
-                news[peer].tasks.add(id_)
+                changes[peer].tasks.add(id_)
             for peer in subscribers.keys() & (former - parties):
-                news[peer].gone.add(id_)
-            ended += [] if task else [id_]
+                changes[peer].gone.add(id_)
+            if not task:
+                ended.append(id_)
         for subject, fact, item in zip(subjects, facts, entry.items, strict=True):
             if isinstance(fact, TaskOpened) and fact.requester in subscribers:
                 self._buyers[fact.task] = fact.requester
-            for peer in subscribers.keys() & {
-                *list_accounts(fact),
-                self._buyers.get(subject or b""),
-            }:
-                news[peer].facts.append(item)
+            concerned = {*list_accounts(fact), self._buyers.get(subject or b"")}
+            for peer in subscribers.keys() & concerned:
+                changes[peer].facts.append(item)
                 if subject and peer in self._holders.get(subject, ()):
-                    news[peer].tasks.add(subject)
+                    changes[peer].tasks.add(subject)
         for id_ in ended:
             self._buyers.pop(id_, None)
-        for request in (each for each in requests if each.signer in subscribers):
-            news[request.signer].operations.append(request.data)
+        for request in (candidate for candidate in requests if candidate.signer in subscribers):
+            changes[request.signer].operations.append(request.data)
             # A heartbeat can change a task without leaving a fact in the log.
             if isinstance(request.operation.body, Heartbeat):
-                news[request.signer].tasks.update(x.id for x in books.list_waiting(request.signer))
-        return news
+                changes[request.signer].tasks.update(
+                    task.id for task in books.list_waiting(request.signer)
+                )
+        return changes
 
     def _hold(self, id_: bytes, peers: set[bytes]) -> None:
         if not peers:
@@ -219,11 +223,11 @@ class Briefer:
 
     def _list_held(self, peers: set[bytes]) -> dict[bytes, list[bytes]]:
         """The tasks that concern each of these subscribers, in one pass for all."""
-        held: dict[bytes, list[bytes]] = {peer: [] for peer in peers}
+        tasks_by_peer: dict[bytes, list[bytes]] = {peer: [] for peer in peers}
         for id_, holders in self._holders.items():
             for peer in holders & peers:
-                held[peer].append(id_)
-        return held
+                tasks_by_peer[peer].append(id_)
+        return tasks_by_peer
 
     def _make_brief(
         self,

@@ -138,8 +138,10 @@ def cut_account(books: Books, key: bytes) -> BriefedAccount:
 
 
 def cut_later(books: Books, key: bytes) -> BriefedLater:
-    own = tuple(each for pair, each in books.allowances.items() if key in pair)
-    return BriefedLater(books.rates, books.delegates.get(key), own, tuple(books.tabs.list_of(key)))
+    allowances = tuple(allowance for pair, allowance in books.allowances.items() if key in pair)
+    return BriefedLater(
+        books.rates, books.delegates.get(key), allowances, tuple(books.tabs.list_of(key))
+    )
 
 
 def cut_market(books: Books) -> list[BriefedAccount]:
@@ -151,7 +153,9 @@ def cut_market(books: Books) -> list[BriefedAccount]:
     sellers: dict[bytes, list[tuple[int, bytes]]] = {}
     for key, agent in books.agents.items():
         rank = (-books.get_standing_bond(key), key)
-        for capability in () if agent.banned else agent.capabilities:
+        if agent.banned:
+            continue
+        for capability in agent.capabilities:
             sellers.setdefault(capability.id, []).append(rank)
     if books.rules.escrowed_tabs:  # a seller of models has a bond, and may have no offer
         offering = {key for ranks in sellers.values() for _, key in ranks}
@@ -160,12 +164,12 @@ def cut_market(books: Books) -> list[BriefedAccount]:
         ]
     # Fill the limited rows in rounds: every capability's largest seller, then its second, and so
     # on.
-    turns = (
+    numbered_ranks = (
         pair
         for ranks in sellers.values()
         for pair in enumerate(heapq.nsmallest(SELLERS_MAX, ranks))
     )
-    chosen = {key for _, (_, key) in heapq.nsmallest(MARKET_ROWS_MAX, turns)}
+    chosen = {key for _, (_, key) in heapq.nsmallest(MARKET_ROWS_MAX, numbered_ranks)}
     return [
         BriefedAccount(
             key,

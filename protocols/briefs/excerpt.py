@@ -26,7 +26,9 @@ class Excerpt:
     def apply(self, brief: Brief) -> None:
         """Apply one brief. Raises InvalidBytes, and then changes nothing."""
         changed = {id_: load_task(data) for id_, data in brief.tasks}
-        for id_ in list(self.tasks) if brief.entry is None else brief.gone:
+        is_snapshot = brief.entry is None
+        removed = tuple(self.tasks) if is_snapshot else brief.gone
+        for id_ in removed:
             self.tasks.pop(id_, None)
         self.tasks |= changed
         self.brief = brief
@@ -41,24 +43,30 @@ class Excerpt:
         books.time_ms = brief.time_ms
         totals = [(COMMON, *pair) for pair in zip(TOTAL_BUCKETS, brief.totals, strict=True)]
         books.stake.restore([*totals, *_list_balances(rows.values())], rows)
-        books.reputation.restore([Score(key, 0, 0, x.score_ppm) for key, x in rows.items()], b"")
+        books.reputation.restore(
+            [Score(key, 0, 0, row.score_ppm) for key, row in rows.items()], b""
+        )
         books.nonces[own.key] = own.nonce
         books.unbondings = Unbondings(own.unbondings)
-        books.strikes = {(each.account, each.capability): each for each in own.strikes}
+        books.strikes = {(strike.account, strike.capability): strike for strike in own.strikes}
         books.closed = {own.key: own.successor} if own.successor else {}
         later = brief.later
         books.tabs = HeldTabs(later.tabs)
         books.set_rates(later.rates)
         books.delegates = {own.key: later.delegate} if later.delegate else {}
-        books.allowances = {(each.payer, each.terms.to): each for each in later.allowances}
+        books.allowances = {
+            (allowance.payer, allowance.terms.to): allowance for allowance in later.allowances
+        }
         for key, row in rows.items():
-            if (x := row.agent) is not None:
-                slots = dict(x.slots)
-                agent = Agent(x.capabilities, x.paused, x.banned, slots=slots, quotes=x.quotes)
-                agent.resources = x.resources
-                agent.buyers = x.buyers
+            if (offer := row.agent) is not None:
+                slots = dict(offer.slots)
+                agent = Agent(
+                    offer.capabilities, offer.paused, offer.banned, slots=slots, quotes=offer.quotes
+                )
+                agent.resources = offer.resources
+                agent.buyers = offer.buyers
                 books.agents[key] = agent
-        for task in sorted(self.tasks.values(), key=lambda each: each.number):
+        for task in sorted(self.tasks.values(), key=lambda task: task.number):
             books.tasks[task.id] = task
             if task.executor is not None:
                 books.agents.setdefault(task.executor, Agent())
@@ -67,4 +75,6 @@ class Excerpt:
 
 def _list_balances(rows: Iterable[BriefedAccount]) -> list[tuple[bytes, Bucket, int]]:
     pairs = ((row.key, zip(OWN_BUCKETS, row.balances, strict=True)) for row in rows)
-    return [(key, bucket, amount) for key, held in pairs for bucket, amount in held if amount]
+    return [
+        (key, bucket, amount) for key, balances in pairs for bucket, amount in balances if amount
+    ]

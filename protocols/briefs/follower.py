@@ -80,9 +80,9 @@ class _Peer:
     after: int = 0
     ends_due_ms: int = 0
 
-    def put(self, told: _Told) -> None:
-        self.briefs.append(told)
-        self.size += _BRIEF_BYTES_LEAST + len(told.data)
+    def put(self, received: _Told) -> None:
+        self.briefs.append(received)
+        self.size += _BRIEF_BYTES_LEAST + len(received.data)
         while self.size > WAITING_BYTES_MAX:
             self.drop()
 
@@ -187,7 +187,8 @@ class Follower:
         peer; this is for answers that carry their own proof.
         """
         self._number += 1
-        asked, needed = ([peer], 1) if peer else (self.list_members(), self.committee.f + 1)
+        asked = [peer] if peer else self.list_members()
+        needed = 1 if peer else self.committee.f + 1
         poll = self._polls[self._number] = Poll(asked, needed, now_ms + ANSWER_MS_MAX)
         if len(asked) < needed:
             poll.close()
@@ -197,15 +198,15 @@ class Follower:
         return poll
 
     def _take(self, key: bytes, message: TellLight, data: bytes, now_ms: int) -> None:
-        told = _Told(message.after, message.epoch, message.number, data)
+        received = _Told(message.after, message.epoch, message.number, data)
         if message.kind == "answer":
             self._take_answer(key, message.number, data, now_ms)
         elif message.kind == "brief":
-            self._peers[key].put(told)
+            self._peers[key].put(received)
             self._advance()
         elif not self.is_following and self._fetch is None:
-            self._peers[key].wholes.append(told)
-            self._find_whole(told, now_ms)
+            self._peers[key].wholes.append(received)
+            self._find_whole(received, now_ms)
 
     def _take_answer(self, key: bytes, number: int, data: bytes, now_ms: int) -> None:
         poll = self._polls.get(number)
@@ -245,11 +246,11 @@ class Follower:
             want = WantBriefs(is_seeking, self.position, self.head, committee=self.committee.id)
             self.sends += [Send(peer, want) for peer in chosen]
 
-    def _find_whole(self, told: _Told, now_ms: int) -> None:
+    def _find_whole(self, received: _Told, now_ms: int) -> None:
         members = [self._peers[key] for key in self.list_members()]
-        is_new = told.epoch == self.committee.epoch and told.position >= self.position
-        if is_new and sum(told in member.wholes for member in members) >= self.committee.q:
-            self._fetch = _Fetch(self._decode(told), self.position)
+        is_new = received.epoch == self.committee.epoch and received.position >= self.position
+        if is_new and sum(received in member.wholes for member in members) >= self.committee.q:
+            self._fetch = _Fetch(self._decode(received), self.position)
             for peer in self._peers.values():
                 peer.wholes.clear()
             self._renew(now_ms)
@@ -268,9 +269,10 @@ class Follower:
             fetch.entries += page.entries
             facts = (decode_fact(item) for entry in page.entries for item in entry.facts)
             self._tasks.update(fact.task for fact in facts if isinstance(fact, TaskOpened))
-            fetch.until, fetch.size = page.until, fetch.size + len(poll.items[0])
-        is_lost = (poll is not None and poll.items == ()) or fetch.size > MISSED_BYTES_MAX
-        if fetch.until < target and self.position and not is_lost:
+            fetch.until = page.until
+            fetch.size += len(poll.items[0])
+        is_unavailable = (poll is not None and poll.items == ()) or fetch.size > MISSED_BYTES_MAX
+        if fetch.until < target and self.position and not is_unavailable:
             tasks = b"".join(sorted(self._tasks))
             fetch.poll = self.ask("history", now_ms, tasks, fetch.until, target)
             return
@@ -291,15 +293,17 @@ class Follower:
                     member.drop()
                 if member.briefs and member.briefs[0].after <= self.position:
                     votes[member.briefs[0]._replace(after=0)] += 1
-            told = next((each for each, count in votes.items() if count > self.committee.f), None)
-            if told is None or told.epoch != self.committee.epoch:
+            agreed = next(
+                (candidate for candidate, count in votes.items() if count > self.committee.f), None
+            )
+            if agreed is None or agreed.epoch != self.committee.epoch:
                 return
-            brief = self._decode(told)
+            brief = self._decode(agreed)
             self._believe(Update(brief, (brief.entry,) if brief.entry else ()))
 
-    def _decode(self, told: _Told) -> Brief:
-        brief = schema.decode(told.data, Brief, size_max=TOLD_BYTES_MAX)
-        if (brief.position, brief.account.key) != (told.position, self._me):
+    def _decode(self, received: _Told) -> Brief:
+        brief = schema.decode(received.data, Brief, size_max=TOLD_BYTES_MAX)
+        if (brief.position, brief.account.key) != (received.position, self._me):
             raise InvalidSchema("a brief of another position or account")
         return brief
 
@@ -317,8 +321,8 @@ class Follower:
         they only make this node ask the others for their positions.
         """
         members = (self._peers[key] for key in self.list_members())
-        ahead = [each for each in members if each.briefs or each.after > self.position]
-        if len(ahead) <= self.committee.f and not any(each.briefs for each in ahead):
+        ahead = [member for member in members if member.briefs or member.after > self.position]
+        if len(ahead) <= self.committee.f and not any(member.briefs for member in ahead):
             self._ahead_since_ms = None
         elif self._ahead_since_ms is None:
             self._ahead_since_ms = now_ms

@@ -85,7 +85,9 @@ def split(
 ) -> Iterator[TellLight]:
     """The messages that carry `data`; none if it is longer than TOLD_BYTES_MAX."""
     count = max(1, -(-len(data) // PART_BYTES_MAX))
-    for part in range(count if count <= PARTS_MAX else 0):
+    if count > PARTS_MAX:
+        return
+    for part in range(count):
         piece = data[part * PART_BYTES_MAX : (part + 1) * PART_BYTES_MAX]
         left = count - 1 - part
         yield TellLight(kind, epoch, number, after, part, left, piece, committee=committee)
@@ -97,20 +99,23 @@ class Joiner:
     def __init__(self) -> None:
         self._parts: list[TellLight] = []
 
-    def add(self, told: TellLight) -> bytes | None:
+    def add(self, message: TellLight) -> bytes | None:
         """Add a part. Returns the whole data after the last part, else None. Raises
         InvalidSchema.
         """
-        if told.part + told.left >= PARTS_MAX:
+        if message.part + message.left >= PARTS_MAX:
             raise InvalidSchema(f"a message in more than {PARTS_MAX} parts")
-        parts = self._parts if told.part else []
-        is_next = told.part == len(parts) and (not parts or _name(parts[0]) == _name(told))
-        parts = [*parts, told] if is_next else []
-        self._parts = parts if told.left else []
-        if is_next and not told.left:
-            return b"".join(each.data for each in parts)
-        return None
+        parts = self._parts if message.part else []
+        is_next = message.part == len(parts) and (not parts or _name(parts[0]) == _name(message))
+        self._parts = []
+        if not is_next:
+            return None
+        parts = [*parts, message]
+        if message.left:
+            self._parts = parts
+            return None
+        return b"".join(part.data for part in parts)
 
 
-def _name(told: TellLight) -> tuple[str, int, int]:
-    return told.kind, told.number, told.part + told.left
+def _name(message: TellLight) -> tuple[str, int, int]:
+    return message.kind, message.number, message.part + message.left

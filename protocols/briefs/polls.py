@@ -29,10 +29,10 @@ class Poll:
         if peer not in self.asked or self.is_over:
             return
         self._answers.setdefault(peer, items)
-        same = sum(each == items for each in self._answers.values())
+        matching = sum(answer == items for answer in self._answers.values())
         # An empty answer needs more votes. Otherwise a liar and a member with a pruned log could,
         # by answering first, override two members that have the data.
-        if same >= (self.needed if items else 2 * self.needed - 1):
+        if matching >= (self.needed if items else 2 * self.needed - 1):
             self.is_over = True
             self.items = items
         elif len(self._answers) == len(self.asked):
@@ -43,4 +43,5 @@ class Poll:
         votes = Counter(item for items in self._answers.values() for item in set(items))
         agreed = tuple(sorted(item for item, count in votes.items() if count >= self.needed))
         empty = sum(not items for items in self._answers.values())
-        self.is_over, self.items = True, agreed if agreed or empty >= self.needed else None
+        self.is_over = True
+        self.items = agreed if agreed or empty >= self.needed else None

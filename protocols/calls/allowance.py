@@ -48,16 +48,16 @@ def fit_allowance(
     `least_ms` even after that work has ended. A pack waits rather than take less than half of its
     share, because a call that outlasts its allowance is billed without a result.
     """
-    least = rates.compute_price(size, min(least_ms, asked_ms))
+    price_min = rates.compute_price(size, min(least_ms, asked_ms))
     share = free = rates.compute_price(size, asked_ms)
     for fund in funds:
-        if fund.left < least:
+        if fund.left < price_min:
             return 0
         share = min(share, fund.left // max(1, fund.slots))
         free = min(free, fund.left - fund.held)
-    if free < max(least, share // 2):
+    if free < max(price_min, share // 2):
         return None
     if not rates.per_output:
         return asked_ms
-    price = max(least, min(share, free))
+    price = max(price_min, min(share, free))
     return (price - rates.compute_price(size, 0)) // rates.per_output

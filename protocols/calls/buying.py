@@ -74,36 +74,38 @@ class Tab:
         self.signed = self.terms.sign(self._key, self.calls, self.amount)
         return self.signed
 
-    def covers(self, most: int) -> bool:
-        """Whether the cover suffices for one more call that may cost `most`."""
-        return most <= self.free
+    def covers(self, price_max: int) -> bool:
+        """Whether the cover suffices for one more call that may cost `price_max`."""
+        return price_max <= self.free
 
-    def plan_prepayment(self, most: int) -> tuple[int, int]:
-        """The credits that are missing for a call that may cost `most`, and the credits to prepay
+    def plan_prepayment(self, price_max: int) -> tuple[int, int]:
+        """The credits missing for a call that may cost `price_max`, and the credits to prepay
         now. The spare cover grows with the total, so that many calls need few ledger operations.
         """
-        lacking = max(0, round_up(self.amount + most) - self.cover) if self.cover or most else 1
-        busy = round_up(self._reserved_sum) if self.has_answered else 0
-        spare = min(max(SPARE_MIN, self.amount // MICRO), UNSPENT_MAX) if most else 0
-        target = min(round_up(most) + 2 * busy + spare, UNSPENT_MAX)
-        missing = target - self.unspent
-        is_low = self.unspent < round_up(most) + busy + spare // 4
-        if lacking or (is_low and 4 * missing >= target):
-            return lacking, max(lacking, missing)
+        lacking = 1  # even a free call needs a tab, and so one credit
+        if self.cover or price_max:
+            lacking = max(0, round_up(self.amount + price_max) - self.cover)
+        in_flight = round_up(self._reserved_sum) if self.has_answered else 0
+        spare = min(max(SPARE_MIN, self.amount // MICRO), UNSPENT_MAX) if price_max else 0
+        target = min(round_up(price_max) + 2 * in_flight + spare, UNSPENT_MAX)
+        top_up = target - self.unspent
+        is_low = self.unspent < round_up(price_max) + in_flight + spare // 4
+        if lacking or (is_low and 4 * top_up >= target):
+            return lacking, max(lacking, top_up)
         return 0, 0
 
-    def open(self, most: int) -> int:
-        """Reserve `most` for a call that `covers` has allowed, and return the call's number."""
+    def open(self, price_max: int) -> int:
+        """Reserve `price_max` for a call that `covers` has allowed, and return its number."""
         self._next += 1
-        self._reserved[self._next] = most
-        self._reserved_sum += most
+        self._reserved[self._next] = price_max
+        self._reserved_sum += price_max
         return self._next
 
-    def resize(self, call: int, most: int) -> None:
-        """Change a call's reservation to `most`."""
+    def resize(self, call: int, price_max: int) -> None:
+        """Change a call's reservation to `price_max`."""
         self.drop(call)
-        self._reserved[call] = most
-        self._reserved_sum += most
+        self._reserved[call] = price_max
+        self._reserved_sum += price_max
 
     def drop(self, call: int) -> None:
         """Release a call's reservation."""

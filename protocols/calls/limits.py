@@ -33,15 +33,15 @@ def fit_limits(meter: TokenMeter, rates: Rates, context: int, budget: int) -> Li
     if context:
         longest = max(context, OUTPUT_TOKENS_USUAL)
         outputs_max = min(outputs_max, longest * meter.asked.count_choices())
-    least = find_least(meter, context)
-    spare = budget - rates.compute_price(least.inputs, least.outputs)
+    minimum = find_least(meter, context)
+    spare = budget - rates.compute_price(minimum.inputs, minimum.outputs)
     if spare < 0:
-        return least
+        return minimum
     # Input and output each get half of the spare credits, plus what the other does not need.
-    for_outputs = min(spare // 2, rates.per_output * (outputs_max - least.outputs))
-    inputs = _raise(least.inputs, inputs_max, spare - for_outputs, rates.per_input)
-    spare -= rates.per_input * (inputs - least.inputs)
-    return Limits(inputs, _raise(least.outputs, outputs_max, spare, rates.per_output))
+    for_outputs = min(spare // 2, rates.per_output * (outputs_max - minimum.outputs))
+    inputs = _raise(minimum.inputs, inputs_max, spare - for_outputs, rates.per_input)
+    spare -= rates.per_input * (inputs - minimum.inputs)
+    return Limits(inputs, _raise(minimum.outputs, outputs_max, spare, rates.per_output))
 
 
 def plan_ahead(outputs: int, outputs_max: int) -> int:
@@ -54,13 +54,13 @@ def plan_growth(meter: TokenMeter, rates: Rates, context: int, budget: int) -> t
     """The limits and the first ceiling of an answer whose payment grows. The limits hold all that
     the request allows. The ceiling pays for the likely input and the beginning of the output."""
     limits = Limits(meter.bound_inputs(context), meter.asked.bound_outputs())
-    least = find_least(meter, context)
-    wanted = rates.compute_price(least.inputs, plan_ahead(0, limits.outputs))
-    return limits, max(min(wanted, budget), rates.compute_price(least.inputs, least.outputs))
+    minimum = find_least(meter, context)
+    wanted = rates.compute_price(minimum.inputs, plan_ahead(0, limits.outputs))
+    return limits, max(min(wanted, budget), rates.compute_price(minimum.inputs, minimum.outputs))
 
 
-def _raise(least: int, most: int, spare: int, rate: int) -> int:
-    return min(most, least + spare // rate) if rate else most
+def _raise(minimum: int, maximum: int, spare: int, rate: int) -> int:
+    return min(maximum, minimum + spare // rate) if rate else maximum
 
 
 class Shortfalls:

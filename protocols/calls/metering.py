@@ -208,7 +208,7 @@ class TokenMeter(ByteMeter):
             raise InvalidSchema("expected a limit of at least 1 token, got 0")
         choices = self.asked.count_choices() if self.path in _ANSWERED_PATHS else 0
         self.is_streamed = bool(self.asked.stream and choices)
-        sizes = (found.end() - found.start() for found in PICTURE.finditer(self.body))
+        sizes = (match.end() - match.start() for match in PICTURE.finditer(self.body))
         uncounted = sum(max(0, size - PICTURE_TOKENS) for size in sizes)
         self._repeated = 0
         """The extra input of a rerank request: its query and template, once for each document."""
@@ -229,7 +229,7 @@ class TokenMeter(ByteMeter):
 
     @cached_property
     def _media_sizes(self) -> list[int]:
-        return [found.end() - found.start() for found in _MEDIA.finditer(self.body)]
+        return [match.end() - match.start() for match in _MEDIA.finditer(self.body)]
 
     def estimate_inputs(self, context: int = 0) -> int:
         """Estimate the input's tokens. `context` is the model's context length, or 0 if unknown."""
@@ -240,12 +240,12 @@ class TokenMeter(ByteMeter):
     def bound_inputs(self, context: int) -> int:
         """The most tokens that an honest server counts in the input. A file has far fewer tokens
         than bytes, and a prompt has no more than the context."""
-        most = len(self.body) + self._repeated + TEMPLATE_TOKENS
+        bound = len(self.body) + self._repeated + TEMPLATE_TOKENS
         for size in self._media_sizes:
-            most -= max(0, size - PICTURE_TOKENS - size // _MEDIA_BYTES_PER_TOKEN)
+            bound -= max(0, size - PICTURE_TOKENS - size // _MEDIA_BYTES_PER_TOKEN)
         if context and self.path in _ANSWERED_PATHS:
-            most = min(most, context * self.asked.count_prompts())
-        return min(most, self.inputs_possible)
+            bound = min(bound, context * self.asked.count_prompts())
+        return min(bound, self.inputs_possible)
 
     def narrow(self, limits: Limits, *, grows: bool = False) -> None:
         if grows and self.outputs_max:
@@ -311,33 +311,39 @@ def read_message_line(line: bytes) -> MessageLine:
 
 def measure_message_line(line: MessageLine) -> int:
     """The most tokens that the blocks of a line can have."""
-    return sum(x.count_bytes() + FRAME_TOKENS * bool(x.name) for x in line.list_blocks())
+    tokens = 0
+    for block in line.list_blocks():
+        tokens += block.count_bytes()
+        if block.name:
+            tokens += FRAME_TOKENS
+    return tokens
 
 
 def measure_choice(choice: Choice) -> int:
     """The most tokens that the text of a choice can have."""
-    said = choice.delta or choice.message
+    message = choice.delta or choice.message
     texts = [choice.text]
     frames = 0
-    if said is not None:
-        texts += [said.content, said.reasoning_content or said.reasoning, said.refusal]
-        for function in (each.function for each in said.tool_calls or () if each.function):
+    if message is not None:
+        texts += [message.content, message.reasoning_content or message.reasoning, message.refusal]
+        for function in (call.function for call in message.tool_calls or () if call.function):
             texts += [function.name, function.arguments]
-            frames += bool(function.name)
+            if function.name:
+                frames += 1
     return sum(len(text.encode()) for text in texts if text) + FRAME_TOKENS * frames
 
 
 def _measure_function_call(choice: Choice) -> int:
     """The most tokens in a choice's `function_call`, the older form of a tool call."""
-    said = choice.delta or choice.message
-    if said is None or said.function_call is _NULL:
+    message = choice.delta or choice.message
+    if message is None or message.function_call is _NULL:
         return 0
     try:
-        call = msgspec.json.decode(said.function_call, type=_Function)
+        call = msgspec.json.decode(message.function_call, type=_Function)
     except (ValueError, RecursionError):
         return 0
     size = sum(len(text.encode()) for text in (call.name, call.arguments) if text)
-    return size + FRAME_TOKENS * bool(call.name)
+    return size + FRAME_TOKENS if call.name else size
 
 
 def _decode(decoder: "msgspec.json.Decoder[Any]", data: bytes, brackets_max: int) -> Any:

@@ -63,21 +63,25 @@ def read_load(record: Record, inputs: int, now_ms: int) -> ModelLoad:
 
 def list_unpaused(candidates: Sequence[Candidate], now_ms: int) -> list[Candidate]:
     """Those that have not failed lately; all, if all have."""
-    return [x for x in candidates if x.record.paused_until_ms <= now_ms] or list(candidates)
+    return [server for server in candidates if server.record.paused_until_ms <= now_ms] or list(
+        candidates
+    )
 
 
 def choose_server(
     candidates: Sequence[Candidate], demand: Demand, now_ms: int
 ) -> tuple[Record, bool]:
     """The best server, and whether the request goes there now or waits for a change of load."""
-    able = list_unpaused(candidates, now_ms)
-    best = min(able, key=lambda each: _rank(each, able, demand, now_ms))
+    available = list_unpaused(candidates, now_ms)
+    best = min(available, key=lambda server: _rank(server, available, demand, now_ms))
     if best.record.under_way >= best.record.window:
         return best.record, False
     # Others who queue at the server would otherwise take each free slot.
-    patience_ms = _FLOOR_MS + 2 * best.load.call_ms // best.load.slots
-    is_overdue = demand.waited_ms >= patience_ms and all(x.count_ahead() for x in able)
-    is_unrivalled = all(x is best or _is_far_dearer(x, best) for x in able)
+    wait_ms_max = _FLOOR_MS + 2 * best.load.call_ms // best.load.slots
+    is_overdue = demand.waited_ms >= wait_ms_max and all(
+        server.count_ahead() for server in available
+    )
+    is_unrivalled = all(server is best or _is_far_dearer(server, best) for server in available)
     may_queue = (is_overdue or is_unrivalled) and not best.earlier
     return best.record, may_queue or not best.count_ahead()
 
@@ -94,8 +98,10 @@ def _rank(candidate: Candidate, rivals: Sequence[Candidate], demand: Demand, now
         markup_ppm = min(markup_ppm, PPM) // _PREFERENCE
     inputs = demand.inputs // _UNCACHED_PARTS if is_cached else demand.inputs
     # An unmeasured server counts as the fastest, so that it gets measured.
-    input_us = candidate.load.input_us or _find_least([x.load.input_us for x in rivals])
-    output_us = candidate.load.output_us or _find_least([x.load.output_us for x in rivals])
+    input_us = candidate.load.input_us or _find_least([server.load.input_us for server in rivals])
+    output_us = candidate.load.output_us or _find_least(
+        [server.load.output_us for server in rivals]
+    )
     outputs = min(demand.outputs, _estimate_outputs(rivals))
     work_ms = ((inputs + OVERHEAD_TOKENS) * input_us + outputs * output_us) // 1000
     wait_ms = 0
@@ -107,14 +113,16 @@ def _rank(candidate: Candidate, rivals: Sequence[Candidate], demand: Demand, now
 
 def _estimate_outputs(servers: Sequence[Candidate]) -> int:
     """The length of recent answers. Agents name limits far above it."""
-    loads = (each.load for each in servers if each.load.output_us)
+    loads = (server.load for server in servers if server.load.output_us)
     return min([_USUAL_OUTPUTS, *(1000 * load.call_ms // load.output_us for load in loads)])
 
 
 def _compute_markup(candidate: Candidate, rivals: Sequence[Candidate], now_ms: int) -> int:
     if candidate.price is None:
         return PPM // _PREFERENCE
-    lowest = min(x.record.weigh(x.price, now_ms) for x in rivals if x.price is not None)
+    lowest = min(
+        server.record.weigh(server.price, now_ms) for server in rivals if server.price is not None
+    )
     return PPM * candidate.record.weigh(candidate.price, now_ms) // lowest
 
 

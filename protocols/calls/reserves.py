@@ -53,37 +53,37 @@ def plan_reserves(
     """
     unspent = sum(tab.unspent for tab in tabs.values())
     # A wide tab's excess serves one job, and must not starve the other sellers' reserves.
-    bound = sum(min(tab.unspent, UNSPENT_MAX) + TAB_DEPOSIT for tab in tabs.values())
-    bound_max = (funds.free + bound) // WEALTH_PARTS
+    tied_up = sum(min(tab.unspent, UNSPENT_MAX) + TAB_DEPOSIT for tab in tabs.values())
+    tied_up_max = (funds.free + tied_up) // WEALTH_PARTS
     unspent_max = funds.prepaid_max - min(UNSPENT_MAX, funds.prepaid_max // 4)
-    least = FEES_MIN * max(1, funds.fee)
-    share_min = least + RENEWALS_MAX
-    affordable = min(unspent_max // share_min, bound_max // (share_min + TAB_DEPOSIT))
+    payment_min = FEES_MIN * max(1, funds.fee)
+    share_min = payment_min + RENEWALS_MAX
+    affordable = min(unspent_max // share_min, tied_up_max // (share_min + TAB_DEPOSIT))
     sellers = recent[: min(FUNDED_MAX, affordable)]
     plan: dict[bytes, int] = {}
     for seller in sellers:
         share = min(UNSPENT_MAX, unspent_max // len(sellers))
-        share = min(share, bound_max // len(sellers) - TAB_DEPOSIT)
+        share = min(share, tied_up_max // len(sellers) - TAB_DEPOSIT)
         tab = tabs.get(seller)
         deposit = 0 if tab else TAB_DEPOSIT
-        room = min(unspent_max - unspent, bound_max - bound - deposit)
-        credits = _choose_credits(tab, share, room, least)
+        available = min(unspent_max - unspent, tied_up_max - tied_up - deposit)
+        credits = _choose_credits(tab, share, available, payment_min)
         if credits and unspent + credits <= funds.prepaid_max:
             plan[seller] = credits
             unspent = unspent + credits
-            bound = bound + credits + deposit
+            tied_up = tied_up + credits + deposit
     return plan
 
 
-def _choose_credits(tab: Held | None, share: int, room: int, least: int) -> int:
+def _choose_credits(tab: Held | None, share: int, available: int, payment_min: int) -> int:
     """The credits to add to one tab, or 0.
 
     Cover cannot be taken out of a tab. So a tab that holds much more than its share is not renewed:
     it lapses, and is opened again with its share. Nor may a renewal exceed UNSPENT_MAX, since the
     seller would count the excess as spent.
     """
-    missing = min(room, share - RENEWALS_MAX - (tab.unspent if tab else 0))
-    if missing >= least and (tab is None or 3 * missing >= tab.unspent):
+    missing = min(available, share - RENEWALS_MAX - (tab.unspent if tab else 0))
+    if missing >= payment_min and (tab is None or 3 * missing >= tab.unspent):
         return missing
     if tab is None or tab.left_ms > RENEW_MS or tab.unspent >= min(UNSPENT_MAX, share * 9 // 8):
         return 0

@@ -90,15 +90,16 @@ class Record:
     def note_success(self) -> None:
         self.failures //= 2
 
-    def note_failure(self, why: str, now_ms: int, *, has_cheated: bool = False) -> None:
+    def note_failure(self, reason: str, now_ms: int, *, has_cheated: bool = False) -> None:
         """Count a failure and pause the seller. Calls that fail together count once."""
         if now_ms >= self.paused_until_ms:
             self.failures += 1
-        pause_ms = min(PAUSE_MS << min(max(self.failures - 1, 0), 16), PAUSE_MS_MAX)
+        doublings = min(max(self.failures - 1, 0), 16)
+        pause_ms = min(PAUSE_MS << doublings, PAUSE_MS_MAX)
         until_ms = now_ms + (CHEAT_PAUSE_MS if has_cheated else pause_ms)
         if until_ms >= self.paused_until_ms:
             self.paused_until_ms = until_ms
-            self.note = why
+            self.note = reason
 
     def note_hang_up(self, waited_ms: int, now_ms: int) -> None:
         """Pause a seller whose caller gave up after a long wait for output. Ranking alone would not
@@ -134,22 +135,33 @@ def choose(
     """
     if not priced:
         return None
-    able = [each for each in priced if each[0].paused_until_ms <= now_ms] or priced
-    cheapest = min(price for _, price in able)
-    for record, price in able:
+    unpaused = [(record, price) for record, price in priced if record.paused_until_ms <= now_ms]
+    candidates = unpaused or priced
+    cheapest = min(price for _, price in candidates)
+    for record, price in candidates:
         if record.seller == familiar and price <= SPREAD_FACTOR * cheapest:
             return record if record.under_way < record.window else None
-    fastest = min((x.first_byte_us for x, _ in able if x.first_byte_us is not None), default=0)
+    fastest = min(
+        (seller.first_byte_us for seller, _ in candidates if seller.first_byte_us is not None),
+        default=0,
+    )
 
     def rank(record: Record, price: int) -> int:
         is_known = record.under_way or now_ms < record.measured_ms + MEMORY_MS
-        waited = FIRST_BYTE_US_FLOOR + ((is_known and record.first_byte_us) or fastest)
-        return record.rank(price, now_ms) * waited
+        latency_us = record.first_byte_us if is_known and record.first_byte_us else fastest
+        return record.rank(price, now_ms) * (FIRST_BYTE_US_FLOOR + latency_us)
 
-    ranks = [(rank(record, price), record) for record, price in able]
-    limit = SPREAD_FACTOR * min(each for each, _ in ranks)
-    free = [(each, x) for each, x in ranks if each <= limit and x.under_way < x.window]
+    ranks = [(rank(record, price), record) for record, price in candidates]
+    limit = SPREAD_FACTOR * min(score for score, _ in ranks)
+    free = [
+        (score, seller)
+        for score, seller in ranks
+        if score <= limit and seller.under_way < seller.window
+    ]
     # A seller allows twice as many calls (`window`) as it can run at once. Prefer sellers with less
     # than half of that under way, where the call would not queue.
-    best = min(free, key=lambda x: (2 * x[1].under_way >= x[1].window, x[0]), default=None)
-    return None if best is None else best[1]
+    idle = [(score, seller) for score, seller in free if 2 * seller.under_way < seller.window]
+    if not free:
+        return None
+    _, best = min(idle or free, key=lambda ranked: ranked[0])
+    return best

@@ -74,7 +74,9 @@ class Till:
 
     def bill(self, run: bytes, price: int, *, is_last: bool = True) -> None:
         calls = self._unpaid[-1].calls if self._unpaid else self.calls
-        self._unpaid.append(Billed(run, price, is_last, calls + is_last, self.billed + price))
+        if is_last:
+            calls += 1
+        self._unpaid.append(Billed(run, price, is_last, calls, self.billed + price))
 
 
 @dataclass(slots=True)
@@ -98,8 +100,10 @@ class Debtors:
             return
         debt = self._debts.get(buyer) or _Debt()
         if debt.losses:
-            debt.until_ms = now_ms + min(PAUSE_MS << 2 * min(debt.losses - 1, 16), PAUSE_MS_MAX)
-        debt.left, debt.losses = debt.left + EARNED_BACK * amount, debt.losses + 1
+            doublings = 2 * min(debt.losses - 1, 16)
+            debt.until_ms = now_ms + min(PAUSE_MS << doublings, PAUSE_MS_MAX)
+        debt.left += EARNED_BACK * amount
+        debt.losses += 1
         put_newest(self._debts, buyer, debt, DEBTORS_MAX)
 
     def note_payment(self, buyer: bytes, amount: int) -> None:

@@ -47,6 +47,6 @@ class TimeMeter(ByteMeter):
         return self.size > 0
 
     def limit(self, inputs: int, outputs: int) -> tuple[int, int]:
-        seen_ms = self._read_ms() - self._began_ms + 1
-        seen_ms += seen_ms // _DRIFT_PARTS
-        return min(inputs, self.inputs_max), min(outputs, self.outputs_max, seen_ms)
+        elapsed_ms = self._read_ms() - self._began_ms + 1
+        elapsed_ms += elapsed_ms // _DRIFT_PARTS
+        return min(inputs, self.inputs_max), min(outputs, self.outputs_max, elapsed_ms)

@@ -65,17 +65,19 @@ def compute_amendment_id(amendment: Amendment) -> bytes:
     return hashlib.sha256(b"econode/amendment" + schema.encode(amendment)).digest()
 
 
-def get_bounds(founded: Parameters, name: str) -> tuple[int, int]:
+def get_bounds(founding: Parameters, name: str) -> tuple[int, int]:
     """The least and highest value of a parameter, widened to include the genesis's value."""
-    (least, most), first = _ALL_BOUNDS[name], getattr(founded, name)
-    return min(least, first), max(most, first)
+    lowest, highest = _ALL_BOUNDS[name]
+    initial = getattr(founding, name)
+    return min(lowest, initial), max(highest, initial)
 
 
 @lru_cache(64)
-def amend(founded: Parameters, values: tuple[NewValue, ...]) -> Parameters:
+def amend(founding: Parameters, values: tuple[NewValue, ...]) -> Parameters:
     """The founding parameters with `values` applied. Raises InvalidSchema for a name that members
     cannot change.
     """
-    if not _ALL_BOUNDS.keys() >= (named := {each.name: each.value for each in values}).keys():
+    changes = {change.name: change.value for change in values}
+    if any(name not in _ALL_BOUNDS for name in changes):
         raise InvalidSchema("a changed parameter is not known")
-    return replace(founded, **named)
+    return replace(founding, **changes)

@@ -83,7 +83,8 @@ class Books(Stages):
     """True once the present batch has solved an auction of several lots; see `lifecycle`."""
     counted = 0
     """The voters' answers that the present batch has counted; see `tasks/votes.py`."""
-    has_weighed, ballots_checked = False, 0
+    has_weighed = False
+    ballots_checked = 0
     """Whether the present batch has weighed a poll's votes, and how many ballots it has checked.
     Both limit the work of one batch; see `polls/rules.py`."""
 
@@ -214,13 +215,14 @@ class Books(Stages):
         """The parameters that held when the task was opened."""
         if not self.rates or self.rates[-1].after < task.number:
             return self.parameters
-        earlier = [each.values for each in self.rates if each.after < task.number]
+        earlier = [entry.values for entry in self.rates if entry.after < task.number]
         return amend(self.founding_parameters, earlier[-1] if earlier else ())
 
     def set_rates(self, rates: tuple[AmendedRates, ...]) -> None:
         """Set the history of changed parameters, and apply the newest. Raises InvalidSchema."""
         if rates:
-            *_, self.parameters = (amend(self.founding_parameters, x.values) for x in rates)
+            history = [amend(self.founding_parameters, entry.values) for entry in rates]
+            self.parameters = history[-1]  # the earlier ones were built only to validate them
         self.rates = rates
 
     def get_semantics_of(self, epoch: int) -> int:
@@ -281,7 +283,9 @@ class Books(Stages):
         """The credits that the account can spend on tasks now or soon: its free credits and its
         escrow. Prepaid balances for direct calls (tabs) are left out, because they stay in escrow
         for days."""
-        cover = sum(x.cover - x.paid for x in self.tabs.list_of(account) if x.buyer == account)
+        cover = sum(
+            tab.cover - tab.paid for tab in self.tabs.list_of(account) if tab.buyer == account
+        )
         return self.stake.get(account, "free") + self.stake.get(account, "escrow") - cover
 
     def get_standing_bond(self, account: bytes) -> int:
@@ -295,10 +299,12 @@ class Books(Stages):
         multiplied by the number of times that its bond covers `bond_min`, so a seller gains nothing
         by splitting its bond among several keys."""
         rules = self.parameters
-        most = self.parameters.awards_active_max
+        awards_per_bond = self.parameters.awards_active_max
         if not self.rules.waiting_for_room or not rules.bond_min:
-            return most
-        return min(most * max(1, self.get_standing_bond(key) // rules.bond_min), SLOTS_MAX)
+            return awards_per_bond
+        return min(
+            awards_per_bond * max(1, self.get_standing_bond(key) // rules.bond_min), SLOTS_MAX
+        )
 
     def set_offer(self, key: bytes, agent: Agent) -> None:
         """Put a seller's offer into the index, in place of its former one."""
@@ -347,22 +353,25 @@ class Books(Stages):
             if agent is not None:
                 self._enrol(key)
             return
-        shelved = self._shelved.get(key)
-        if not shelved or shelved[0][0].bond != bond:
+        entries = self._shelved.get(key, [])
+        indexed_bond = next((seller.bond for seller, _ in entries), None)
+        if indexed_bond != bond:
             self._unshelve(key)
             quotes = {quote.capability: quote for quote in agent.quotes}
-            shelved = self._shelved[key] = []
-            for each in agent.capabilities:
-                stated = (quotes.get(each.id), agent.resources, agent.list_buyers(each.id))
-                shelved.append((make_seller(key, bond, each, *stated), self._rate(key, each.id)))
-                self._sellers.add(*shelved[-1])
+            entries = self._shelved[key] = []
+            for offered in agent.capabilities:
+                stated = (quotes.get(offered.id), agent.resources, agent.list_buyers(offered.id))
+                entries.append(
+                    (make_seller(key, bond, offered, *stated), self._rate(key, offered.id))
+                )
+                self._sellers.add(*entries[-1])
             self._enrol(key)
             return
-        for index, (seller, former) in enumerate(shelved):
+        for index, (seller, former) in enumerate(entries):
             if (status := self._rate(key, seller.offered.id)) != former:
                 self._sellers.remove(seller, former)
                 self._sellers.add(seller, status)
-                shelved[index] = (seller, status)
+                entries[index] = (seller, status)
 
     def _enrol(self, key: bytes) -> None:
         if self.rules.drawn_bidders:
@@ -438,14 +447,20 @@ class Books(Stages):
         hardware needs, is not on the buyer's `avoid` list, and offers the work with the same way of
         checking. If the task is a pack (has many inputs), the seller must accept packs."""
         if needs := terms.needs:
-            keys = [key for key in keys if (has := self.agents[key].resources) and has.meets(needs)]
+            keys = [
+                key
+                for key in keys
+                if (resources := self.agents[key].resources) and resources.meets(needs)
+            ]
         if avoided := terms.avoid:
             keys = [key for key in keys if key not in avoided]
         return [
             key
             for key in keys
-            for each in self.agents[key].capabilities
-            if each.id == capability and each.way == terms.way and (each.packs or not terms.items)
+            for offered in self.agents[key].capabilities
+            if offered.id == capability
+            and offered.way == terms.way
+            and (offered.packs or not terms.items)
         ]
 
     def has_verifiers(self, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
@@ -464,11 +479,11 @@ class Books(Stages):
         `agreeing_min` members must remain in addition to the f members that the buyer may control.
         """
         members = self.list_eligible_members(capability, requester, terms.verification)
-        usual = self.select_able(members, capability, widen(terms))
-        least = self.agreeing_min
-        if len(self.select_able(usual, capability, terms)) < len(usual):
-            least += max(0, self.committee.f - self.committee.is_member(requester))
-        return least
+        unrestricted = self.select_able(members, capability, widen(terms))
+        required = self.agreeing_min
+        if len(self.select_able(unrestricted, capability, terms)) < len(unrestricted):
+            required += max(0, self.committee.f - self.committee.is_member(requester))
+        return required
 
     def is_offered_otherwise(self, capability: bytes, verification: Verification) -> bool:
         """True when somebody offers the capability, but with another verification."""
@@ -649,7 +664,8 @@ class Books(Stages):
                 self._begin_bidding(task)
             if task.executor is not None:
                 self.agents[task.executor].active += 1
-                self.agents[task.executor].spot_tasks += (task.id,) if task.is_sampled else ()
+                if task.is_sampled:
+                    self.agents[task.executor].spot_tasks += (task.id,)
 
 
 def _make_reputation(committee: Committee) -> ReputationView:

@@ -105,12 +105,12 @@ def sum_limits(limits: Sequence[int], lots: int) -> int:
 
 def list_bits(mask: int) -> list[int]:
     """The indexes of the set bits in `mask`, ascending."""
-    places = []
+    indexes = []
     while mask:
-        low = mask & -mask
-        places.append(low.bit_length() - 1)
-        mask ^= low
-    return places
+        lowest_bit = mask & -mask
+        indexes.append(lowest_bit.bit_length() - 1)
+        mask ^= lowest_bit
+    return indexes
 
 
 def make_problem(direction: Direction, limits: Sequence[int], offers: Sequence[Offer]) -> Problem:

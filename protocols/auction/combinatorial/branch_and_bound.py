@@ -109,23 +109,23 @@ class Search:
         bits count as equally good.
         """
         everything = (1 << len(self.values)) - 1
-        first = greedy.fill(self.problem, (*start, *self.order), allowed)
-        plain = greedy.fill(self.problem, self.order, allowed)
+        from_start = greedy.fill(self.problem, (*start, *self.order), allowed)
+        from_scratch = greedy.fill(self.problem, self.order, allowed)
         best = _Best(self.values, grain)
-        best.offer(first)
-        best.offer(plain)
+        best.offer(from_start)
+        best.offer(from_scratch)
         if self.root is None:
             try:
                 self.open_root()
             except WorkExhausted:
                 return best.finish(sum(self.values[j] for j in _bits(allowed, self.values)))
             assert self.root is not None
-        leave = everything & ~allowed
-        stack = [Node(self.root, (), 0, leave, self.root.get_bound())]
+        excluded = everything & ~allowed
+        stack = [Node(self.root, (), 0, excluded, self.root.get_bound())]
         try:
             self._start_everywhere(allowed, best)
             for cap in ROOT_ENUMERATED_MAX:
-                stack = [Node(self.root.copy(), (), 0, leave, self.root.get_bound())]
+                stack = [Node(self.root.copy(), (), 0, excluded, self.root.get_bound())]
                 if self._narrow(stack[0], best, cap):
                     return best.finish(best.value)
                 if not self.is_cut:
@@ -143,8 +143,8 @@ class Search:
         """
         assert self.root is not None
         shares = sorted(self.root.list_solution(), key=lambda part: (-part[1], part[0]))
-        near = (*(j for j, _ in shares), *self.order)
-        for order in (self.order, near):
+        by_share = (*(j for j, _ in shares), *self.order)
+        for order in (self.order, by_share):
             for j in self.order:
                 if allowed >> j & 1:
                     best.offer(greedy.fill(self.problem, (j, *order), allowed))
@@ -169,16 +169,19 @@ class Search:
         tableau = node.tableau
         solution = tableau.list_solution()
         scale = tableau.scale
-        open_ = [(j, x) for j, x in solution if x != scale] or self._list_clashing(solution)
-        if not open_:
+        candidates = [(j, share) for j, share in solution if share != scale] or self._list_clashing(
+            solution
+        )
+        if not candidates:
             return  # dropping entries made it integral; the next step sees that
-        entry = max(open_, key=lambda part: min(part[1], scale - part[1]) * self.values[part[0]])[0]
-        taking = tableau.copy()
+        scores = {j: min(share, scale - share) * self.values[j] for j, share in candidates}
+        entry = max(scores, key=lambda j: scores[j])
+        with_entry = tableau.copy()
         stack.pop()
         stack.append(Node(tableau, node.taken, node.base, 1 << entry, node.bound))
         stack.append(
             Node(
-                taking,
+                with_entry,
                 (*node.taken, entry),
                 node.base + self.values[entry],
                 self.problem.conflicts[entry] | 1 << entry,
@@ -200,8 +203,8 @@ class Search:
             if node.bound < best.wanted:
                 return True
             solution = tableau.list_solution()
-            whole = all(x == tableau.scale for _, x in solution)
-            if whole and not self._list_clashing(solution):
+            is_integral = all(share == tableau.scale for _, share in solution)
+            if is_integral and not self._list_clashing(solution):
                 best.offer([*node.taken, *(j for j, _ in solution)])
                 return True
             self._round(node, solution, best)
@@ -219,21 +222,21 @@ class Search:
         because the relaxation starts without rows that limit each bidder to one bundle.
         """
         support = sum(1 << j for j, _ in solution)
-        return [(j, x) for j, x in solution if self.problem.conflicts[j] & support]
+        return [(j, share) for j, share in solution if self.problem.conflicts[j] & support]
 
     def _round(self, node: Node, solution: Sequence[tuple[int, int]], best: "_Best") -> None:
         """Round the relaxation to an allocation, largest shares first, and offer that to `best`."""
         allowed = 0
-        for c in node.tableau.columns:
-            if c >= 0:
-                allowed |= 1 << c
+        for column in node.tableau.columns:
+            if column >= 0:
+                allowed |= 1 << column
         shares = sorted(solution, key=lambda part: (-part[1], part[0]))
         order = (*(j for j, _ in shares), *self.order)
         best.offer([*node.taken, *greedy.fill(self.problem, order, allowed)])
 
-    def _enumerate(self, node: Node, best: "_Best", most: int) -> bool:
+    def _enumerate(self, node: Node, best: "_Best", branches_max: int) -> bool:
         """Try all allocations of a node that could beat `best`. Returns False if it gave up after
-        `most` branches.
+        `branches_max` branches.
         """
         tableau = node.tableau
         listing = Listing(
@@ -243,7 +246,7 @@ class Search:
             tableau.costs[-1] + node.base * tableau.scale,
             tableau.scale,
         )
-        listing.left = most
+        listing.left = branches_max
         try:
             listing.walk(best, node.taken)
         except TooMany:
@@ -286,7 +289,7 @@ class _Best:
         if value > self.value:
             self.winners = tuple(sorted(winners))
             self.value = value
-            self.wanted = (value >> self.grain) + 1 << self.grain
+            self.wanted = ((value >> self.grain) + 1) << self.grain
 
     def finish(self, bound: int) -> Found:
         return Found(self.winners, self.value, max(bound, self.value))

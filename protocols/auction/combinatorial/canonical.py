@@ -17,16 +17,15 @@ TIE_BITS = 20
 
 def compute_tie(seed: bytes, auction: bytes, bidder: bytes, lots: int) -> int:
     """A bundle's tie value, from 1 to 2^TIE_BITS. It does not depend on the price."""
-    draw = compute_draw(
-        seed, auction, bidder + lots.to_bytes(max(8, (lots.bit_length() + 7) // 8), "big")
-    )
+    mask_bytes = max(8, (lots.bit_length() + 7) // 8)
+    draw = compute_draw(seed, auction, bidder + lots.to_bytes(mask_bytes, "big"))
     return int.from_bytes(draw[-4:], "big") % (1 << TIE_BITS) + 1
 
 
 def compute_shift(problem: Problem) -> int:
     """The number of low bits needed for the sum of the tie values of any allocation."""
-    most = min(len(problem.limits), len(problem.offers))
-    return TIE_BITS + (most + 1).bit_length()
+    winners_max = min(len(problem.limits), len(problem.offers))
+    return TIE_BITS + (winners_max + 1).bit_length()
 
 
 def compute_ties(problem: Problem, seed: bytes, auction: bytes) -> tuple[int, ...]:

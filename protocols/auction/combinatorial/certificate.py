@@ -37,7 +37,7 @@ def compute_bound(problem: Problem, certificate: Certificate) -> int | None:
 
     The work is linear in the certificate's size and the problem's.
     """
-    rests = [entry.gain << FRACTION_BITS for entry in problem.entries]
+    residuals = [entry.gain << FRACTION_BITS for entry in problem.entries]
     total = 0
     for lot, price in certificate.lots:
         if not 0 <= lot < len(problem.limits) or price < 0:
@@ -45,15 +45,16 @@ def compute_bound(problem: Problem, certificate: Certificate) -> int | None:
         total += price
         for j, entry in enumerate(problem.entries):
             if entry.lots >> lot & 1:
-                rests[j] -= price
+                residuals[j] -= price
     for members, price in certificate.cliques:
-        inside = all(0 <= j < len(rests) for j in members)
-        if price < 0 or not inside or not is_clique(problem.conflicts, members):
+        is_in_range = all(0 <= j < len(residuals) for j in members)
+        if price < 0 or not is_in_range or not is_clique(problem.conflicts, members):
             return None
         total += price
         for j in set(members):
-            rests[j] -= price
-    return total + sum(rest for rest in rests if rest > 0) >> FRACTION_BITS
+            residuals[j] -= price
+    total += sum(residual for residual in residuals if residual > 0)
+    return total >> FRACTION_BITS
 
 
 def make_certificate(problem: Problem, tableau: Tableau | None, shift: int) -> Certificate:
@@ -69,7 +70,8 @@ def make_certificate(problem: Problem, tableau: Tableau | None, shift: int) -> C
     cliques = []
     lot_of: Mapping[int, int] = {mask: lot for lot, mask in enumerate(problem.holders) if mask}
     for mask, cost in tableau.list_prices():
-        price = -(-cost // (tableau.scale << shift - FRACTION_BITS))
+        price_unit = tableau.scale << (shift - FRACTION_BITS)
+        price = -(-cost // price_unit)
         if not price:
             continue
         if mask in lot_of:

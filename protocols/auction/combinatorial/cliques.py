@@ -15,16 +15,16 @@ _PPM = 1_000_000
 
 def lift(problem: Problem, clique: int, order: Iterable[int]) -> int:
     """Extend `clique` until no further entry fits, trying entries in the given order."""
-    common = -1
+    candidates = -1
     for j in list_bits(clique):
-        common &= problem.conflicts[j]
-    if common <= 0:
+        candidates &= problem.conflicts[j]
+    if candidates <= 0:
         return clique
     for j in order:
-        if common >> j & 1:
+        if candidates >> j & 1:
             clique |= 1 << j
-            common &= problem.conflicts[j]
-            if not common:
+            candidates &= problem.conflicts[j]
+            if not candidates:
                 break
     return clique
 
@@ -37,11 +37,11 @@ def list_rows(problem: Problem, order: Sequence[int]) -> list[int]:
     """
     rows = [lift(problem, mask, order) for mask in problem.holders if mask]
     rows = sorted(set(rows), key=lambda mask: (-mask.bit_count(), mask))
-    kept: list[int] = []
+    maximal: list[int] = []
     for mask in rows:
-        if not any(mask & other == mask for other in kept):
-            kept.append(mask)
-    return kept
+        if not any(mask & other == mask for other in maximal):
+            maximal.append(mask)
+    return maximal
 
 
 def find_violated(
@@ -55,19 +55,19 @@ def find_violated(
     support = 0
     for j, _ in parts:
         support |= 1 << j
-    found: dict[int, int] = {}
-    for seed, x in parts:
+    violated: dict[int, int] = {}
+    for seed, seed_share in parts:
         clique = 1 << seed
-        common = problem.conflicts[seed] & support
-        total = x
+        candidates = problem.conflicts[seed] & support
+        total = seed_share
         for j, share in parts:
-            if common >> j & 1:
+            if candidates >> j & 1:
                 clique |= 1 << j
-                common &= problem.conflicts[j]
+                candidates &= problem.conflicts[j]
                 total += share
         if (total - scale) * _PPM > CUT_VIOLATION_PPM * scale:
-            found[clique] = total
-    ranked = sorted(found, key=lambda clique: (-found[clique], clique))
+            violated[clique] = total
+    ranked = sorted(violated, key=lambda clique: (-violated[clique], clique))
     return list(dict.fromkeys(lift(problem, clique, order) for clique in ranked))
 
 

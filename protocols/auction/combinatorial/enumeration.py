@@ -49,6 +49,7 @@ class Listing:
         self.left = 0
         """The number of branches that may still be visited."""
         self.cells = 0
+        """An estimate of the work done so far, in the unit of `simplex.Work`."""
 
     def walk(self, best: Best, taken: Sequence[int]) -> None:
         """Pass to `best` each extension of the winners `taken` that could beat it. Raises
@@ -73,47 +74,50 @@ class Listing:
             self.left -= 1
             if self.left < 0:
                 raise TooMany
-            room = self.total - best.wanted * self.scale - loss
-            if room < 0:
+            slack = self.total - best.wanted * self.scale - loss
+            if slack < 0:
                 self.cells += 10
                 return
             self.cells += 4 * len(rows) + 20
-            allowed &= self._up_to[bisect_right(self._steps, room)]
-            alive = []
-            fewest = 1 << 30
+            allowed &= self._up_to[bisect_right(self._steps, slack)]
+            open_rows = []
+            fewest_branches = 1 << 30
             chosen = 0
             chosen_row = _NO_ROW
             for row in rows:
-                here = row[0] & allowed
-                if here:
-                    alive.append(row)
-                    count = here.bit_count() + (row[1] <= room)
-                    if count < fewest:
-                        fewest = count
-                        chosen = here
+                clique, price = row
+                candidates = clique & allowed
+                if candidates:
+                    open_rows.append(row)
+                    count = candidates.bit_count()
+                    if price <= slack:
+                        count += 1  # the branch in which no entry wins this row
+                    if count < fewest_branches:
+                        fewest_branches = count
+                        chosen = candidates
                         chosen_row = row
                 else:
-                    room -= row[1]
-                    loss += row[1]
-            if room < 0:
+                    slack -= price
+                    loss += price
+            if slack < 0:
                 return
-            if not alive:
+            if not open_rows:
                 best.offer(taken)
                 return
             options = []
             rest = chosen
             while rest:
-                low = rest & -rest
-                rest ^= low
-                j = low.bit_length() - 1
+                lowest_bit = rest & -rest
+                rest ^= lowest_bit
+                j = lowest_bit.bit_length() - 1
                 options.append((margins[j], j))
             options.sort()
             for margin, j in options:
                 bit = 1 << j
-                others = [row for row in alive if not row[0] & bit]
+                others = [row for row in open_rows if not row[0] & bit]
                 self._walk(
                     allowed & ~(self.conflicts[j] | bit), others, loss + margin, (*taken, j), best
                 )
             loss += chosen_row[1]
             allowed &= ~chosen
-            rows = [row for row in alive if row is not chosen_row]
+            rows = [row for row in open_rows if row is not chosen_row]

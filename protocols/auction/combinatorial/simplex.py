@@ -60,35 +60,35 @@ class Tableau:
         """The bit mask of the entries in each row, indexed by the number of the row's slack."""
 
     def copy(self) -> "Tableau":
-        twin = Tableau(self.work)
-        twin.scale = self.scale
-        twin.cliques = list(self.cliques)
-        twin.columns = list(self.columns)
-        twin.basis = list(self.basis)
-        twin.rows = [list(row) for row in self.rows]
-        twin.costs = list(self.costs)
+        clone = Tableau(self.work)
+        clone.scale = self.scale
+        clone.cliques = list(self.cliques)
+        clone.columns = list(self.columns)
+        clone.basis = list(self.basis)
+        clone.rows = [list(row) for row in self.rows]
+        clone.costs = list(self.costs)
         self.work.spend(len(self.rows) * len(self.columns) // 4)
-        return twin
+        return clone
 
     # --- pivots --------------------------------------------------------------------------------
 
     def _pivot(self, r: int, k: int) -> None:
         """Pivot: column `k` enters the basis, and replaces the basic column of row `r`."""
         pivot_row = self.rows[r]
-        p = pivot_row[k]
-        d = self.scale
-        if p < 0:
+        pivot = pivot_row[k]
+        scale = self.scale
+        if pivot < 0:
             pivot_row = self.rows[r] = [-x for x in pivot_row]
-            p = -p
+            pivot = -pivot
         touched = 1
         for i, row in enumerate(self.rows):
             if i != r:
                 factor = row[k]
-                if factor or p != d:
+                if factor or pivot != scale:
                     touched += 1
-                    self.rows[i] = _combine(row, pivot_row, p, factor, d)
-        self.costs = _combine(self.costs, pivot_row, p, self.costs[k], d)
-        self.scale = p
+                    self.rows[i] = _combine(row, pivot_row, pivot, factor, scale)
+        self.costs = _combine(self.costs, pivot_row, pivot, self.costs[k], scale)
+        self.scale = pivot
         self.basis[r] = self.columns[k]
         self.work.spend((touched + 2) * len(pivot_row))
 
@@ -112,18 +112,18 @@ class Tableau:
                 return
             k = ranked.index(least)
             r = -1
-            best = 0
-            best_by = 1
+            best_numerator = 0
+            best_denominator = 1
             for i, row in enumerate(self.rows):
-                a = row[k]
-                if a > 0 and (
-                    r < 0
-                    or (side := row[-2] * best_by - best * a) < 0
-                    or (side == 0 and self.basis[i] < self.basis[r])
-                ):
+                coefficient = row[k]
+                if coefficient <= 0:
+                    continue
+                # The ratio test, cross-multiplied to stay in integers.
+                difference = row[-2] * best_denominator - best_numerator * coefficient
+                if r < 0 or difference < 0 or (difference == 0 and self.basis[i] < self.basis[r]):
                     r = i
-                    best = row[-2]
-                    best_by = a
+                    best_numerator = row[-2]
+                    best_denominator = coefficient
             self._pivot(r, k)
 
     def _count_rows(self, entry: int) -> int:
@@ -151,32 +151,34 @@ class Tableau:
         """
         costs = self.costs
         k = -1
-        best = 0
-        best_by = 1
+        best_numerator = 0
+        best_denominator = 1
         for column in range(len(row) - 2):
-            a = row[column] * sign
-            if a > 0 and (k < 0 or costs[column] * best_by < best * a):
+            coefficient = row[column] * sign
+            if coefficient > 0 and (
+                k < 0 or costs[column] * best_denominator < best_numerator * coefficient
+            ):
                 k = column
-                best = costs[column]
-                best_by = a
+                best_numerator = costs[column]
+                best_denominator = coefficient
         return k
 
     # --- changes -------------------------------------------------------------------------------
 
     def drop(self, entries: int) -> None:
         """Remove the entries of this bit mask, and find the new optimum. Raises WorkExhausted."""
-        gone = [c >= 0 and entries >> c & 1 == 1 for c in self.columns]
-        if not any(gone):
+        dropped = [c >= 0 and entries >> c & 1 == 1 for c in self.columns]
+        if not any(dropped):
             return
         r = 0
         while r < len(self.rows):
             basic = self.basis[r]
             if basic >= 0 and entries >> basic & 1:
                 self._expel(r, basic)
-                gone = [c >= 0 and entries >> c & 1 == 1 for c in self.columns]
+                dropped = [c >= 0 and entries >> c & 1 == 1 for c in self.columns]
                 continue
             r += 1
-        keep = [not g for g in gone]
+        keep = [not is_dropped for is_dropped in dropped]
         self.columns = list(compress(self.columns, keep))
         keep += [True, True]
         self.rows = [list(compress(row, keep)) for row in self.rows]
@@ -187,12 +189,12 @@ class Tableau:
         """Make a basic entry zero and no longer basic, then remove its column."""
         row = self.rows[r]
         column = self.columns.index(basic)
-        own = row[column]
+        saved = row[column]
         row[column] = 0
         k = self._find_entering(row, 1)
         if k < 0:
             k = self._find_entering(row, -1)
-        row[column] = own
+        row[column] = saved
         if k < 0:  # the row involves no other variable, so it can be deleted
             del self.rows[r], self.basis[r]
         else:
@@ -231,29 +233,29 @@ class Tableau:
 
         The slack columns of all rows must still be present.
         """
-        place_of = {c: column for column, c in enumerate(self.columns)}
-        inside = [
-            [place_of[-1 - i] for i, clique in enumerate(self.cliques) if clique >> j & 1]
+        index_of = {c: column for column, c in enumerate(self.columns)}
+        slack_columns = [
+            [index_of[-1 - i] for i, clique in enumerate(self.cliques) if clique >> j & 1]
             for j in entries
         ]
         new_costs = self.price(values, entries)
         for row in self.rows:
-            row[-2:-2] = [sum([row[k] for k in places]) for places in inside]
+            row[-2:-2] = [sum([row[k] for k in indexes]) for indexes in slack_columns]
         self.costs[-2:-2] = new_costs
         self.columns += entries
-        self.work.spend(len(self.rows) * sum(map(len, inside)) // 2)
+        self.work.spend(len(self.rows) * sum(map(len, slack_columns)) // 2)
 
     def add_row(self, clique: int) -> None:
         """Add a row for one more clique. Call `solve_dual` afterwards."""
-        d = self.scale
-        row = [(clique >> c & 1) * d if c >= 0 else 0 for c in self.columns]
-        row += [_nudge(len(self.cliques)) * d, d]
+        scale = self.scale
+        row = [(clique >> c & 1) * scale if c >= 0 else 0 for c in self.columns]
+        row += [_nudge(len(self.cliques)) * scale, scale]
         for basic, other in zip(self.basis, self.rows, strict=True):
             if basic >= 0 and clique >> basic & 1:
                 row = [x - y for x, y in zip(row, other, strict=True)]
-        for each in (*self.rows, self.costs):
-            each.insert(-2, 0)
-        row.insert(-2, d)
+        for existing in (*self.rows, self.costs):
+            existing.insert(-2, 0)
+        row.insert(-2, scale)
         self.columns.append(-1 - len(self.cliques))
         self.basis.append(-1 - len(self.cliques))
         self.cliques.append(clique)
@@ -301,9 +303,11 @@ def _nudge(row: int) -> int:
     return (1 << NUDGE_BITS) + 1 + (row + 1) * _SCATTER % (1 << NUDGE_BITS // 2)
 
 
-def _combine(row: list[int], by: list[int], p: int, factor: int, d: int) -> list[int]:
-    if d == 1:
-        if p == 1:
-            return [x - factor * y if y else x for x, y in zip(row, by, strict=True)]
-        return [x * p - factor * y for x, y in zip(row, by, strict=True)]
-    return [(x * p - factor * y) // d for x, y in zip(row, by, strict=True)]
+def _combine(
+    row: list[int], pivot_row: list[int], pivot: int, factor: int, scale: int
+) -> list[int]:
+    if scale == 1:
+        if pivot == 1:
+            return [x - factor * y if y else x for x, y in zip(row, pivot_row, strict=True)]
+        return [x * pivot - factor * y for x, y in zip(row, pivot_row, strict=True)]
+    return [(x * pivot - factor * y) // scale for x, y in zip(row, pivot_row, strict=True)]

@@ -70,11 +70,11 @@ class Clearing:
         """Find the best allocation; among equals, the one with the largest sum of tie values.
         `start` is a known allocation to improve on.
         """
-        found = self.search.solve(self._everything, start, 0)
+        best = self.search.solve(self._everything, start, 0)
         proof = certificate.make_certificate(self.problem, self.search.root, self.shift)
-        value = self.problem.sum_gains(found.winners)
-        bound = min(found.bound >> self.shift, self.bound_by(proof))
-        return Solution(found.winners, value, max(bound, value), proof)
+        value = self.problem.sum_gains(best.winners)
+        bound = min(best.bound >> self.shift, self.bound_by(proof))
+        return Solution(best.winners, value, max(bound, value), proof)
 
     def certify(self, work: Work) -> Certificate:
         """The tightest certificate that `work` allows. It adds cuts, so it can prove a lower bound
@@ -91,7 +91,7 @@ class Clearing:
         """The upper bound that this certificate proves; the sum of all gains for a bad one."""
         bound = certificate.compute_bound(self.problem, proof)
         if bound is None:
-            return sum(e.gain for e in self.problem.entries)
+            return sum(entry.gain for entry in self.problem.entries)
         return bound
 
     def price(self, winners: Sequence[int], pricing: Pricing, work: Work) -> tuple[Payment, ...]:
@@ -105,12 +105,12 @@ class Clearing:
         entry = self.problem.entries[j]
         others = [k for k in winners if k != j]
         allowed = self._everything & ~self.problem.groups[entry.offer]
-        found = self.search.solve(allowed, others, self.shift)
-        without = self.problem.sum_gains(found.winners)
-        proven = found.bound >> self.shift <= without
+        best = self.search.solve(allowed, others, self.shift)
+        gain_without = self.problem.sum_gains(best.winners)
+        proven = best.bound >> self.shift <= gain_without
         # Cap the loss at the winner's own gain. It can exceed that only if `winners` is not
         # optimal.
-        loss = min(max(without - self.problem.sum_gains(others), 0), entry.gain)
+        loss = min(max(gain_without - self.problem.sum_gains(others), 0), entry.gain)
         limit = sum_limits(self.problem.limits, entry.lots)
         factor = self.problem.get_multiplier(entry.offer)
         price = compute_price(self.problem.direction, limit, factor, loss)

@@ -210,8 +210,12 @@ def find_last_winning_ms(auction: Auction, bidder: bytes) -> int:
     standing = get_standing(auction)
     if standing is None:
         return auction.terms.bid_ms - 1
-    mine, other = (compute_draw(b"dutch", auction.id, key) for key in (bidder, standing.bidder))
-    return standing.time_ms - auction.opened_ms - (mine > other)
+    own_draw, rival_draw = (
+        compute_draw(b"dutch", auction.id, key) for key in (bidder, standing.bidder)
+    )
+    standing_ms = standing.time_ms - auction.opened_ms
+    loses_tie = own_draw > rival_draw
+    return standing_ms - 1 if loses_tie else standing_ms
 
 
 def close_open(books: Books, auction: Auction) -> None:

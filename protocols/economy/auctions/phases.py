@@ -153,10 +153,10 @@ def is_complete(books: Books, auction: Auction) -> bool:
         return False
     committee = books.committee
     inventories = {
-        key: held for key, held in auction.inventories.items() if committee.is_member(key)
+        key: parties for key, parties in auction.inventories.items() if committee.is_member(key)
     }
-    named = {party for held in inventories.values() for party in held}
-    return may_close(inventories, sorted(named), committee.q, committee.f)
+    awaited = {party for parties in inventories.values() for party in parties}
+    return may_close(inventories, sorted(awaited), committee.q, committee.f)
 
 
 def may_bid_unasked(auction: Auction) -> bool:
@@ -190,8 +190,8 @@ def speak(
     """
     auction = find_auction(books, id_)
     auction.inventories = {
-        member: tuple(party for party in held if party != signer)
-        for member, held in auction.inventories.items()
+        member: tuple(party for party in parties if party != signer)
+        for member, parties in auction.inventories.items()
     }
     books.touch(auction)
     handle(books, auction, signer, item)

@@ -91,14 +91,14 @@ def settle_outcome(
         if bid.commitment is not None and bid.bundles is None
     )
     parts: list[Part] = [(key, "locked", COMMON, "burned", deposits[key]) for key in silent]
-    won = {award.winner: award for award in outcome.awards}
+    awards_by_winner = {award.winner: award for award in outcome.awards}
     for key in sorted(deposits):
-        if key not in won and key not in silent:
+        if key not in awards_by_winner and key not in silent:
             parts.append((key, "locked", key, "free", deposits[key]))
     for award in outcome.awards:
         parts += _pay_award(books, auction, award, deposits[award.winner])
     parts += _return_rest(books, auction, outcome.awards)
-    is_delivered = bool(terms.delivery_ms and won)
+    needs_delivery = bool(terms.delivery_ms and awards_by_winner)
     books.emit(
         AuctionEnded(
             auction=auction.id,
@@ -110,7 +110,7 @@ def settle_outcome(
             silent=silent,
             awards=outcome.awards,
             gap_ppm=outcome.gap_ppm,
-            deadline_ms=books.time_ms + terms.delivery_ms if is_delivered else None,
+            deadline_ms=books.time_ms + terms.delivery_ms if needs_delivery else None,
             work_max=_get_work_max(books, auction),
             proof=auction.proof,
             moves=compute_moves(*locked, *parts),
@@ -121,7 +121,7 @@ def settle_outcome(
     auction.solution = ()
     auction.proof = None
     auction.solvers = {}
-    if is_delivered:
+    if needs_delivery:
         _await_delivery(books, auction)
     else:
         remove_auction(books, auction)

@@ -22,7 +22,7 @@ def make_auction_row(auction: Auction) -> AuctionRow:
     """The row of an auction between two batches."""
     standing = get_standing(auction)
     price = standing.bundles[0].price if standing else None
-    awards = [each.award for _, each in sorted(auction.agreements.items())]
+    awards = [agreement.award for _, agreement in sorted(auction.agreements.items())]
     if awards:
         price = sum(award.price for award in awards)
     sealed = sum(bid.commitment is not None for bid in auction.bids.values())

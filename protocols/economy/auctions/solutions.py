@@ -21,7 +21,7 @@ SOLUTIONS_MAX = 64
 
 def await_solution(books: Books, auction: Auction, found: Outcome) -> None:
     """Begin the solution phase, with the members' own outcome as the best so far."""
-    auction.solution = tuple(ChosenBundle(each.winner, each.lots) for each in found.awards)
+    auction.solution = tuple(ChosenBundle(award.winner, award.lots) for award in found.awards)
     enter_phase(books, auction, "auction_solution", (), books.parameters.auction_solution_ms)
     books.emit(
         SolutionAwaited(

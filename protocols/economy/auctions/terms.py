@@ -62,8 +62,8 @@ def count_bidders_max(rules: Parameters, terms: AuctionTerms, semantics: int = F
     total = rules.auction_bundles_total_max
     if get_rules(semantics).bounded_batches:
         total = min(total, BUNDLES_TOTAL_MAX)
-    room = total // rules.auction_bundles_max
-    return max(1, min(rules.auction_bidders_max, room))
+    bidders_by_bundles = total // rules.auction_bundles_max
+    return max(1, min(rules.auction_bidders_max, bidders_by_bundles))
 
 
 def count_awards_max(terms: AuctionTerms) -> int:
@@ -86,8 +86,8 @@ def compute_bid_deposit(rules: Parameters, terms: AuctionTerms) -> int:
     if terms.direction == "forward":
         return terms.cap
     limits = [lot.limit for lot in terms.lots]
-    most = sum(limits) if terms.kind == "combinatorial" else max(limits)
-    return compute_share(most, rules.deposit_ppm)
+    payment_max = sum(limits) if terms.kind == "combinatorial" else max(limits)
+    return compute_share(payment_max, rules.deposit_ppm)
 
 
 def compute_seller_deposit(rules: Parameters, terms: AuctionTerms) -> int:

@@ -25,7 +25,7 @@ def commit_report(books: Books, signer: bytes, body: CommitReport) -> None:
     if any(report.member == signer for report in variable.reports):
         raise Refused("already_reported")
     reports = (*variable.reports, SealedReport(signer, body.commitment))
-    variable = replace(variable, reports=tuple(sorted(reports, key=lambda each: each.member)))
+    variable = replace(variable, reports=tuple(sorted(reports, key=lambda report: report.member)))
     books.variables[variable.id] = variable
     books.emit(
         ReportCommitted(
@@ -42,8 +42,8 @@ def reveal_report(books: Books, signer: bytes, body: RevealReport) -> None:
     variable = find_variable(books, body.variable, body.round)
     if variable.stage != "report_reveal":
         raise Refused("too_early" if variable.stage != "auction" else "too_late")
-    found = [report for report in variable.reports if report.member == signer]
-    if not found or found[0].objective_ppm is not None:
+    own_reports = [report for report in variable.reports if report.member == signer]
+    if not own_reports or own_reports[0].objective_ppm is not None:
         raise Refused("nothing_to_reveal")
     committee = books.committee
     seal = compute_report_commitment(
@@ -55,10 +55,10 @@ def reveal_report(books: Books, signer: bytes, body: RevealReport) -> None:
         body.objective_ppm,
         body.salt,
     )
-    if seal != found[0].commitment:
+    if seal != own_reports[0].commitment:
         raise Refused("commitment_mismatch")
-    opened = replace(found[0], objective_ppm=body.objective_ppm)
-    reports = tuple(opened if each.member == signer else each for each in variable.reports)
+    revealed = replace(own_reports[0], objective_ppm=body.objective_ppm)
+    reports = tuple(revealed if report.member == signer else report for report in variable.reports)
     variable = replace(variable, reports=reports)
     books.variables[variable.id] = variable
     books.emit(

@@ -117,8 +117,10 @@ def find_variable(books: Books, id_: bytes, round_: int) -> Variable:
 
 def next_due_ms(books: Books) -> int | None:
     """When the next stage ends. Auctions of rights have deadlines of their own."""
-    stages = (each.deadline_ms for each in books.variables.values() if each.stage != "auction")
-    return min(stages, default=None)
+    deadlines = (
+        variable.deadline_ms for variable in books.variables.values() if variable.stage != "auction"
+    )
+    return min(deadlines, default=None)
 
 
 def note_result(books: Books, auction: bytes, awards: tuple[AuctionAward, ...]) -> None:
@@ -229,7 +231,7 @@ def begin_round(books: Books, variable: Variable) -> None:
 def _sell_right(books: Books, variable: Variable) -> None:
     terms = variable.terms
     right = compute_right_id(variable.id, variable.round)
-    sold = AuctionTerms(
+    auction_terms = AuctionTerms(
         kind="vickrey",
         direction="forward",
         lots=(Lot(terms.name, terms.reserve, "the right to set this variable for a term"),),
@@ -241,7 +243,7 @@ def _sell_right(books: Books, variable: Variable) -> None:
         books,
         replace(variable, stage="auction", deadline_ms=0, auction=right, holder=None, reward_max=0),
     )
-    begin_auction(books, right, variable.sponsor, sold)
+    begin_auction(books, right, variable.sponsor, auction_terms)
 
 
 def _keep(books: Books, variable: Variable) -> None:

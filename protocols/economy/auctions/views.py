@@ -41,7 +41,7 @@ def view_auction(books: Books, auction: Auction) -> AuctionView:
         bidders=(*auction.bids, *auction.placed),
         standing=standing.bidder if standing else None,
         price=price,
-        agreements=tuple(each for _, each in sorted(auction.agreements.items())),
+        agreements=tuple(agreement for _, agreement in sorted(auction.agreements.items())),
     )
 
 
